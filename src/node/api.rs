@@ -13,7 +13,9 @@ use super::context::NodeContext;
 use super::credentials::Current;
 use super::local;
 use super::router::{Router, Services};
-use crate::adapters::http::{self as api, Api, Authenticator, Routes, WithoutToken};
+use crate::adapters::http::{
+    self as api, AllowedOrigins, Api, Authenticator, Routes, WithoutToken,
+};
 use crate::core::access::{Principal, unknown_user};
 use crate::support::env::Watch;
 use crate::support::metrics::Sample;
@@ -133,6 +135,10 @@ impl Authenticator for Tokens {
             let hello = Hello { token: token.into(), member: Some(digest), ..hello };
             self.services.verify(&hello, &digest).await
         })
+    }
+
+    fn origins(&self) -> AllowedOrigins {
+        self.current.peek().origins.clone()
     }
 
     fn catch_up(&self) -> BoxFuture<'_, ()> {

@@ -14,6 +14,7 @@ use super::config::{Level, Settings, check_for_start, check_reload, tls_finding}
 use super::error::{NodeError, bad_setting};
 use super::token::Secret;
 use super::{listeners, telemetry};
+use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{self, AllowList, Policy};
 use crate::support::env::{Watch, WatchSender, watch};
 use crate::support::tls::{NodeTls, TlsError, TlsMode};
@@ -48,6 +49,8 @@ pub struct Current {
     pub cluster_token: Secret,
     pub client_token: Secret,
     pub refuses_plain: bool,
+    /// The origins whose pages may use the HTTP API.
+    pub origins: AllowedOrigins,
 }
 
 impl Current {
@@ -64,6 +67,8 @@ impl Current {
                 settings.client_token_also_file.as_deref(),
             )?,
             refuses_plain: settings.effective_tls_mode() == TlsMode::Required,
+            origins: AllowedOrigins::parse(&settings.cors_allow)
+                .map_err(|why| bad_setting("cors_allow", why))?,
         })
     }
 }

@@ -7,6 +7,8 @@
 //! accept ─► a handshake ─► first request ─► anonymous ─► authenticated request ─► admitted by the API
 //! ```
 
+mod input;
+
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, ORIGIN, X_CONTENT_TYPE_OPTIONS};
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -26,6 +28,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
+use self::input::WatchedInput;
 use super::accept::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::handshakes::Place;
 use super::ports::Ports;
@@ -152,18 +155,24 @@ impl HttpServer {
             Ok::<_, Infallible>(self.answer(request, &connection.peer).await)
         });
         let outcome = {
+            let input = WatchedInput::new(&mut stream);
             let mut served = pin!(
                 hyper::server::conn::http1::Builder::new()
                     .timer(TokioTimer::new())
                     .header_read_timeout(api::limits::IDLE_MAX)
                     .max_buf_size(api::limits::HEAD_BYTES_MAX)
-                    .serve_connection(TokioIo::new(&mut stream), answer)
+                    .half_close(true)
+                    .serve_connection(TokioIo::new(&input), answer)
             );
-            tokio::select! { biased;
-                outcome = served.as_mut() => outcome,
-                () = connection.closing.notified() => {
-                    served.as_mut().graceful_shutdown();
-                    served.await
+            let mut has_input = true;
+            loop {
+                tokio::select! { biased;
+                    outcome = served.as_mut() => break outcome,
+                    () = connection.closing.notified() => served.as_mut().graceful_shutdown(),
+                    () = input.ended(), if has_input => {
+                        has_input = false;
+                        connection.peer.end_input();
+                    }
                 }
             }
         };
@@ -177,6 +186,23 @@ impl HttpServer {
         if !request.uri().path().starts_with("/v1/") {
             return without_token(&request.into_parts().0, self.health.as_ref()).await;
         }
+        let (mut origin, mut preflight) = (None, None);
+        if request.headers().contains_key(ORIGIN) {
+            let origins = self.ports.credentials.current().peek().origins.clone();
+            origin = origins.allowed(request.headers()).cloned();
+            preflight = origins.preflight(request.method(), request.headers());
+        }
+        let mut response = match preflight {
+            Some(response) => response,
+            None => self.answer_in_api(request, peer).await,
+        };
+        if let Some(origin) = origin {
+            api::share_with(origin, &mut response);
+        }
+        response
+    }
+
+    async fn answer_in_api(&self, request: Request<Incoming>, peer: &Arc<Peer>) -> Response {
         let mut response = match self.ports.api.routes() {
             Some(_) if !peer.is_admitted() && self.ports.is_out_of_descriptors() => {
                 api::unavailable(OUT_OF_DESCRIPTORS)
@@ -216,6 +242,7 @@ async fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
         _ => {
             let known =
                 "the console at /, /livez, /readyz, /metrics, and the routes in /v1/openapi.json";
+            let path = api::shown_path(&request.uri);
             plain(StatusCode::NOT_FOUND, format!("there is no {path}, but there are {known}\n"))
         }
     }

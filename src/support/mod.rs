@@ -1,8 +1,10 @@
 //! What all layers use besides each other: disks, clocks, certificates, metrics and reports.
 
 pub mod env;
+pub mod event_times;
 pub mod metrics;
 pub mod planted;
 pub mod reports;
 pub mod tls;
+pub mod trace_context;
 pub mod version;

@@ -22,7 +22,7 @@
 //!
 //! Source: CloudEvents 1.0.2: the specification, its JSON event format and its HTTP binding.
 
-mod attributes;
+pub(crate) mod attributes;
 mod data;
 mod http;
 mod json;

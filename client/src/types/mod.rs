@@ -10,7 +10,7 @@
 mod address;
 mod backoff;
 mod bridge;
-mod cloud_event;
+pub(crate) mod cloud_event;
 mod compat;
 mod dedup_key;
 mod delay;

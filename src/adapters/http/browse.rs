@@ -2,7 +2,7 @@
 
 pub(super) mod selection;
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -13,9 +13,10 @@ use self::selection::Selection;
 use super::event::{
     ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, body_base64, default_source,
 };
-use super::extract::{Json, Path, Query};
+use super::extract::{Json, Path, wants_stream};
 use super::pull::in_range;
-use super::{Api, ApiError, Caller, stream};
+use super::warning::Warnings;
+use super::{Api, ApiError, Caller, EventsCaller, stream};
 use crate::core::access::Need;
 use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
@@ -42,14 +43,18 @@ struct EventListing {
     /// The events for which the filter failed. They are not listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     filter_errors: Option<FilterErrors>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
 }
 
 /// List events, or follow them live
 ///
 /// A page ends with the event that brings it to 1 MiB. With `Accept: text/event-stream` the answer is a
 /// stream of server-sent events instead: each message has the sequence as `id` and an element of `events`
-/// as `data`. The event `gap` names sequences that are no longer retained, `filter_errors` counts failures
-/// of the filter, and `end` has the error that ends the stream.
+/// as `data`. The event `position` has the id to resume from, `gap` names sequences that are no longer
+/// retained, `filter_errors` counts failures of the filter, `warning` is an element of `warnings`, and `end`
+/// has the error that ends the stream. A stream's token may also be the parameter `access_token`.
 #[utoipa::path(
     get,
     path = "/v1/channels/{channel}/events",
@@ -72,15 +77,16 @@ struct EventListing {
     ))),
 )]
 async fn events(
-    caller: Caller,
+    EventsCaller(caller): EventsCaller,
     Path(channel): Path<Name>,
-    Query(parameters): Query<Vec<(String, String)>>,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     caller.require(Need::Data(Right::Consume, &channel)).await?;
-    let selection = Selection::parse(parameters)?;
-    if stream::is_wanted(&headers) {
-        return stream::open(caller, channel, selection, &headers).await;
+    let mut warnings = Warnings::default();
+    let selection = Selection::parse(&uri, &mut warnings)?;
+    if wants_stream(&headers) {
+        return stream::open(caller, channel, selection, warnings, &headers).await;
     }
     let max = selection.max.unwrap_or(EVENTS_DEFAULT.into());
     let mut query = EventQuery::default();
@@ -88,7 +94,7 @@ async fn events(
     query.from = selection.from.unwrap_or(Start::All);
     (query.types, query.filter) = (selection.types, selection.filter);
     let page = caller.admin().events(&channel, &query).await?.value;
-    Ok(Json(listing(page)).into_response())
+    Ok(Json(EventListing { warnings, ..listing(page) }).into_response())
 }
 
 /// One event, with the exact bytes of its body.
@@ -161,5 +167,6 @@ fn listing(page: EventPage) -> EventListing {
             .filter(|seq| *seq < next)
             .collect(),
         filter_errors: Some(page.filter_errors).filter(|errors| errors.count > 0),
+        warnings: Warnings::default(),
     }
 }

@@ -9,23 +9,33 @@ use axum::http::HeaderMap;
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::uri::Authority;
 
-use super::WithoutToken;
+use super::{AllowedOrigins, WithoutToken};
 use crate::types::{Code, Rejection};
 
 /// Checks a request that has no token.
-pub fn check(headers: &HeaderMap, serves: WithoutToken) -> Result<(), Rejection> {
+pub fn check(
+    headers: &HeaderMap,
+    serves: WithoutToken,
+    origins: &AllowedOrigins,
+) -> Result<(), Rejection> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let refuse = |message: String| {
-        Err(Rejection::new(Code::NotAllowed, message)
-            .hint("use the node's IP address or localhost, or give the node a client_token_file"))
+    let refuse = |message: String, hint: &str| {
+        let hint = format!("{hint}, or give the node a client_token_file");
+        Err(Rejection::new(Code::NotAllowed, message).hint(hint))
     };
     let host = text(HOST).unwrap_or_default();
     if serves != WithoutToken::Anybody && !host.is_empty() && !is_fixed(&host) {
-        return refuse(format!("a node without a token does not answer under the name {host:?}"));
+        return refuse(
+            format!("a node without a token does not answer under the name {host:?}"),
+            "use the node's IP address or localhost",
+        );
     }
     match text(ORIGIN) {
-        Some(origin) if !is_same_origin(&origin, &host) => {
-            refuse(format!("a node without a token takes no requests from the page {origin:?}"))
+        Some(origin) if !is_same_origin(&origin, &host) && origins.allowed(headers).is_none() => {
+            refuse(
+                format!("a node without a token takes no requests from the page {origin:?}"),
+                "add it to cors_allow, make a reverse proxy pass on the header Host",
+            )
         }
         _ => Ok(()),
     }
@@ -51,6 +61,7 @@ mod tests {
 
     #[test]
     fn only_programs_and_own_pages_pass() {
+        let origins = AllowedOrigins::parse(&["https://shop.example".into()]).unwrap();
         for (host, origin, serves, passes) in [
             ("127.0.0.1:7403", None, ThisMachine, true),
             ("LocalHost:7403", None, ThisMachine, true),
@@ -59,13 +70,15 @@ mod tests {
             ("127.0.0.1.example", Some("http://127.0.0.1.example"), ThisMachine, false),
             ("localhost:7403", Some("http://localhost:3000"), ThisMachine, false),
             ("localhost:7403", Some("null"), ThisMachine, false),
+            ("localhost:7403", Some("https://shop.example"), ThisMachine, true),
+            ("shop.example", Some("https://shop.example"), ThisMachine, false),
             ("events:7403", None, Anybody, true),
             ("events:7403", Some("https://page.example"), Anybody, false),
         ] {
             let mut headers = HeaderMap::new();
             headers.insert(HOST, host.parse().unwrap());
             headers.extend(origin.map(|origin| (ORIGIN, origin.parse().unwrap())));
-            assert_eq!(check(&headers, serves).is_ok(), passes, "{host} {origin:?}");
+            assert_eq!(check(&headers, serves, &origins).is_ok(), passes, "{host} {origin:?}");
         }
     }
 }

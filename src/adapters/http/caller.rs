@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::HeaderMap;
+use axum::http::Method;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use tokio::sync::watch;
 
 use super::accounts::Account;
-use super::{Api, ApiError, Authenticator, Peer, WithoutToken, browser, limits};
+use super::extract::wants_stream;
+use super::{Api, ApiError, Authenticator, Peer, WithoutToken, browser, limits, query, token};
 use crate::client::{AdminClient, AdminOptions};
 use crate::core::access::{Need, Principal};
 use crate::transport::Network;
@@ -28,7 +29,44 @@ pub struct Caller {
 impl FromRequestParts<Api> for Caller {
     type Rejection = ApiError;
 
+    /// Refuses a query unless the method is one that only reads.
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Caller, ApiError> {
+        let caller = Caller::admit(parts, token::bearer(parts), api).await?;
+        if !parts.method.is_safe() {
+            query::refuse_any(&parts.uri)?;
+        }
+        Ok(caller)
+    }
+}
+
+/// The caller of a route that changes nothing, whatever its method. It may send any query.
+pub struct ReadingCaller(pub Caller);
+
+impl FromRequestParts<Api> for ReadingCaller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<ReadingCaller, ApiError> {
+        Caller::admit(parts, token::bearer(parts), api).await.map(ReadingCaller)
+    }
+}
+
+/// The caller of a route for a channel's events. To publish or stream, it may have its token in the URL.
+pub struct EventsCaller(pub Caller);
+
+impl FromRequestParts<Api> for EventsCaller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<EventsCaller, ApiError> {
+        let token = match parts.method == Method::POST || wants_stream(&parts.headers) {
+            true => token::anywhere(parts),
+            false => token::bearer(parts),
+        };
+        Caller::admit(parts, token, api).await.map(EventsCaller)
+    }
+}
+
+impl Caller {
+    async fn admit(parts: &Parts, token: Option<String>, api: &Api) -> Result<Caller, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>().cloned();
         let peer = peer.ok_or_else(|| ApiError::malformed("the request has no connection"))?;
         let stopping = api.0.stopping.subscribe();
@@ -37,7 +75,7 @@ impl FromRequestParts<Api> for Caller {
         }
         let (options, log) = (api.options(), &api.options().log);
         let (principal, token) =
-            authenticate(&*options.authenticator, options.without_token, &parts.headers)
+            authenticate(&*options.authenticator, options.without_token, parts, token.as_deref())
                 .await
                 .inspect_err(|why| match why.code.retryable() || is_probe(parts, why) {
                     true => {}
@@ -49,9 +87,7 @@ impl FromRequestParts<Api> for Caller {
         let account = api.0.accounts.of(&principal, token);
         Ok(Caller { api: api.clone(), principal, account, peer, stopping })
     }
-}
 
-impl Caller {
     pub fn api(&self) -> &Api {
         &self.api
     }
@@ -90,12 +126,13 @@ impl Caller {
         AdminClient::over(self.api.options().network.clone(), options).knowing(Default::default())
     }
 
-    /// Completes when a poll or stream must end: the caller has lost its token or a right, or the node
-    /// stops.
+    /// Completes when a poll or stream must end: the caller has lost its token or a right, has closed
+    /// its sending side, or the node stops.
     pub async fn ended(&self) -> Rejection {
         let mut stopping = self.stopping.clone();
         tokio::select! { biased;
             reason = self.account.ended() => reason,
+            () = self.peer.input_ended() => hung_up(),
             _ = stopping.wait_for(|stopping| *stopping) => stopped(),
         }
     }
@@ -108,6 +145,12 @@ fn is_probe(request: &Parts, why: &Rejection) -> bool {
         && !request.headers.contains_key(AUTHORIZATION)
 }
 
+fn hung_up() -> Rejection {
+    Rejection::new(Code::BadRequest, "the client has closed its sending side").hint(
+        "keep it open during a pull or a stream: a closed one looks like a client that is gone",
+    )
+}
+
 fn stopped() -> Rejection {
     Rejection::new(Code::ShuttingDown, "this node is stopping").hint("use another node")
 }
@@ -116,9 +159,9 @@ fn stopped() -> Rejection {
 async fn authenticate<'a>(
     authenticator: &dyn Authenticator,
     without_token: WithoutToken,
-    headers: &'a HeaderMap,
+    request: &Parts,
+    token: Option<&'a str>,
 ) -> Result<(Principal, Option<(TokenDigest, &'a str)>), Rejection> {
-    let token = bearer(headers);
     let is_open = !authenticator.requires_token();
     if is_open && without_token == WithoutToken::Nobody {
         let message = "the HTTP API is off, because other machines can reach this port and the \
@@ -141,10 +184,14 @@ async fn authenticate<'a>(
             "a member cluster's token is for bridges only"
         }
         _ if is_open => {
-            return browser::check(headers, without_token).map(|()| (Principal::Root, None));
+            return browser::check(&request.headers, without_token, &authenticator.origins())
+                .map(|()| (Principal::Root, None));
         }
         Some(_) => "a wrong token was presented",
-        None if headers.contains_key(AUTHORIZATION) => {
+        None if token::anywhere(request).is_some() => {
+            "a token in the URL or in Basic credentials is only for publishing and streams"
+        }
+        None if request.headers.contains_key(AUTHORIZATION) => {
             "the Authorization header has no bearer token"
         }
         None => "no token was presented",
@@ -154,20 +201,13 @@ async fn authenticate<'a>(
     ))
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = std::str::from_utf8(headers.get(AUTHORIZATION)?.as_bytes()).ok()?;
-    let (scheme, token) = value.split_once(' ')?;
-    // `$(cat FILE)` keeps the byte order mark that some editors save.
-    let token = token.trim().trim_start_matches('\u{feff}');
-    scheme.eq_ignore_ascii_case("bearer").then_some(token)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::future::BoxFuture;
 
     use super::WithoutToken::{Nobody, ThisMachine};
     use super::*;
+    use crate::adapters::http::AllowedOrigins;
     use crate::core::access::unknown_user;
 
     /// A node without users, and with this client token.
@@ -190,6 +230,10 @@ mod tests {
             Box::pin(async { Err(unknown_user()) })
         }
 
+        fn origins(&self) -> AllowedOrigins {
+            AllowedOrigins::default()
+        }
+
         fn catch_up(&self) -> BoxFuture<'_, ()> {
             Box::pin(async {})
         }
@@ -208,9 +252,13 @@ mod tests {
             (Some("secret"), ThisMachine, Some("secret"), Some(Code::Unauthorized)),
             (Some("secret"), ThisMachine, None, Some(Code::Unauthorized)),
         ] {
-            let mut headers = HeaderMap::new();
-            headers.extend(header.map(|text| (AUTHORIZATION, text.as_bytes().try_into().unwrap())));
-            let outcome = authenticate(&Node(client_token), serves, &headers).await;
+            let (mut request, ()) = axum::http::Request::new(()).into_parts();
+            request
+                .headers
+                .extend(header.map(|text| (AUTHORIZATION, text.as_bytes().try_into().unwrap())));
+            let token = token::bearer(&request);
+            let outcome =
+                authenticate(&Node(client_token), serves, &request, token.as_deref()).await;
             assert_eq!(outcome.err().map(|why| why.code), refusal, "{client_token:?} {header:?}");
         }
     }

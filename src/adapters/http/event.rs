@@ -4,7 +4,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
+use utoipa::openapi::schema::{AdditionalProperties, SchemaType};
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::types::{ChannelId, CloudDefaults, ClusterId, EventBytes, Name, Seq};
 use crate::wire::DeadLetter;
@@ -43,10 +45,7 @@ pub fn body_base64(event: &EventBytes) -> String {
 }
 
 /// An event in the JSON format of CloudEvents 1.0.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(value_type = Object, example = json!({
-    "specversion": "1.0", "id": "A-1", "source": "/shop", "type": "order.placed", "data": {"total": 12}
-}))]
+#[derive(Debug, Serialize)]
 pub struct CloudEvent(Box<RawValue>);
 
 impl CloudEvent {
@@ -56,6 +55,22 @@ impl CloudEvent {
         CloudEvent(RawValue::from_string(cloud_event_json(event, seq, source)).unwrap_or_default())
     }
 }
+
+impl PartialSchema for CloudEvent {
+    fn schema() -> RefOr<Schema> {
+        let text = || ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
+        let event = ObjectBuilder::new()
+            .description(Some("A CloudEvent 1.0 in the JSON event format."))
+            .property("specversion", text().enum_values(Some(["1.0"])))
+            .required("specversion")
+            .property("data", ObjectBuilder::new().schema_type(SchemaType::AnyValue))
+            .additional_properties(Some(AdditionalProperties::FreeForm(true)));
+        let required = ["id", "source", "type"].into_iter();
+        required.fold(event, |event, name| event.property(name, text()).required(name)).into()
+    }
+}
+
+impl ToSchema for CloudEvent {}
 
 /// An event and its position in the channel.
 #[derive(Debug, Serialize, ToSchema)]

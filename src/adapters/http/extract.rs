@@ -1,19 +1,18 @@
 //! Extractors that keep to the limits, and refuse in the API's own JSON.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use axum::http::StatusCode;
+use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt;
-use hyper::body::Body as _;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout_at};
+use serde::{Deserialize, Serialize};
+use utoipa::IntoParams;
 
+use super::body::Body;
 use super::error::json_response;
-use super::{Api, ApiError, limits};
+use super::warning::Warnings;
+use super::{Api, ApiError, limits, query};
 
 /// The parameters in a request's path.
 pub struct Path<T>(pub T);
@@ -27,16 +26,37 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Path<T> {
     }
 }
 
-/// The parameters in a request's query.
-pub struct Query<T>(pub T);
+/// The parameters in the query of a route that reads, and warnings about those that it ignores.
+pub struct Query<T>(pub T, pub Warnings);
 
-impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
+impl<T: DeserializeOwned + IntoParams> FromRequestParts<Api> for Query<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> Result<Query<T>, ApiError> {
+        let known: Vec<String> = T::into_params(|| None).into_iter().map(|it| it.name).collect();
+        let mut warnings = Warnings::default();
+        for parameter in query::parameters(&parts.uri) {
+            match known.contains(&parameter.name) {
+                true => drop(parameter.value()?),
+                false => warnings.add(parameter.ignored(&known.join(", "))),
+            }
+        }
         let query = axum::extract::Query::try_from_uri(&parts.uri);
-        query.map(|query| Query(query.0)).map_err(|error| invalid("query", &error.body_text()))
+        query
+            .map(|query| Query(query.0, warnings))
+            .map_err(|error| invalid("query", &error.body_text()))
     }
+}
+
+/// The media type of server-sent events.
+pub const EVENT_STREAM: &str = "text/event-stream";
+
+/// Whether a request asks for a stream.
+pub fn wants_stream(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let mut types =
+        lists.flat_map(|list| list.split(',')).filter_map(|item| item.split(';').next());
+    types.any(|media_type| media_type.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 /// Words one of axum's refusals, which have the form `KIND: CAUSE`.
@@ -54,10 +74,18 @@ impl<T: DeserializeOwned> FromRequest<Api> for Json<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Json<T>, ApiError> {
-        let body = Body::read(request.into_body(), limits::JSON_BYTES_MAX, api).await?;
+        let (head, body) = request.into_parts();
+        let body = Body::read(&head.headers, body, limits::JSON_BYTES_MAX, api).await?;
         serde_json::from_slice(json_object(&body.bytes)?).map(Json).map_err(not_understood)
     }
 }
+
+/// The body of a route that changes something and has no options. It refuses any field by name.
+pub type NoOptions = Json<Option<NoFields>>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NoFields {}
 
 fn json_object(body: &[u8]) -> Result<&[u8], ApiError> {
     let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
@@ -82,71 +110,4 @@ impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
         json_response(StatusCode::OK, &self.0)
     }
-}
-
-/// The bytes of a request's body. They count towards [`limits::BODIES_BYTES_MAX`] until this is dropped.
-pub struct Body {
-    pub bytes: Bytes,
-    _room: Option<OwnedSemaphorePermit>,
-}
-
-impl Body {
-    /// Reads a body of at most `bytes_max`. One that announces more is refused unread.
-    pub async fn read(
-        mut body: axum::body::Body,
-        bytes_max: usize,
-        api: &Api,
-    ) -> Result<Body, ApiError> {
-        if body.size_hint().lower() > bytes_max as u64 {
-            return Err(too_large(bytes_max));
-        }
-        let (mut first, mut joined) = (Bytes::new(), BytesMut::new());
-        let mut room: Option<OwnedSemaphorePermit> = None;
-        let deadline = Instant::now() + limits::BODY_TIME_MAX;
-        while let Some(piece) = next_piece(&mut body, deadline).await? {
-            if first.len() + joined.len() + piece.len() > bytes_max {
-                return Err(too_large(bytes_max));
-            }
-            // Room is taken as bytes arrive, so that an announced length reserves nothing.
-            let more = api.0.body_bytes.clone().try_acquire_many_owned(piece.len() as u32);
-            let more = more.map_err(|_| no_room())?;
-            match &mut room {
-                Some(room) => {
-                    room.merge(more);
-                    joined.extend_from_slice(&std::mem::take(&mut first));
-                    joined.extend_from_slice(&piece);
-                }
-                None => (first, room) = (piece, Some(more)),
-            }
-        }
-        Ok(Body { bytes: if joined.is_empty() { first } else { joined.freeze() }, _room: room })
-    }
-}
-
-async fn next_piece(
-    body: &mut axum::body::Body,
-    deadline: Instant,
-) -> Result<Option<Bytes>, ApiError> {
-    if body.is_end_stream() {
-        return Ok(None);
-    }
-    match timeout_at(deadline.min(Instant::now() + limits::BODY_PAUSE_MAX), body.frame()).await {
-        Ok(None) => Ok(None),
-        // Only trailers are not data, and they come last.
-        Ok(Some(Ok(frame))) => Ok(frame.into_data().ok()),
-        Ok(Some(Err(error))) => Err(ApiError::malformed(format!("the body is cut off: {error}"))),
-        Err(_) => Err(ApiError::malformed("the body did not arrive in time")
-            .status(StatusCode::REQUEST_TIMEOUT)),
-    }
-}
-
-fn too_large(bytes_max: usize) -> ApiError {
-    ApiError::malformed(format!("the body is larger than the limit of {bytes_max} bytes"))
-        .status(StatusCode::PAYLOAD_TOO_LARGE)
-        .hint("send less in one request")
-}
-
-fn no_room() -> ApiError {
-    let message = format!("this node holds {} bytes of requests", limits::BODIES_BYTES_MAX);
-    ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, message).hint("try again")
 }

@@ -9,9 +9,10 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `caller`, `browser`, `peer` | who sends a request, and whether it is admitted |
+//! | `caller`, `token`, `browser`, `cors`, `peer` | who sends a request, and whether it is admitted |
 //! | `accounts` | the clients that the requests of one user share |
-//! | `extract`, `error`, `limits` | reading requests, and refusing them |
+//! | `extract`, `query`, `body`, `coding`, `limits` | reading requests |
+//! | `error`, `warning` | refusing them, and pointing out likely mistakes |
 //! | `publish`, `pull`, `settle`, `browse`, `stream`, `admin` | the routes |
 //! | `event`, `openapi` | events in answers; the OpenAPI document |
 //!
@@ -28,9 +29,12 @@
 
 mod accounts;
 mod admin;
+mod body;
 mod browse;
 mod browser;
 mod caller;
+mod coding;
+mod cors;
 mod error;
 mod event;
 mod extract;
@@ -40,8 +44,11 @@ mod openapi;
 mod peer;
 mod publish;
 mod pull;
+mod query;
 mod settle;
 mod stream;
+mod token;
+mod warning;
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -56,11 +63,13 @@ use tower_service::Service;
 use utoipa_axum::router::OpenApiRouter;
 
 use self::accounts::Accounts;
-use self::caller::Caller;
+use self::caller::{Caller, EventsCaller, ReadingCaller};
+pub use self::cors::{AllowedOrigins, share_with};
 pub use self::error::ApiError;
 pub(crate) use self::long_answer::in_pieces;
 pub use self::peer::Peer;
 use self::peer::Places;
+pub use self::query::shown_path;
 use crate::core::access::{AccessLog, Principal};
 use crate::support::env::OneAtATime;
 use crate::transport::Network;
@@ -79,6 +88,8 @@ pub trait Authenticator: Send + Sync + 'static {
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
     /// The owner of a token that this node does not know, according to the leader.
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>>;
+    /// The origins whose pages need no token where programs need none.
+    fn origins(&self) -> AllowedOrigins;
     /// Waits briefly until this node has applied the log entries that it has.
     fn catch_up(&self) -> BoxFuture<'_, ()>;
 }
@@ -120,6 +131,7 @@ struct Shared {
     accounts: Accounts,
     places: Places,
     long_answers: OneAtATime,
+    unpacking: OneAtATime,
     /// A permit for each byte of request bodies that may be in memory.
     body_bytes: Arc<Semaphore>,
     /// Turns true when the node stops. Each request in progress has a receiver.
@@ -153,6 +165,7 @@ impl Api {
             accounts: Accounts::new(options.clone()),
             places: Places::new(options.connections_max),
             long_answers: OneAtATime::default(),
+            unpacking: OneAtATime::default(),
             body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),
             stopping: watch::Sender::new(false),
             state: accounts::StateMap::default(),
@@ -212,12 +225,16 @@ pub fn unavailable(why: &str) -> Response {
 }
 
 async fn no_route(uri: Uri) -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no route {}", uri.path()))
-        .hint("/v1/openapi.json lists all routes")
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        "not_found",
+        format!("there is no route {}", shown_path(&uri)),
+    )
+    .hint("/v1/openapi.json lists all routes")
 }
 
 async fn wrong_method(method: Method, uri: Uri) -> ApiError {
-    let message = format!("{} does not take {method}", uri.path());
+    let message = format!("{} does not take {method}", shown_path(&uri));
     ApiError::malformed(message)
         .status(StatusCode::METHOD_NOT_ALLOWED)
         .hint("the header Allow lists the methods that it takes")

@@ -18,7 +18,8 @@ use crate::types::{Name, Side};
 const PATH: &str = "/v1/openapi.json";
 
 const DESCRIPTION: &str = "Publish, consume and administer over HTTP, at any node of a cluster. An \
-    empty body counts as `{}`, and an unknown field is refused. An event in an answer is a CloudEvent.";
+    empty body counts as `{}`, and an unknown field is refused, as is a query where a route changes or consumes \
+    something. An event in an answer is a CloudEvent.";
 
 const TAGS: &[(&str, &str)] = &[
     ("events", "Publish, pull, settle, browse and stream events."),
@@ -192,7 +193,8 @@ fn path_parameter(name: &str) -> Option<Value> {
 }
 
 /// Mends what utoipa makes of Rust: a schema for aliases of `u64`, signed formats for unsigned
-/// integers, and links in descriptions.
+/// integers, and links in descriptions. Also says that an object or a list without a stated content
+/// takes any, because generators of clients assume none.
 fn tidy(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(tidy),
@@ -200,6 +202,17 @@ fn tidy(value: &mut Value) {
             if fields.get("$ref").is_some_and(|name| name == "#/components/schemas/u64") {
                 fields.remove("$ref");
                 fields.extend(schema("u64").as_object().cloned().unwrap_or_else(Map::new));
+            }
+            let is_bare =
+                ["properties", "additionalProperties"].map(|key| fields.get(key)) == [None; 2];
+            match fields.get("type") {
+                Some(Value::String(kind)) if kind == "object" && is_bare => {
+                    fields.insert("additionalProperties".into(), true.into());
+                }
+                Some(Value::Array(kinds)) if kinds.contains(&"array".into()) => {
+                    fields.entry("items").or_insert(json!({}));
+                }
+                _ => {}
             }
             let is_unsigned = fields.get("minimum").is_some_and(Value::is_u64);
             if let Some(Value::String(format)) = fields.get_mut("format")

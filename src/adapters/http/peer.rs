@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::http::StatusCode;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use super::ApiError;
 use crate::core::access::Principal;
@@ -17,11 +17,12 @@ pub struct Peer {
     pub addr: String,
     place: OnceLock<Place>,
     admission: Notify,
+    input_ended: SetOnce<()>,
 }
 
 impl Peer {
     pub fn new(addr: String) -> Peer {
-        Peer { addr, place: OnceLock::new(), admission: Notify::new() }
+        Peer { addr, place: OnceLock::new(), admission: Notify::new(), input_ended: SetOnce::new() }
     }
 
     pub fn is_admitted(&self) -> bool {
@@ -33,6 +34,15 @@ impl Peer {
         if !self.is_admitted() {
             self.admission.notified().await;
         }
+    }
+
+    /// Notes that the client has closed its sending side, or the whole connection.
+    pub fn end_input(&self) {
+        let _ = self.input_ended.set(());
+    }
+
+    pub(super) async fn input_ended(&self) {
+        self.input_ended.wait().await;
     }
 
     pub(super) fn admit(&self, places: &Places, principal: &Principal) -> Result<(), ApiError> {

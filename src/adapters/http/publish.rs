@@ -3,13 +3,16 @@
 //! | file | job |
 //! |---|---|
 //! | `mode` | tells from the headers how the body is to be read |
-//! | `events`, `plain` | make the events of a request, and check all before any is published |
+//! | `options` | reads the query |
+//! | `events`, `plain`, `extensions` | make the events of a request, and check all before any is published |
 //! | `publishers` | the lanes that the requests of one account share |
 //! | `answer` | turns the outcome of each event into a status and a body |
 
 mod answer;
 mod events;
+mod extensions;
 mod mode;
+mod options;
 mod plain;
 mod publishers;
 
@@ -20,23 +23,33 @@ use utoipa_axum::routes;
 
 use self::answer::{PublishFailed, Published};
 use self::mode::Mode;
-use self::plain::Attributes;
-use super::extract::{Body, Path, Query};
-use super::{Api, ApiError, Caller, limits};
+use self::options::Attributes;
+use super::body::Body;
+use super::event::CloudEvent;
+use super::extract::Path;
+use super::warning::Warnings;
+use super::{Api, ApiError, Caller, EventsCaller, limits};
 use crate::core::access::Need;
 use crate::types::{Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
-    OpenApiRouter::new().routes(routes!(publish))
+    OpenApiRouter::new().routes(routes!(publish)).routes(routes!(publish_batch))
 }
 
-/// Publish events
+/// Any bytes.
+#[derive(utoipa::ToSchema)]
+#[schema(value_type = String, format = Binary)]
+struct AnyBytes(#[expect(dead_code, reason = "only the OpenAPI document has it")] Vec<u8>);
+
+/// Publish an event
 ///
-/// Takes a CloudEvent in binary mode (`ce-` headers) or structured mode, a batch of up to 1,000
-/// CloudEvents, or any other body as one event. The query applies only to such a plain body.
+/// Takes a CloudEvent in binary mode (`ce-` headers) or structured mode, or a body of any other media
+/// type as one event. Of the parameters, only `keep_headers` and `field.NAME=VALUE` apply to a
+/// CloudEvent; both add attributes. A batch in `application/cloudevents-batch+json` is taken too. The
+/// token may also be the parameter `access_token`, or the password of Basic credentials.
 ///
 /// A repeat of a CloudEvent's `source` and `id`, or of an `Idempotency-Key`, within the channel's
-/// `dedup_window` is not published again. A batch is checked whole before any of it is published.
+/// `dedup_window` is not published again.
 #[utoipa::path(
     post,
     path = "/v1/channels/{channel}/events",
@@ -44,17 +57,44 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
     operation_id = "publish",
     params(
         Attributes,
+        ("keep_headers" = Option<String>, Query, nullable = false, description =
+            "Headers that become attributes, separated by commas. `x-github-event` becomes `xgithubevent`."),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, min_length = 1,
             description = "The id of a plain body, or of a CloudEvent without `ce-id`."),
     ),
     request_body(content(
         (Object = "application/json", example = json!({"order": 17, "total": 99.5})),
-        (String = "text/plain", example = "paid"),
-        (events::CloudEventSchema = "application/cloudevents+json", example = json!(
+        (AnyBytes = "application/octet-stream"),
+        (CloudEvent = "application/cloudevents+json", example = json!(
             {"specversion": "1.0", "id": "17", "source": "/shop", "type": "order.paid", "data": {"total": 99.5}}
         )),
-        (Vec<events::CloudEventSchema> = "application/cloudevents-batch+json"),
     )),
+    responses(
+        (status = 200, body = Published,
+            description = "A majority has synced the event, unless the channel is best-effort."),
+        (status = 504, body = PublishFailed,
+            description = "The event may have been accepted. Repeat the request with the same id."),
+    ),
+)]
+async fn publish(
+    EventsCaller(caller): EventsCaller,
+    Path(channel): Path<Name>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    publish_as(None, caller, channel, request).await
+}
+
+// Generated clients cannot send a route objects and lists, so a batch has a route of its own.
+/// Publish a batch of CloudEvents
+///
+/// Up to 1,000, which are checked before any is published. A repeat of an event's `source` and `id`
+/// within the channel's `dedup_window` is not published again.
+#[utoipa::path(
+    post,
+    path = "/v1/channels/{channel}/events/batch",
+    tag = "events",
+    operation_id = "publish_batch",
+    request_body(content = Vec<CloudEvent>, content_type = "application/cloudevents-batch+json"),
     responses(
         (status = 200, body = Published,
             description = "A majority has synced every event, unless the channel is best-effort."),
@@ -64,24 +104,33 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
             description = "Events may have been accepted. Repeat the request with the same ids."),
     ),
 )]
-async fn publish(
-    caller: Caller,
+async fn publish_batch(
+    EventsCaller(caller): EventsCaller,
     Path(channel): Path<Name>,
-    Query(attributes): Query<Attributes>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    publish_as(Some(Mode::Batch), caller, channel, request).await
+}
+
+/// Without `mode`, the headers say how the body is read.
+async fn publish_as(
+    mode: Option<Mode>,
+    caller: Caller,
+    channel: Name,
     request: Request,
 ) -> Result<Response, ApiError> {
     caller.require(Need::Data(Right::Publish, &channel)).await?;
     let (head, body) = request.into_parts();
-    let mode = Mode::of(&head.headers)?;
+    let mode = mode.map_or_else(|| Mode::of(&head.headers), Ok)?;
     let event_bytes_max = caller.api().options().event_bytes_max;
     let body_bytes_max = match mode {
         Mode::Plain | Mode::Binary => event_bytes_max,
         Mode::Structured | Mode::Batch => limits::BODY_BYTES_MAX,
     };
     // The events replace the body in memory, so its room stays taken until they are answered.
-    let mut body = Body::read(body, body_bytes_max, caller.api()).await?;
-    let bytes = std::mem::take(&mut body.bytes);
-    let events = events::read(mode, (&head.headers, attributes, bytes), event_bytes_max)?;
+    let mut body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await?;
+    let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
+    let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
     let outcomes = publishers::publish(caller.account(), &channel, &events).await?;
-    Ok(answer::of(&events, outcomes))
+    Ok(answer::of(&events, outcomes, warnings))
 }

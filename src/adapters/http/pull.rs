@@ -15,8 +15,9 @@ use utoipa_axum::routes;
 use self::pool::{Consumer, PollKey, Pool, Turn};
 use self::proxies::KnownProxy;
 use self::waiting::Waiting;
-use super::event::{ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX};
+use super::event::{ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
 use super::extract::{Json, Path};
+use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, limits};
 use crate::client::{Delivery, LeaseTerms, SubscribeOptions};
 use crate::core::access::Need;
@@ -46,12 +47,17 @@ struct PullRequest {
     commit_lease: Option<bool>,
     /// The worker's name. An exclusive proxy needs it to tell its holder from those who stand by.
     consumer: Option<Name>,
+    /// Add the exact bytes of each event's body, as for checking its sender's signature. Default: false.
+    body_base64: Option<bool>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Pulled {
     /// Empty if no event could be delivered in time.
     deliveries: Vec<PulledEvent>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
 }
 
 /// An event that is leased to the caller until it is settled, or until its lease ends.
@@ -71,6 +77,9 @@ struct PulledEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter: Option<DeadLetter>,
     event: CloudEvent,
+    /// The exact bytes of the event's body, if the request asks for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body_base64: Option<String>,
 }
 
 /// Pull events from a proxy
@@ -97,11 +106,11 @@ async fn pull(
     terms.length_ms = lease_ms(request.lease_ms)?;
     let _waiting = Waiting::admit(&caller)?;
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    let poll =
-        Poll { caller: &caller, channel, proxy, worker: request.consumer, max, terms, until };
+    let (worker, with_body) = (request.consumer, request.body_base64.unwrap_or(false));
+    let poll = Poll { caller: &caller, channel, proxy, worker, max, with_body, terms, until };
     tokio::select! { biased;
         reason = caller.ended() => Err(reason.into()),
-        deliveries = poll.run() => Ok(Json(Pulled { deliveries: deliveries? })),
+        pulled = poll.run() => pulled.map(Json),
     }
 }
 
@@ -129,6 +138,7 @@ struct Poll<'a> {
     proxy: Name,
     worker: Option<Name>,
     max: u32,
+    with_body: bool,
     terms: LeaseTerms,
     until: Instant,
 }
@@ -137,14 +147,19 @@ struct Poll<'a> {
 const CHANGES_MAX: usize = 3;
 
 impl Poll<'_> {
-    async fn run(&self) -> Result<Vec<PulledEvent>, ApiError> {
+    async fn run(&self) -> Result<Pulled, ApiError> {
         let mut known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
         if known.exclusive && self.worker.is_none() {
             known = self.look_up().await?;
         }
         for _ in 0..CHANGES_MAX {
-            if let Some(events) = self.fetch(&known).await? {
-                return Ok(events);
+            if let Some(deliveries) = self.fetch(&known).await? {
+                let mut warnings = Warnings::default();
+                known
+                    .failing_filter
+                    .iter()
+                    .for_each(|warning| warnings.add(Warning::clone(warning)));
+                return Ok(Pulled { deliveries, warnings });
             }
             known = self.look_up().await?;
         }
@@ -176,7 +191,10 @@ impl Poll<'_> {
             turn.unsent = deliveries.iter().map(|delivery| delivery.seq).collect();
             return Ok(None);
         }
-        let events = deliveries.into_iter().map(|delivery| pulled(consumer, delivery)).collect();
+        let events = deliveries
+            .into_iter()
+            .map(|delivery| pulled(consumer, delivery, self.with_body))
+            .collect();
         let lease = self.terms.length_ms.map_or(known.ack_wait, Duration::from_millis);
         turn.finish(fencing.map(|fencing| (fencing, lease)));
         Ok(Some(events))
@@ -219,7 +237,7 @@ fn is_gone(code: Code) -> bool {
     matches!(code, Code::UnknownProxy | Code::UnknownChannel)
 }
 
-fn pulled(consumer: &Consumer, delivery: Delivery) -> PulledEvent {
+fn pulled(consumer: &Consumer, delivery: Delivery, with_body: bool) -> PulledEvent {
     let token = consumer.puller.token(&delivery).map(|token| token.to_string());
     PulledEvent {
         token: token.unwrap_or_default(),
@@ -228,6 +246,7 @@ fn pulled(consumer: &Consumer, delivery: Delivery) -> PulledEvent {
         maybe_redelivered: delivery.maybe_redelivered,
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
         event: CloudEvent::new(&delivery.event, delivery.seq, &consumer.source),
+        body_base64: with_body.then(|| body_base64(&delivery.event)),
         dead_letter: delivery.dead_letter.map(|letter| *letter),
     }
 }

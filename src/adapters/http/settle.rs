@@ -12,6 +12,7 @@ use utoipa_axum::routes;
 use super::extract::{Json, Path};
 use super::pull::pool::Pool;
 use super::pull::{in_range, lease_ms, proxies};
+use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, limits};
 use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
@@ -28,16 +29,20 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
 }
 
 /// The tokens of deliveries, by what is to become of them.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 struct SettleRequest {
     /// Processed: never delivered again.
+    #[serde(default)]
     ack: Vec<String>,
     /// Failed: delivered again after `delay_ms`.
+    #[serde(default)]
     nack: Vec<String>,
     /// Still being processed: the lease restarts, and lasts `lease_ms`.
+    #[serde(default)]
     touch: Vec<String>,
     /// Can never be processed: moved to the dead-letter channel with `reason`.
+    #[serde(default)]
     give_up: Vec<String>,
     #[schema(maximum = 3600000)]
     delay_ms: Option<u64>,
@@ -62,6 +67,9 @@ enum Action {
 struct Settled {
     /// One for each token: those of `ack`, `nack`, `touch` and `give_up`, in that order.
     results: Vec<TokenResult>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -101,7 +109,7 @@ async fn settle(
     Json(request): Json<SettleRequest>,
 ) -> Result<Json<Settled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
-    let lease = request.lease()?;
+    let (lease, warnings) = (request.lease()?, request.unused_options());
     let mut lists = request.into_lists()?;
     let mut known = proxies::recent(&caller, &channel, &proxy).await?;
     if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
@@ -129,7 +137,10 @@ async fn settle(
             lease.unwrap_or(known.ack_wait),
         );
     }
-    Ok(Json(Settled { results: lists.into_iter().flat_map(List::into_results).collect() }))
+    Ok(Json(Settled {
+        results: lists.into_iter().flat_map(List::into_results).collect(),
+        warnings,
+    }))
 }
 
 /// The refusals for the tokens of other proxies than `current`, as far as a seek has ended those.
@@ -146,6 +157,22 @@ async fn seeks(client: &Client, lists: &[List], current: ProxyId) -> BTreeMap<Pr
 impl SettleRequest {
     fn lease(&self) -> Result<Option<Duration>, ApiError> {
         Ok(lease_ms(self.lease_ms)?.map(Duration::from_millis))
+    }
+
+    /// Only warnings, because a worker may send the same options whichever lists are empty.
+    fn unused_options(&self) -> Warnings {
+        let mut warnings = Warnings::default();
+        for (option, is_given, list, tokens) in [
+            ("delay_ms", self.delay_ms.is_some(), "nack", &self.nack),
+            ("lease_ms", self.lease_ms.is_some(), "touch", &self.touch),
+            ("reason", self.reason.is_some(), "give_up", &self.give_up),
+        ] {
+            if is_given && tokens.is_empty() {
+                let hint = format!("it applies only to the tokens in {list}");
+                warnings.add(Warning::new(format!("{option} has no effect"), hint));
+            }
+        }
+        warnings
     }
 
     fn into_lists(self) -> Result<[List; 4], ApiError> {

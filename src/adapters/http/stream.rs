@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
-use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderName};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::json;
@@ -19,10 +19,12 @@ use super::accounts::ConsumerPlace;
 use super::browse::selection::Selection;
 use super::error::ErrorBody;
 use super::event::{CloudEvent, ListedEvent, default_source};
+use super::extract::EVENT_STREAM;
 use super::pull::waiting::Waiting;
+use super::warning::Warnings;
 use super::{ApiError, Caller, limits};
 use crate::client::{Delivery, SubscribeOptions, Subscriber};
-use crate::types::{Name, Rejection, Seq, SeqRange, Start};
+use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
@@ -34,21 +36,12 @@ const AHEAD_BYTES: u64 = 128 << 10;
 /// The time that a reader gets to take the reason for the end of its stream.
 const FAREWELL_MAX: Duration = Duration::from_millis(250);
 
-const MEDIA_TYPE: &str = "text/event-stream";
-
-/// Whether a request asks for a stream.
-pub fn is_wanted(headers: &HeaderMap) -> bool {
-    let lists = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let mut types =
-        lists.flat_map(|list| list.split(',')).filter_map(|item| item.split(';').next());
-    types.any(|media_type| media_type.trim().eq_ignore_ascii_case(MEDIA_TYPE))
-}
-
 /// Attaches a subscriber, so that a refusal still gets its status code, and then answers with the stream.
 pub async fn open(
     caller: Caller,
     channel: Name,
     selection: Selection,
+    warnings: Warnings,
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
     let seen = last_event_id(headers)?.or(match selection.from {
@@ -63,19 +56,21 @@ pub async fn open(
     };
     let id = subscriber.channel_id().unwrap_or_default();
     let source = default_source(caller.api().options().cluster, &channel, id);
-    let mut feed = Feed { subscriber, source, seen, left, filter_errors: 0 };
+    let mut feed = Feed { subscriber, channel_id: id, source, seen, left, filter_errors: 0 };
     // A task of its own, so that the stream ends on time even if its reader takes nothing.
     let (sender, mut receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let reason = tokio::select! { biased;
             reason = caller.ended() => Some(reason),
             () = sender.closed() => None,
-            sent = feed.send_all(&sender) => sent.err(),
+            sent = feed.send_all(&sender, warnings) => sent.err(),
         };
         drop((feed, place, waiting));
         if let Some(reason) = reason {
             let mut text = Text::default();
-            text.message(Some("end"), None, &ErrorBody { error: reason.into() });
+            // A reader resumes after the last id, and so would skip the first events of a new channel.
+            let id = (reason.code == Code::UnknownChannel).then_some(0);
+            text.message(Some("end"), id, &ErrorBody { error: reason.into() });
             let _ = sender.send_timeout(text.into_bytes(), FAREWELL_MAX).await;
         }
     });
@@ -84,7 +79,7 @@ pub async fn open(
     });
     // nginx would otherwise collect the messages.
     let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
-    let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store"), unbuffered];
+    let headers = [(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-store"), unbuffered];
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
@@ -124,6 +119,7 @@ async fn attach(
 /// Turns what a subscriber receives into messages.
 struct Feed {
     subscriber: Subscriber,
+    channel_id: ChannelId,
     /// The default `source` of the events.
     source: String,
     /// The position that the reader resumes after.
@@ -136,12 +132,23 @@ struct Feed {
 
 impl Feed {
     /// Runs until enough events are sent, the reader stalls, or the subscriber ends with an error.
-    async fn send_all(&mut self, sender: &mpsc::Sender<Bytes>) -> Result<(), Rejection> {
+    async fn send_all(
+        &mut self,
+        sender: &mpsc::Sender<Bytes>,
+        warnings: Warnings,
+    ) -> Result<(), Rejection> {
         let mut text = Text::default();
+        warnings.iter().for_each(|warning| text.message(Some("warning"), None, warning));
         self.keep_alive(&mut text);
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();
-            match timeout(KEEP_ALIVE_EVERY, self.subscriber.next_with_gaps()).await {
+            let received = timeout(KEEP_ALIVE_EVERY, self.subscriber.next_with_gaps()).await;
+            // After a failover the subscriber attaches by name.
+            if self.subscriber.channel_id().is_some_and(|id| id != self.channel_id) {
+                let message = "the channel was removed, and another has its name";
+                return Err(Rejection::new(Code::UnknownChannel, message).hint("read it from=all"));
+            }
+            match received {
                 Ok(received) => self.add(&mut text, received?),
                 Err(_) => self.keep_alive(&mut text),
             }
@@ -153,11 +160,15 @@ impl Feed {
         Ok(())
     }
 
-    /// Also tells the position if it has changed, so that a reader which has had no event yet can resume.
+    /// Tells the position if it has changed, so that a reader which has had no event yet can resume.
     fn keep_alive(&mut self, text: &mut Text) {
         let moved = self.subscriber.position().filter(|position| Some(*position) != self.seen);
         self.seen = moved.or(self.seen);
-        text.keep_alive(moved);
+        match moved {
+            // Libraries drop an id that comes without data, or hand it on as an empty message.
+            Some(seq) => text.message(Some("position"), moved, &json!({ "after": seq })),
+            None => text.keep_alive(),
+        }
     }
 
     /// Adds events and gaps in the order of their sequences.

@@ -14,6 +14,9 @@ pub struct NodeAdapters {
     /// Address to listen on for rpc:// clients [default: off].
     #[arg(long, value_name = "HOST:PORT")]
     pub rpc: Option<String>,
+    /// Origins whose web pages may use the HTTP API, separated by commas [default: none].
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
+    pub cors_allow: Vec<String>,
     /// Hosts and networks that webhooks may call, separated by commas [default: none].
     #[arg(long, value_delimiter = ',', value_name = "HOST|NETWORK")]
     pub webhook_allow: Vec<String>,

@@ -1,9 +1,10 @@
-//! Checks the settings of QUIC, RPC, webhooks and datagrams. The rule that a client port beyond
+//! Checks the settings of QUIC, RPC, CORS, webhooks and datagrams. The rule that a client port beyond
 //! loopback needs a token is in `check`.
 
 use super::Settings;
 use super::check::{Findings, check_token, is_remote};
 use crate::adapters::datagram::{AllowedSenders, Datagrams};
+use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{AllowList, Policy};
 use crate::support::tls::TlsMode;
 use crate::types::TokenDigest;
@@ -14,8 +15,21 @@ pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
                     (`aqueduct cert init` makes them), with a tls_mode other than \"off\"";
         findings.error("quic", text);
     }
+    check_origins(settings, findings);
     check_webhooks(settings, findings);
     check_datagrams(settings, findings);
+}
+
+fn check_origins(settings: &Settings, findings: &mut Findings) {
+    match AllowedOrigins::parse(&settings.cors_allow) {
+        Err(why) => findings.error("cors_allow", why),
+        Ok(origins) if origins.allows_any() && settings.config.client_token_file.is_none() => {
+            let text = "without a client token, \"*\" would let every web page administer this \
+                        cluster: name the origins, or set client_token_file";
+            findings.error("cors_allow", text);
+        }
+        Ok(_) => {}
+    }
 }
 
 fn check_webhooks(settings: &Settings, findings: &mut Findings) {
@@ -83,6 +97,8 @@ mod tests {
             ("quic=127.0.0.1:9 udp=127.0.0.1:9", Error, "udp", "taken by 'quic'"),
             ("http=0.0.0.0", Warn, "http", "the HTTP API is off"),
             ("http=0.0.0.0 insecure_bind=true", Warn, "http", "allowed by insecure_bind"),
+            ("cors_allow=shop.example", Error, "cors_allow", "https://shop.example.com"),
+            ("cors_allow=*", Error, "cors_allow", "set client_token_file"),
             ("webhook_allow=10.0.0.0/99", Error, "webhook_allow", "10.0.0.0/99"),
             ("webhook_ca_file=/nonexistent/ca.pem", Error, "webhook_ca_file", "ca.pem"),
             ("udp=127.0.0.1", Error, "udp_allow", "set udp_allow"),

@@ -17,6 +17,7 @@ const RELOADED: &[&str] = &[
     "client_token_also_file",
     "cluster_token_file",
     "cluster_token_also_file",
+    "cors_allow",
     "log",
     "metrics_proxies_max",
     "stay_if_overloaded",
@@ -83,6 +84,9 @@ pub struct Settings {
     /// Listen address for `rpc://` clients. Unset, there is no such listener.
     #[serde(with = "optional")]
     pub rpc: Option<String>,
+
+    /// The origins whose web pages may use the HTTP API, or `*` for all.
+    pub cors_allow: Vec<String>,
 
     /// The hosts and networks that webhooks may call. Empty, no webhook is called.
     pub webhook_allow: Vec<String>,

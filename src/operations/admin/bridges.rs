@@ -10,7 +10,6 @@ use super::rejections::unexpected_reply;
 use crate::adapters::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState, known_members};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::core::delivery::MachinePair;
-use crate::core::filter;
 use crate::core::machine::{Bridge, Command, Reply};
 use crate::support::env::Runtime;
 use crate::transport::Net;
@@ -41,7 +40,7 @@ impl<N: Net> AdminContext<N> {
                 "upgrade all nodes, and take protocol_version_max out of their configuration",
             ));
         }
-        spec.legs.iter().try_for_each(|leg| filter::check(&leg.types))?;
+        spec.legs.iter().try_for_each(|leg| self.check_filter_of(&leg.types))?;
         if spec.legs.iter().any(|leg| spec.qos.since().max(leg.types.since()) > 0) {
             self.replica().check_version(FILTERS_SINCE, "filters")?;
         }

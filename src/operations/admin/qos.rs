@@ -243,12 +243,14 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Checks that a filter, if there is one, is valid, and that every member can store it.
-    fn check_filter_of(&self, subscription: &Subscription) -> Result<(), Rejection> {
+    pub(super) fn check_filter_of(&self, subscription: &Subscription) -> Result<(), Rejection> {
         if subscription.filter().is_none() {
             return Ok(());
         }
         filter::check(subscription)?;
-        self.replica().check_version(FILTERS_SINCE, "filters")
+        let replica = self.replica();
+        replica.check_version(FILTERS_SINCE, "filters")?;
+        filter::check_versions(subscription, &|since, what| replica.check_version(since, what))
     }
 
     /// The state machine's name for a target.

@@ -260,6 +260,11 @@ fn is_domain(text: &str) -> bool {
     (1..=limits::TYPE_NAME_BYTES_MAX).contains(&text.len())
 }
 
+/// Whether CloudEvents or this mapping give the attribute `name` a meaning of its own.
+pub fn is_reserved_attribute(name: &str) -> bool {
+    name == DOMAIN || RESERVED.contains(&name) || IN_HEADER.contains(&name)
+}
+
 /// Whether a field can be written as an extension, and is read back as that field.
 fn is_extension(name: &str, value: &Value) -> bool {
     is_attribute_name(name)

@@ -17,6 +17,28 @@ const FORM_HEADER: &str = "aqdata";
 /// The media type of `data` that names none.
 const JSON: &str = "application/json";
 
+/// The endings of media types that are text, besides `text/*`.
+const TEXT_TYPES: [&str; 5] = ["/xml", "+xml", "/yaml", "+yaml", "/x-www-form-urlencoded"];
+/// Further ones, which were binary for release 92f3b9c7. So it has recorded [`Form::Text`] for them.
+const LATER_TEXT_TYPES: [&str; 16] = [
+    "ndjson",
+    "ldjson",
+    "jsonl",
+    "jsonlines",
+    "json-lines",
+    "json-seq",
+    "/javascript",
+    "/x-javascript",
+    "/ecmascript",
+    "/x-yaml",
+    "/toml",
+    "/sql",
+    "/graphql",
+    "/csv",
+    "/jwt",
+    "/logplex-1",
+];
+
 /// How data is written. The names are stored with events: they must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
@@ -111,7 +133,12 @@ pub(super) fn write(event: &Event) -> Written<'_> {
         else {
             return None;
         };
-        let (form, _) = *FORM_NAMES.iter().find(|(form, known)| known == name && *form != usual)?;
+        let (form, _) = *FORM_NAMES.iter().find(|(_, known)| known == name)?;
+        let was_binary = header_text(&event.header, CONTENT_TYPE)
+            .is_some_and(|media| ends_with_one_of(media, &LATER_TEXT_TYPES));
+        if form == usual && !(form == Form::Text && was_binary) {
+            return None;
+        }
         let data = in_form(event, form)?;
         Some(Written { data, implies_type: form == Form::ImpliedJson, form_entry: Some(at) })
     };
@@ -158,8 +185,12 @@ fn essence(media: &str) -> String {
 
 /// Whether a media type is `*/json` or `*/*+json`.
 fn is_json(media: &str) -> bool {
+    ends_with_one_of(media, &["/json", "+json"])
+}
+
+fn ends_with_one_of(media: &str, endings: &[&str]) -> bool {
     let essence = essence(media);
-    essence.ends_with("/json") || essence.ends_with("+json")
+    endings.iter().any(|ending| essence.ends_with(ending))
 }
 
 /// Whether a body of this media type is text that reads the same as UTF-8.
@@ -176,9 +207,9 @@ fn is_text(media: &str, body: &[u8]) -> bool {
             extends_ascii.iter().any(|family| other.starts_with(family)) && body.is_ascii()
         }
         None => {
-            let essence = essence(media);
-            let endings = ["/xml", "+xml", "/yaml", "+yaml", "/x-www-form-urlencoded"];
-            essence.starts_with("text/") || endings.iter().any(|end| essence.ends_with(end))
+            essence(media).starts_with("text/")
+                || ends_with_one_of(media, &TEXT_TYPES)
+                || ends_with_one_of(media, &LATER_TEXT_TYPES)
         }
     }
 }

@@ -18,11 +18,18 @@ const CONTENT_TYPE_HEADER: &str = "content-type";
 /// What the media types of the structured and the batch mode begin with.
 const FORMATS: &str = "application/cloudevents";
 const STRUCTURED: &str = "application/cloudevents+json; charset=utf-8";
+/// The attributes that tell events apart. A second encoding could make two of their values one.
+const KEYS: [&str; 3] = ["id", "source", "partitionkey"];
+const NOT_UTF_8: &str =
+    "is not UTF-8 text: percent-encode its UTF-8, as in M%C3%BCller, or use the structured mode";
 
 impl Event {
     /// Reads a CloudEvent in the binary mode of HTTP: the attributes are in the `ce-` headers and
     /// in `Content-Type`, and `body` is the data. Other headers are ignored, and so is the case of
     /// names. Every extension becomes a text, because headers have no types.
+    ///
+    /// A value that is not UTF-8 is read as Latin-1, which several SDKs send. It is refused in
+    /// `id`, `source` and `partitionkey`.
     pub fn from_binary_message<'a>(
         headers: impl IntoIterator<Item = (&'a str, &'a [u8])>,
         body: Bytes,
@@ -81,9 +88,8 @@ fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
 
 /// The name and the value of the attribute in a header, if it holds one.
 fn read_header(header: &str, value: &[u8]) -> Result<Option<(String, String)>, CloudEventError> {
-    let utf8 = |name: &str, bytes: Vec<u8>| {
-        String::from_utf8(bytes).map_err(|_| invalid(name, "is not UTF-8 text"))
-    };
+    let utf8 =
+        |name: &str, bytes: Vec<u8>| String::from_utf8(bytes).map_err(|_| invalid(name, NOT_UTF_8));
     if header.eq_ignore_ascii_case(CONTENT_TYPE_HEADER) && !value.is_empty() {
         return Ok(Some((CONTENT_TYPE.into(), utf8(CONTENT_TYPE, value.into())?)));
     }
@@ -94,7 +100,10 @@ fn read_header(header: &str, value: &[u8]) -> Result<Option<(String, String)>, C
         "data" => return Err(invalid(header, "is not allowed: the data is the body")),
         _ => {}
     }
-    let value = unquote(value).map_or(Cow::Borrowed(value), Cow::Owned);
+    let mut value = unquote(value).map_or(Cow::Borrowed(value), Cow::Owned);
+    if str::from_utf8(&value).is_err() && !KEYS.contains(&name.as_str()) {
+        value = value.iter().copied().map(char::from).collect::<String>().into_bytes().into();
+    }
     let text = utf8(&name, percent_decode(&value))?;
     // Several SDKs send a URI as it is. Its own escapes stay if it would be no URI without them.
     if text.len() < value.len() && !Header::is_valid_attribute(&name, &text) {

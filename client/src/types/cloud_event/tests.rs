@@ -359,3 +359,17 @@ fn an_id_that_equals_a_sequence_names_another_event() {
     assert_eq!(identity(&without_id, 9), ("/channel".into(), "9".into()));
     assert_eq!(identity(&with_id, 11), ("/channel/ids".into(), "9".into()));
 }
+
+#[test]
+fn lines_of_json_are_text_however_they_were_stored() {
+    let entry = |name: &str, text: &str| (name.to_string(), Value::Text(text.into()));
+    for media in ["application/x-ndjson", "application/jsonl", "application/json-seq"] {
+        let mut event = Event::of_body("{}\n{}\n");
+        event.header.variable.push(entry("datacontenttype", media));
+        let written = event.to_cloud_event(defaults());
+        assert_eq!(written["data"], "{}\n{}\n", "{media}");
+        // As release 92f3b9c7 has stored that CloudEvent.
+        event.header.variable.push(entry("aqdata", "text"));
+        assert_eq!(event.to_cloud_event(defaults()), written, "{media}");
+    }
+}

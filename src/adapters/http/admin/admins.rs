@@ -6,8 +6,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, other_qos, subscription};
-use super::{Admin, Reply, has_code, made, ok, repeated, split, with};
-use crate::adapters::http::extract::{Json, Path};
+use super::{Admin, Reply, has_code, made, ok, repeated, split, warned, with};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
 use crate::support::reports::filters_of;
@@ -94,8 +95,8 @@ struct AdminRequest {
 /// Create an admin, unless it exists with these settings
 #[utoipa::path(put, path = "/v1/channels/{channel}/admins/{side}/{admin}", tag = "admins",
     request_body = AdminRequest,
-    responses((status = 201, description = "It was created.", body = Answer<AdminView>),
-        (status = 200, description = "It was there like this.", body = Answer<AdminView>)))]
+    responses((status = 201, description = "It was created.", body = Answer<Warned<AdminView>>),
+        (status = 200, description = "It was there like this.", body = Answer<Warned<AdminView>>)))]
 async fn create_admin(
     caller: Caller,
     Path((channel, side, name)): Path<(Name, Side, Name)>,
@@ -103,18 +104,22 @@ async fn create_admin(
 ) -> Reply {
     let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(side.admin_level())?);
     let wanted = subscription(body.types, body.filter.as_deref());
+    let warnings = Warnings::of_filter(wanted.filter());
     match repeated(|| admin.create_admin_with(&channel, side, &name, &qos, &wanted)).await {
         Err(error) if has_code(&error, Code::AdminExists) => {}
         outcome => {
             let ((head, created), filter) = (split(outcome?), wanted.filter().map(String::from));
-            return made(true, &with(&head, AdminView { admin: created.admin, filter }));
+            return made(
+                true,
+                &with(&head, warnings.about(AdminView { admin: created.admin, filter })),
+            );
         }
     }
     let (existing, above) = find(&admin, &channel, side, &name).await?;
     let difference = other_qos(&qos, &[&existing.value.admin.qos, &above]);
     let Some(difference) = difference.or_else(|| other_subscription(wanted, &existing.value))
     else {
-        return ok(&existing);
+        return ok(&warned(existing, warnings));
     };
     let message = format!("{side} admin '{name}' exists with other settings: {difference}");
     let hint = "change it through its routes `qos`, `types` and `filter`, or remove it first";
@@ -138,6 +143,7 @@ fn other_subscription(asked: Subscription, has: &AdminView) -> Option<String> {
 async fn remove_admin(
     caller: Caller,
     Path((channel, side, name)): Path<(Name, Side, Name)>,
+    _: NoOptions,
 ) -> Reply {
     ok(&caller.admin().remove_admin(&channel, side, &name).await?)
 }

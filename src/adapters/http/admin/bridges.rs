@@ -9,7 +9,8 @@ use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
 use super::{Admin, Reply, made, ok, split, with};
-use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::support::reports::if_supported;
@@ -117,7 +118,7 @@ impl LegRequest {
 
 /// Define a bridge to another cluster
 #[utoipa::path(post, path = "/v1/bridges", tag = "bridges", request_body = BridgeRequest,
-    responses((status = 201, description = "It was defined.", body = Answer<BridgeView>)))]
+    responses((status = 201, description = "It was defined.", body = Answer<Warned<BridgeView>>)))]
 async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
     let servers = body.servers.iter().map(|server| parse::server(server, CLIENT_PORT));
     let servers = servers.collect::<Result<_, _>>();
@@ -133,27 +134,29 @@ async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
     };
     let (head, bridge) = split(caller.admin().define_bridge(&body.name, &spec).await?);
     let filters = spec.legs.iter().map(|leg| LegFilter::new(&body.name, leg)).collect();
-    made(true, &with(&head, BridgeView { bridge, filters }))
+    let mut warnings = Warnings::default();
+    spec.legs.iter().for_each(|leg| warnings.check_filter(leg.types.filter()));
+    made(true, &with(&head, warnings.about(BridgeView { bridge, filters })))
 }
 
 /// Remove a bridge and its proxies
 #[utoipa::path(delete, path = "/v1/bridges/{bridge}", tag = "bridges",
     responses((status = 200, description = "What is left at the peer.", body = Answer<BridgeRemoved>)))]
-async fn remove_bridge(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn remove_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().remove_bridge(&name).await?)
 }
 
 /// Stop a bridge; events wait at their source
 #[utoipa::path(post, path = "/v1/bridges/{bridge}/pause", tag = "bridges",
     responses((status = 200, description = "The bridge.", body = Answer<BridgeReport>)))]
-async fn pause_bridge(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn pause_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().change_bridge(&name, BridgeChange::Pause).await?)
 }
 
 /// Let a paused bridge continue
 #[utoipa::path(post, path = "/v1/bridges/{bridge}/resume", tag = "bridges",
     responses((status = 200, description = "The bridge.", body = Answer<BridgeReport>)))]
-async fn resume_bridge(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn resume_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().change_bridge(&name, BridgeChange::Resume).await?)
 }
 
@@ -162,6 +165,6 @@ async fn resume_bridge(caller: Caller, Path(name): Path<Name>) -> Reply {
 /// For use after one of them was restored from a backup or created again.
 #[utoipa::path(post, path = "/v1/bridges/{bridge}/reseed", tag = "bridges",
     responses((status = 200, description = "The bridge.", body = Answer<BridgeReport>)))]
-async fn reseed_bridge(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn reseed_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().change_bridge(&name, BridgeChange::Reseed).await?)
 }

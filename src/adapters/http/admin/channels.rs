@@ -6,8 +6,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, other_qos};
-use super::{Reply, has_code, listing, made, ok, repeated, split, with};
-use crate::adapters::http::extract::{Json, Path, Query};
+use super::{Reply, has_code, listing, made, ok, repeated, split, warned, with};
+use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
+use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, Caller};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
@@ -68,7 +69,7 @@ async fn create_channel(
 /// Remove a channel with all its events and proxies
 #[utoipa::path(delete, path = "/v1/channels/{channel}", tag = "channels",
     responses((status = 200, description = "Its last report.", body = Answer<ChannelReport>)))]
-async fn remove_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
+async fn remove_channel(caller: Caller, Path(channel): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().remove_channel(&channel).await?)
 }
 
@@ -103,7 +104,6 @@ async fn list_lanes(caller: Caller, Path(channel): Path<Name>) -> Reply {
 }
 
 #[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct ExplainQuery {
     /// The event. Without it, the answer says why each proxy is idle or behind.
@@ -114,11 +114,12 @@ struct ExplainQuery {
 
 /// Say what became of an event at each proxy
 #[utoipa::path(get, path = "/v1/channels/{channel}/explain", tag = "channels", params(ExplainQuery),
-    responses((status = 200, description = "States and reasons.", body = Answer<ExplainReport>)))]
+    responses((status = 200, description = "States and reasons.", body = Answer<Warned<ExplainReport>>)))]
 async fn explain(
     caller: Caller,
     Path(channel): Path<Name>,
-    Query(query): Query<ExplainQuery>,
+    Query(query, warnings): Query<ExplainQuery>,
 ) -> Reply {
-    listing(&caller, caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?).await
+    let report = caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?;
+    listing(&caller, warned(report, warnings)).await
 }

@@ -5,9 +5,10 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, has_code, listing, not_found_if, ok};
-use crate::adapters::http::extract::{Json, Path, Query};
-use crate::adapters::http::{Api, ApiError, Caller};
+use super::{Reply, has_code, listing, not_found_if, ok, warned};
+use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
+use crate::adapters::http::warning::Warned;
+use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
     Answer, Audit, ClusterInfo, Members, NodeReport, StatusReport, Transferred,
@@ -26,7 +27,6 @@ pub fn routes() -> OpenApiRouter<Api> {
 }
 
 #[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct StatusQuery {
     /// Answer from this node's own state, which works without a leader.
@@ -36,11 +36,11 @@ struct StatusQuery {
 
 /// Report all nodes, channels and bridges
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", params(StatusQuery),
-    responses((status = 200, description = "The status.", body = Answer<StatusReport>)))]
-async fn get_status(caller: Caller, Query(query): Query<StatusQuery>) -> Reply {
+    responses((status = 200, description = "The status.", body = Answer<Warned<StatusReport>>)))]
+async fn get_status(caller: Caller, Query(query, warnings): Query<StatusQuery>) -> Reply {
     let stale = query.stale.as_deref().map_or(Ok(false), parse::flag);
     let stale = stale.map_err(|why| ApiError::malformed(format!("stale: {why}")))?;
-    listing(&caller, caller.admin().status_report(stale).await?).await
+    listing(&caller, warned(caller.admin().status_report(stale).await?, warnings)).await
 }
 
 /// Report the node that answers
@@ -62,7 +62,7 @@ async fn get_cluster(caller: Caller) -> Reply {
 /// Commits a checkpoint. The status is 200 even if the nodes differ: look at `equal`.
 #[utoipa::path(post, path = "/v1/audit", tag = "cluster",
     responses((status = 200, description = "The result of each node.", body = Answer<Audit>)))]
-async fn audit(caller: Caller) -> Reply {
+async fn audit(ReadingCaller(caller): ReadingCaller) -> Reply {
     ok(&caller.admin().audit().await?)
 }
 
@@ -76,7 +76,7 @@ async fn list_members(caller: Caller) -> Reply {
 /// Remove a member for good
 #[utoipa::path(delete, path = "/v1/members/{node}", tag = "cluster",
     responses((status = 200, description = "The remaining members.", body = Answer<Members>)))]
-async fn remove_member(caller: Caller, Path(node): Path<NodeId>) -> Reply {
+async fn remove_member(caller: Caller, Path(node): Path<NodeId>, _: NoOptions) -> Reply {
     let admin = caller.admin();
     match admin.remove(node).await {
         Err(error) if has_code(&error, Code::MembershipRefused) => {
@@ -94,7 +94,7 @@ async fn remove_member(caller: Caller, Path(node): Path<NodeId>) -> Reply {
 /// Behind a load balancer that is any node: remove a member by its id instead.
 #[utoipa::path(post, path = "/v1/node/leave", tag = "cluster",
     responses((status = 200, description = "The remaining members.", body = Answer<Members>)))]
-async fn leave(caller: Caller) -> Reply {
+async fn leave(caller: Caller, _: NoOptions) -> Reply {
     ok(&caller.admin().leave().await?)
 }
 

@@ -10,6 +10,7 @@ use utoipa_axum::routes;
 use super::{Admin, Reply, not_found_if, ok, split, with};
 use crate::adapters::http::event::{CloudEvent, body_base64, default_source};
 use crate::adapters::http::extract::{Json, Path, Query};
+use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::types::limits::{
@@ -30,7 +31,6 @@ pub fn routes() -> OpenApiRouter<Api> {
 }
 
 #[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct PageQuery {
     /// The first sequence. By default the oldest.
@@ -52,11 +52,11 @@ struct DeadLetterPage {
 /// List the dead letters of a channel, without their events
 #[utoipa::path(get, path = "/v1/channels/{channel}/dead-letters", tag = "dead letters",
     params(PageQuery),
-    responses((status = 200, description = "One page.", body = Answer<DeadLetterPage>)))]
+    responses((status = 200, description = "One page.", body = Answer<Warned<DeadLetterPage>>)))]
 async fn list_dead_letters(
     caller: Caller,
     Path(channel): Path<Name>,
-    Query(query): Query<PageQuery>,
+    Query(query, warnings): Query<PageQuery>,
 ) -> Reply {
     let (from, max) = (query.from.unwrap_or(0), query.max.unwrap_or(PAGE).min(PAGE_MAX));
     if max == 0 {
@@ -64,7 +64,7 @@ async fn list_dead_letters(
     }
     let (head, list) = split(caller.admin().dead_letters(&channel, from, max as u32).await?);
     let next = list.letters.get(max as usize - 1).map(|last| last.seq + 1);
-    ok(&with(&head, DeadLetterPage { list, next }))
+    ok(&with(&head, warnings.about(DeadLetterPage { list, next })))
 }
 
 /// A dead letter with its event.

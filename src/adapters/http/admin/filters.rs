@@ -6,10 +6,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::target::{ADMIN, Named, PROXY, below};
-use super::{Reply, listing, ok};
-use crate::adapters::http::extract::{Json, Path};
-use crate::adapters::http::{Api, Caller};
-use crate::core::filter::{Filter, ParseError};
+use super::{Reply, listing, ok, warned};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warning, Warnings};
+use crate::adapters::http::{Api, Caller, ReadingCaller};
+use crate::core::filter::Filter;
 use crate::types::{Name, TypePattern};
 use crate::wire::admin::{Answer, ChannelFilters, FilterChanged, Subscribed};
 
@@ -40,19 +41,20 @@ struct FilterRequest {
 ///
 /// On the consumer side, the new filter applies to every pending event that is not in flight.
 #[utoipa::path(put, path = "/filter", tag = "filters", request_body = FilterRequest,
-    responses((status = 200, description = "The change.", body = Answer<FilterChanged>)))]
+    responses((status = 200, description = "The change.", body = Answer<Warned<FilterChanged>>)))]
 async fn set_target_filter(
     caller: Caller,
     Named(target): Named,
     Json(body): Json<FilterRequest>,
 ) -> Reply {
-    ok(&caller.admin().set_filter(&target, Some(&body.filter)).await?)
+    let filter = Some(body.filter.as_str());
+    ok(&warned(caller.admin().set_filter(&target, filter).await?, Warnings::of_filter(filter)))
 }
 
 /// Remove the target's filter
 #[utoipa::path(delete, path = "/filter", tag = "filters",
     responses((status = 200, description = "The change.", body = Answer<FilterChanged>)))]
-async fn clear_target_filter(caller: Caller, Named(target): Named) -> Reply {
+async fn clear_target_filter(caller: Caller, Named(target): Named, _: NoOptions) -> Reply {
     ok(&caller.admin().set_filter(&target, None).await?)
 }
 
@@ -61,24 +63,9 @@ async fn clear_target_filter(caller: Caller, Named(target): Named) -> Reply {
 struct FilterCheck {
     valid: bool,
     /// Why it would be refused.
-    error: Option<FilterRemark>,
+    error: Option<Warning>,
     /// The places where a valid expression probably does not mean what its author thinks.
-    warnings: Vec<FilterRemark>,
-}
-
-/// An error or a warning about a place in an expression.
-#[derive(Serialize, ToSchema)]
-struct FilterRemark {
-    /// The cause, with its position.
-    message: String,
-    /// What to write instead.
-    hint: String,
-    /// Two lines for a font of fixed width: the expression, and carets under the place.
-    pointer: String,
-}
-
-fn remark(error: &ParseError) -> FilterRemark {
-    FilterRemark { message: error.to_string(), hint: error.hint().into(), pointer: error.pointer() }
+    warnings: Vec<Warning>,
 }
 
 /// Check an expression for errors and likely mistakes
@@ -86,10 +73,10 @@ fn remark(error: &ParseError) -> FilterRemark {
 /// To see which events pass it, browse a channel with the parameter `filter`.
 #[utoipa::path(post, path = "/v1/filters/check", tag = "filters", request_body = FilterRequest,
     responses((status = 200, description = "The error or the warnings.", body = FilterCheck)))]
-async fn check_filter(_: Caller, Json(body): Json<FilterRequest>) -> Reply {
+async fn check_filter(_: ReadingCaller, Json(body): Json<FilterRequest>) -> Reply {
     let (error, warnings) = match body.filter.parse::<Filter>() {
-        Ok(filter) => (None, filter.warnings().iter().map(remark).collect()),
-        Err(error) => (Some(remark(&error)), Vec::new()),
+        Ok(filter) => (None, filter.warnings().iter().map(Warning::from).collect()),
+        Err(error) => (Some(Warning::from(&error)), Vec::new()),
     };
     ok(&FilterCheck { valid: error.is_none(), error, warnings })
 }

@@ -4,7 +4,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Reply, not_found_if, ok, uncached};
-use crate::adapters::http::extract::Path;
+use crate::adapters::http::extract::{NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::types::{Code, Name};
@@ -43,14 +43,14 @@ async fn list_hosts(caller: Caller) -> Reply {
 /// Give a host the weight 0 until it is resumed
 #[utoipa::path(post, path = "/v1/hosts/{host}/drain", tag = "hosts",
     responses((status = 200, description = "The host.", body = Answer<HostEntry>)))]
-async fn drain_host(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn drain_host(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     host(caller.admin().drain_host(&name).await)
 }
 
 /// End the drain of a host
 #[utoipa::path(post, path = "/v1/hosts/{host}/resume", tag = "hosts",
     responses((status = 200, description = "The host.", body = Answer<HostEntry>)))]
-async fn resume_host(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn resume_host(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     host(caller.admin().resume_host(&name).await)
 }
 
@@ -59,7 +59,7 @@ async fn resume_host(caller: Caller, Path(name): Path<Name>) -> Reply {
 /// If its agent still runs, it joins again.
 #[utoipa::path(delete, path = "/v1/hosts/{host}", tag = "hosts",
     responses((status = 200, description = "Its last entry.", body = Answer<HostEntry>)))]
-async fn forget_host(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn forget_host(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     host(caller.admin().forget_host(&name).await)
 }
 

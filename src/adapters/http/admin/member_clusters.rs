@@ -9,7 +9,7 @@ use utoipa_axum::routes;
 
 use super::users::present;
 use super::{Reply, made, ok, uncached, with};
-use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
@@ -97,13 +97,13 @@ async fn change_cluster(
 /// Remove a member cluster, and revoke its token
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}", tag = "bridges",
     responses((status = 200, description = "The other clusters.", body = Answer<ClusterList>)))]
-async fn remove_cluster(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn remove_cluster(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().remove_cluster(&name).await?)
 }
 
 /// Bind a member cluster's token to the next cluster that presents it
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/reseed", tag = "bridges",
     responses((status = 200, description = "All clusters.", body = Answer<ClusterList>)))]
-async fn reseed_cluster(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn reseed_cluster(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().reseed_cluster(&name).await?)
 }

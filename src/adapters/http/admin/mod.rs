@@ -30,6 +30,7 @@ use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 
 use super::error::json_response;
+use super::warning::{Warned, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
@@ -88,6 +89,12 @@ fn split<T>(answer: Answer<T>) -> (Answer<()>, T) {
 fn with<T, U>(answer: &Answer<T>, value: U) -> Answer<U> {
     let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, .. } = *answer;
     Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value }
+}
+
+/// `answer` with the warnings about its request.
+fn warned<T>(answer: Answer<T>, warnings: Warnings) -> Answer<Warned<T>> {
+    let (head, value) = split(answer);
+    with(&head, warnings.about(value))
 }
 
 /// Repeats a change once if its answer was lost with a leader. Only for changes that set a state.

@@ -5,9 +5,10 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, ok};
+use super::{Reply, ok, warned};
 use crate::adapters::http::extract::Query;
 use crate::adapters::http::pull::in_range;
+use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::types::parse;
 use crate::wire::admin::{
@@ -19,7 +20,6 @@ pub fn routes() -> OpenApiRouter<Api> {
 }
 
 #[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct PageQuery {
     /// Only channels whose name contains this text, in either case.
@@ -41,8 +41,8 @@ struct PageQuery {
 ///
 /// The differences of `accepted` and `acked` between two answers give rates.
 #[utoipa::path(get, path = "/v1/overview", tag = "channels", params(PageQuery),
-    responses((status = 200, description = "The totals and the page.", body = Answer<Overview>)))]
-async fn get_overview(caller: Caller, Query(page): Query<PageQuery>) -> Reply {
+    responses((status = 200, description = "The totals and the page.", body = Answer<Warned<Overview>>)))]
+async fn get_overview(caller: Caller, Query(page, warnings): Query<PageQuery>) -> Reply {
     let mut query = OverviewQuery::default();
     query.search = page.search.unwrap_or_default();
     query.order = page.order.unwrap_or(query.order);
@@ -50,7 +50,7 @@ async fn get_overview(caller: Caller, Query(page): Query<PageQuery>) -> Reply {
     query.max = in_range("max", page.max.unwrap_or(query.max), 0, OVERVIEW_CHANNELS_MAX)?;
     let stale = page.stale.as_deref().map_or(Ok(false), parse::flag);
     query.stale = stale.map_err(|why| ApiError::malformed(format!("stale: {why}")))?;
-    ok(&caller.admin().overview(&query).await?)
+    ok(&warned(caller.admin().overview(&query).await?, warnings))
 }
 
 /// Report all nodes with their HTTP addresses, even while there is no leader

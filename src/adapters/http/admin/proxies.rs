@@ -9,8 +9,9 @@ use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
 use super::webhooks::WebhookInput;
-use super::{Admin, Reply, listing, made, ok, split, uncached, with};
-use crate::adapters::http::extract::{Json, Path};
+use super::{Admin, Reply, listing, made, ok, split, uncached, warned, with};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, Caller};
 use crate::client::AdminError;
 use crate::support::reports::{FilterFields, filters_of, if_supported, state_text};
@@ -142,8 +143,8 @@ struct ProxyReady {
 /// and a host that the setting `webhook_allow` lists.
 #[utoipa::path(put, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
     request_body = ProxyRequest,
-    responses((status = 201, description = "It was created.", body = Answer<ProxyReady>),
-        (status = 200, description = "It was there like this.", body = Answer<ProxyReady>)))]
+    responses((status = 201, description = "It was created.", body = Answer<Warned<ProxyReady>>),
+        (status = 200, description = "It was there like this.", body = Answer<Warned<ProxyReady>>)))]
 async fn create_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
@@ -157,6 +158,8 @@ async fn create_proxy(
         types: subscription(body.types, body.filter.as_deref()),
     };
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
+    let mut warnings = Warnings::of_filter(filter.as_deref());
+    warnings.check_start(spec.start);
     let (answer, webhook, secret) = match body.webhook {
         None => (admin.create_proxy(&channel, &spec).await?, None, None),
         Some(WebhookInput(webhook)) => {
@@ -172,13 +175,18 @@ async fn create_proxy(
     let filters = filters_of(&admin, &channel).await.ok();
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
-    uncached(made(proxy.created, &with(&head, ProxyReady { proxy, filters, webhook, secret })))
+    let (is_new, ready) = (proxy.created, ProxyReady { proxy, filters, webhook, secret });
+    uncached(made(is_new, &with(&head, warnings.about(ready))))
 }
 
 /// Remove a durable proxy; its pending events are no longer kept for it
 #[utoipa::path(delete, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
     responses((status = 200, description = "The channel without it.", body = Answer<ChannelReport>)))]
-async fn remove_proxy(caller: Caller, Path((channel, name)): Path<(Name, Name)>) -> Reply {
+async fn remove_proxy(
+    caller: Caller,
+    Path((channel, name)): Path<(Name, Name)>,
+    _: NoOptions,
+) -> Reply {
     ok(&caller.admin().remove_proxy(&channel, &name).await?)
 }
 
@@ -192,13 +200,14 @@ struct PurgeRequest {
 /// Settle a proxy's pending events as `skipped`
 #[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/purge", tag = "proxies",
     request_body = PurgeRequest,
-    responses((status = 200, description = "What was purged.", body = Answer<Purged>)))]
+    responses((status = 200, description = "What was purged.", body = Answer<Warned<Purged>>)))]
 async fn purge_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<PurgeRequest>,
 ) -> Reply {
-    ok(&caller.admin().purge(&channel, &name, body.filter.as_deref()).await?)
+    let filter = body.filter.as_deref();
+    ok(&warned(caller.admin().purge(&channel, &name, filter).await?, Warnings::of_filter(filter)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -213,11 +222,13 @@ struct SeekRequest {
 /// Every retained event from the position on is pending, in a new ledger.
 #[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/seek", tag = "proxies",
     request_body = SeekRequest,
-    responses((status = 200, description = "The proxy before and after.", body = Answer<ProxyMoved>)))]
+    responses((status = 200, description = "The proxy before and after.", body = Answer<Warned<ProxyMoved>>)))]
 async fn seek_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<SeekRequest>,
 ) -> Reply {
-    ok(&caller.admin().seek(&channel, &name, body.from.0).await?)
+    let mut warnings = Warnings::default();
+    warnings.check_start(body.from.0);
+    ok(&warned(caller.admin().seek(&channel, &name, body.from.0).await?, warnings))
 }

@@ -8,8 +8,8 @@ use utoipa_axum::routes;
 use super::input::QosInput;
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
 use super::{Reply, ok, repeated, split, with};
-use crate::adapters::http::extract::Json;
-use crate::adapters::http::{Api, Caller};
+use crate::adapters::http::extract::{Json, NoOptions};
+use crate::adapters::http::{Api, Caller, ReadingCaller};
 use crate::support::reports::{PropertyDefinition, PropertyList};
 use crate::types::{Level, QosKey, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
@@ -74,7 +74,7 @@ struct QosCheck {
     request_body(content = QosInput, example = json!({"ack_wait": "soon"})),
     responses((status = 200, description = "The faults, if any.", body = Answer<QosCheck>)))]
 async fn validate_target_qos(
-    caller: Caller,
+    ReadingCaller(caller): ReadingCaller,
     Named(target): Named,
     Json(body): Json<QosInput>,
 ) -> Reply {
@@ -90,14 +90,14 @@ async fn validate_target_qos(
 /// suspends all its proxies or lanes.
 #[utoipa::path(post, path = "/suspend", tag = "qos",
     responses((status = 200, description = "It is suspended.", body = Answer<Suspension>)))]
-async fn suspend_target(caller: Caller, Named(target): Named) -> Reply {
+async fn suspend_target(caller: Caller, Named(target): Named, _: NoOptions) -> Reply {
     set_suspended(caller, target, true).await
 }
 
 /// Resume the target
 #[utoipa::path(post, path = "/resume", tag = "qos",
     responses((status = 200, description = "It is not suspended.", body = Answer<Suspension>)))]
-async fn resume_target(caller: Caller, Named(target): Named) -> Reply {
+async fn resume_target(caller: Caller, Named(target): Named, _: NoOptions) -> Reply {
     set_suspended(caller, target, false).await
 }
 

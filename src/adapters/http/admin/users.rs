@@ -9,7 +9,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Reply, listing, made, not_found_if, ok, split, uncached, with};
-use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warning, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
@@ -93,7 +94,12 @@ struct UserWithToken {
     token: String,
 }
 
-fn issued(name: &Name, is_new: bool, outcome: Result<IssuedToken, AdminError>) -> Reply {
+fn issued(
+    caller: &Caller,
+    name: &Name,
+    is_new: bool,
+    outcome: Result<IssuedToken, AdminError>,
+) -> Reply {
     let IssuedToken { token, user, .. } = outcome.map_err(|error| match error {
         AdminError::Unknown { .. } => ApiError::from(error).hint(format!(
             "if the user exists, POST /v1/users/{name}/rotate gives it a token that you know"
@@ -101,12 +107,18 @@ fn issued(name: &Name, is_new: bool, outcome: Result<IssuedToken, AdminError>) -
         error => refusal(name, error),
     })?;
     let (head, user) = split(user);
-    uncached(made(is_new, &with(&head, UserWithToken { user, token })))
+    let mut warnings = Warnings::default();
+    if !caller.api().options().authenticator.requires_token() {
+        let message =
+            "this node takes every client without a token for root, so rights protect nothing";
+        warnings.add(Warning::new(message, "set client_token_file on every node"));
+    }
+    uncached(made(is_new, &with(&head, warnings.about(UserWithToken { user, token }))))
 }
 
 /// Add a user, and show its token once
 #[utoipa::path(post, path = "/v1/users", tag = "users", request_body = UserRequest,
-    responses((status = 201, description = "The user and its token.", body = Answer<UserWithToken>)))]
+    responses((status = 201, description = "The user and its token.", body = Answer<Warned<UserWithToken>>)))]
 async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     let mut rights = Rights::default();
     rights.publish = body.publish.unwrap_or_default();
@@ -114,7 +126,7 @@ async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     rights.manage = body.manage.unwrap_or_default();
     rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
-    issued(&body.name, true, caller.admin().add_user(&body.name, &rights).await)
+    issued(&caller, &body.name, true, caller.admin().add_user(&body.name, &rights).await)
 }
 
 /// A field that is left out stays as it is. `null` clears it.
@@ -178,20 +190,20 @@ struct RotateRequest {
 
 /// Give a user a new token, and show it once
 #[utoipa::path(post, path = "/v1/users/{user}/rotate", tag = "users", request_body = RotateRequest,
-    responses((status = 200, description = "The user and its token.", body = Answer<UserWithToken>)))]
+    responses((status = 200, description = "The user and its token.", body = Answer<Warned<UserWithToken>>)))]
 async fn rotate_token(
     caller: Caller,
     Path(name): Path<Name>,
     Json(body): Json<RotateRequest>,
 ) -> Reply {
     let overlap = body.overlap_ms.map_or(OVERLAP, Duration::from_millis);
-    issued(&name, false, caller.admin().rotate_user(&name, overlap).await)
+    issued(&caller, &name, false, caller.admin().rotate_user(&name, overlap).await)
 }
 
 /// Remove a user, and revoke its tokens
 #[utoipa::path(delete, path = "/v1/users/{user}", tag = "users",
     responses((status = 200, description = "Its last report.", body = Answer<UserReport>)))]
-async fn remove_user(caller: Caller, Path(name): Path<Name>) -> Reply {
+async fn remove_user(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
     ok(&caller.admin().remove_user(&name).await.map_err(|error| refusal(&name, error))?)
 }
 
@@ -207,7 +219,7 @@ async fn list_connections(caller: Caller) -> Reply {
 /// Its unsettled events are delivered again, and the client may connect again.
 #[utoipa::path(delete, path = "/v1/connections/{connection}", tag = "users",
     responses((status = 200, description = "Its last report.", body = Answer<ConnectionReport>)))]
-async fn close_connection(caller: Caller, Path(id): Path<String>) -> Reply {
+async fn close_connection(caller: Caller, Path(id): Path<String>, _: NoOptions) -> Reply {
     let closed = caller.admin().close_connection(&id).await;
     ok(&closed.map_err(|error| not_found_if(Code::BadRequest, error))?)
 }

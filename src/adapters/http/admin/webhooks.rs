@@ -10,7 +10,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Reply, listing, made, ok, split, uncached, with};
-use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::access::new_webhook_secret;
@@ -136,7 +136,11 @@ async fn set_webhook(
 /// Remove a proxy's webhook; the proxy stays, with its pending events
 #[utoipa::path(delete, path = "/v1/channels/{channel}/proxies/{proxy}/webhook", tag = "proxies",
     responses((status = 200, description = "Its last report.", body = Answer<WebhookReport>)))]
-async fn remove_webhook(caller: Caller, Path((channel, proxy)): Path<(Name, Name)>) -> Reply {
+async fn remove_webhook(
+    caller: Caller,
+    Path((channel, proxy)): Path<(Name, Name)>,
+    _: NoOptions,
+) -> Reply {
     match caller.admin().remove_webhook(&channel, &proxy).await {
         Err(AdminError::Refused(why)) if why == crate::core::machine::no_webhook(&proxy) => {
             Err(unknown_webhook(&channel, &proxy))

@@ -2,7 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use axum::http::Uri;
+
 use crate::adapters::http::ApiError;
+use crate::adapters::http::query::{ACCESS_TOKEN, parameters};
+use crate::adapters::http::warning::Warnings;
 use crate::types::{Start, TypePattern, parse};
 
 /// Which events a request asks for.
@@ -16,30 +20,31 @@ pub struct Selection {
 
 impl Selection {
     /// Reads the parameters of a query. An empty value, as a form sends it, counts as none.
-    pub fn parse(parameters: Vec<(String, String)>) -> Result<Selection, ApiError> {
+    pub fn parse(uri: &Uri, warnings: &mut Warnings) -> Result<Selection, ApiError> {
         let mut selection = Selection::default();
-        for (name, value) in parameters {
-            let value = value.trim();
-            let is_repeated = match name.as_str() {
-                "from" | "max" | "type" | "filter" if value.is_empty() => false,
-                "from" => selection.from.replace(start(value)?).is_some(),
-                "max" => selection.max.replace(count(value)?).is_some(),
-                "filter" => selection.filter.replace(value.into()).is_some(),
-                "type" => {
+        for parameter in parameters(uri).filter(|parameter| parameter.name != ACCESS_TOKEN) {
+            if !["from", "max", "type", "filter"].contains(&parameter.name.as_str()) {
+                warnings.add(parameter.ignored("from, max, type and filter"));
+                continue;
+            }
+            let is_repeated = match (parameter.name.as_str(), parameter.value()?.trim()) {
+                (_, "") => false,
+                ("from", value) => selection.from.replace(start(value)?).is_some(),
+                ("max", value) => selection.max.replace(count(value)?).is_some(),
+                ("filter", value) => selection.filter.replace(value.into()).is_some(),
+                (_, value) => {
                     for pattern in parse::list(value) {
                         selection.types.push(pattern.parse().map_err(|why| invalid("type", &why))?);
                     }
                     false
                 }
-                _ => {
-                    return Err(ApiError::malformed(format!("there is no parameter '{name}'"))
-                        .hint("the parameters are from, max, type and filter"));
-                }
             };
             if is_repeated {
-                return Err(invalid(&name, &"it appears twice"));
+                return Err(invalid(&parameter.name, &"it appears twice"));
             }
         }
+        warnings.check_filter(selection.filter.as_deref());
+        warnings.check_start(selection.from.unwrap_or_default());
         Ok(selection)
     }
 }
@@ -78,17 +83,14 @@ mod tests {
     use super::*;
 
     fn parse(query: &str) -> Result<Selection, ApiError> {
-        let pair = |(name, value): (&str, &str)| (name.to_string(), value.to_string());
-        Selection::parse(
-            query.split('&').filter_map(|part| part.split_once('=')).map(pair).collect(),
-        )
+        Selection::parse(&format!("/?{query}").parse().unwrap(), &mut Warnings::default())
     }
 
     #[test]
     fn queries_are_read_or_refused() {
         for (query, from) in [
             ("from=&max=&type=&filter=", None),
-            ("from=ALL", Some(Start::All)),
+            ("_=%FF&from=ALL", Some(Start::All)),
             ("from=new", Some(Start::New)),
             ("from=7", Some(Start::Seq(7))),
             ("from=seq:7", Some(Start::Seq(7))),
@@ -101,7 +103,7 @@ mod tests {
             );
         }
         assert_eq!(parse("type=a,b&type=c*").unwrap().types.len(), 3);
-        for query in ["from=-1", "from=time:x", "from=1&from=2", "max=0", "max=x", "limit=1"] {
+        for query in ["from=-1", "from=time:x", "from=1&from=2", "max=0", "max=x", "type=%FF"] {
             assert_eq!(parse(query).unwrap_err().status, 400, "{query}");
         }
     }

@@ -7,6 +7,8 @@
 //! | some accepted, the others refused for good | 409 |
 //! | otherwise | 504: a repeat under the same ids completes the request |
 
+use std::time::SystemTime;
+
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -16,7 +18,9 @@ use utoipa::ToSchema;
 use super::publishers::Outcomes;
 use crate::adapters::http::ApiError;
 use crate::adapters::http::error::json_response;
+use crate::adapters::http::warning::{Warning, Warnings};
 use crate::client::{Ack, ExpiredOnArrival, PublishError};
+use crate::support::event_times::time_warning;
 use crate::types::{Code, EventBytes, Rejection, Timestamp};
 
 const REPEAT: &str = "send the request again; events with the same ids are not published twice";
@@ -29,6 +33,9 @@ pub struct Published {
     /// Present if the channel keeps its events only in the leader's memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     best_effort: Option<bool>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
 }
 
 /// An accepted event.
@@ -74,15 +81,28 @@ pub enum PublishResult {
 }
 
 /// The answer for `events` with these outcomes.
-pub fn of(events: &[EventBytes], Outcomes { each, best_effort, expired }: Outcomes) -> Response {
+pub fn of(
+    events: &[EventBytes],
+    Outcomes { each, best_effort, is_unconsumed, expired }: Outcomes,
+    mut warnings: Warnings,
+) -> Response {
     let accepted = |event: &EventBytes, ack: &Ack| accepted(event, ack, expired);
     let errors: Vec<ApiError> =
         each.iter().filter_map(|outcome| outcome.as_ref().err()).map(failed).collect();
     let paired = events.iter().zip(&each);
     let Some(error) = summary(&errors, events.len()) else {
         let accepted = paired.filter_map(|(event, ack)| Some(accepted(event, ack.as_ref().ok()?)));
-        let published =
-            Published { accepted: accepted.collect(), best_effort: best_effort.then_some(true) };
+        check_times(events, &mut warnings);
+        if is_unconsumed {
+            let message =
+                "the channel has no consumers; events are kept only within its history limits";
+            warnings.add(Warning::new(message, "create a proxy before you publish"));
+        }
+        let published = Published {
+            accepted: accepted.collect(),
+            best_effort: best_effort.then_some(true),
+            warnings,
+        };
         return json_response(StatusCode::OK, &published);
     };
     if errors.len() == events.len() && error.status != StatusCode::GATEWAY_TIMEOUT {
@@ -97,6 +117,16 @@ pub fn of(events: &[EventBytes], Outcomes { each, best_effort, expired }: Outcom
         json_response(error.status, &PublishFailed { error, results: results.collect() });
     response.headers_mut().extend(retry_after);
     response
+}
+
+fn check_times(events: &[EventBytes], warnings: &mut Warnings) {
+    for qos in events.iter().map(EventBytes::qos).filter(|qos| qos.start_ms > 0 || qos.stop_ms > 0)
+    {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        if let Some(message) = time_warning(qos, 0, now.as_millis() as u64) {
+            warnings.add(Warning::new(message, "check aqstartms, aqstopms and aqtimeoutms"));
+        }
+    }
 }
 
 fn accepted(event: &EventBytes, ack: &Ack, expired: Option<ExpiredOnArrival>) -> Accepted {
@@ -176,7 +206,12 @@ mod tests {
             let events = vec![Event::default().encode().unwrap(); each.len()];
             let label = format!("{each:?}");
             assert_eq!(
-                of(&events, Outcomes { each, best_effort: false, expired: None }).status(),
+                of(
+                    &events,
+                    Outcomes { each, best_effort: false, is_unconsumed: false, expired: None },
+                    Warnings::default()
+                )
+                .status(),
                 status,
                 "{label}"
             );

@@ -1,13 +1,15 @@
 //! The events of a request, checked and encoded.
 
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
-use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
-use utoipa::{PartialSchema, ToSchema};
 
+use super::extensions::Extensions;
 use super::mode::Mode;
-use super::plain::{self, Attributes};
+use super::options::{Attributes, Options};
+use super::plain;
 use crate::adapters::http::ApiError;
+use crate::adapters::http::warning::{Warning, Warnings};
 use crate::types::{CloudEventError, Code, Event, EventBytes, EventError, Rejection, limits};
 
 /// Events per batch. Beyond it the answer is 413.
@@ -16,30 +18,45 @@ pub const BATCH_EVENTS_MAX: usize = 1000;
 /// Reads all events of a request, each of at most `bytes_max`.
 pub fn read(
     mode: Mode,
-    (headers, attributes, body): (&HeaderMap, Attributes, Bytes),
+    (request, body): (&Parts, Bytes),
     bytes_max: usize,
+    warnings: &mut Warnings,
 ) -> Result<Vec<EventBytes>, ApiError> {
+    let options = Options::parse(request, warnings)?;
+    let extensions = Extensions::of(request, &options, warnings)?;
+    let complete =
+        |mut event| extensions.add_to(&mut event).and_then(|()| encode(&event, bytes_max));
+    let has_own_id =
+        mode != Mode::Plain && (mode != Mode::Binary || request.headers.contains_key("ce-id"));
+    if has_own_id && request.headers.contains_key("idempotency-key") {
+        let hint = "a CloudEvent's source and id decide what is a repeat";
+        warnings.add(Warning::new("the header Idempotency-Key is ignored", hint));
+    }
     let event = match mode {
-        Mode::Plain => plain::event(headers, attributes, body)?,
-        _ if attributes != Attributes::default() => {
-            return Err(ApiError::malformed("the query applies only to a plain body")
-                .hint("a CloudEvent has its attributes in itself: leave the query out"));
+        Mode::Plain => plain::event(request, options.attributes, body, warnings)?,
+        _ if options.attributes != Attributes::default() => {
+            return Err(ApiError::malformed(
+                "the query has attributes that apply only to a plain body",
+            )
+            .hint("a CloudEvent has its own: leave out all but keep_headers and field.NAME"));
         }
-        Mode::Binary => binary(headers, body)?,
+        Mode::Binary => binary(&request.headers, body)?,
         Mode::Structured => Event::from_cloud_event(&body).map_err(|why| {
             ApiError::malformed(format!("the body is no CloudEvent 1.0: {why}")).hint(
                 "send one JSON object in UTF-8, or an array as application/cloudevents-batch+json",
             )
         })?,
-        Mode::Batch => return batch(&body, bytes_max),
+        Mode::Batch => return batch(&body, &complete),
     };
-    Ok(vec![encode(&event, bytes_max)?])
+    Ok(vec![complete(event)?])
 }
 
 fn binary(headers: &HeaderMap, body: Bytes) -> Result<Event, ApiError> {
     let id = if headers.contains_key("ce-id") { None } else { plain::idempotency_key(headers)? };
+    // Unlike a ce- header, the key is not percent-encoded.
+    let id = id.map(|id| id.replace('%', "%25").replace('"', "%22"));
     let listed = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-    let listed = listed.chain(id.map(|id| ("ce-id", id.as_bytes())));
+    let listed = listed.chain(id.as_ref().map(|id| ("ce-id", id.as_bytes())));
     Event::from_binary_message(listed, body).map_err(|why| {
         let error = ApiError::malformed(format!("the ce- headers are no CloudEvent 1.0: {why}"));
         match why {
@@ -52,10 +69,13 @@ fn binary(headers: &HeaderMap, body: Bytes) -> Result<Event, ApiError> {
     })
 }
 
-fn batch(body: &[u8], bytes_max: usize) -> Result<Vec<EventBytes>, ApiError> {
+/// Gives an event what its request adds, and encodes it.
+type Complete<'a> = &'a dyn Fn(Event) -> Result<EventBytes, ApiError>;
+
+fn batch(body: &[u8], complete: Complete) -> Result<Vec<EventBytes>, ApiError> {
     let (mut events, mut refusal) = (Vec::new(), None);
     let parsed = Event::read_cloud_event_batch(body, &mut |event| {
-        match batch_event(event, events.len() + 1, bytes_max) {
+        match batch_event(event, events.len() + 1, complete) {
             Ok(event) => events.push(event),
             Err(error) => refusal = Some(error),
         }
@@ -73,7 +93,7 @@ fn batch(body: &[u8], bytes_max: usize) -> Result<Vec<EventBytes>, ApiError> {
 fn batch_event(
     event: Result<Event, CloudEventError>,
     place: usize,
-    bytes_max: usize,
+    complete: Complete,
 ) -> Result<EventBytes, ApiError> {
     if place > BATCH_EVENTS_MAX {
         return Err(ApiError::malformed(format!(
@@ -83,7 +103,7 @@ fn batch_event(
         .hint("send smaller batches; nothing was published"));
     }
     let event = event.map_err(|why| ApiError::malformed(format!("no CloudEvent 1.0: {why}")));
-    event.and_then(|event| encode(&event, bytes_max)).map_err(|error| {
+    event.and_then(complete).map_err(|error| {
         let message = format!("event {place} of the batch: {}", error.message);
         ApiError { message, ..error }
             .hint("correct it and send the batch again; nothing was published")
@@ -104,25 +124,4 @@ fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
         Err(error) => return Err(ApiError::malformed(error.to_string())),
     };
     Err(Rejection::new(Code::EventTooLarge, message).into())
-}
-
-/// A CloudEvent of a request, in the OpenAPI document.
-pub struct CloudEventSchema;
-
-impl PartialSchema for CloudEventSchema {
-    fn schema() -> RefOr<Schema> {
-        let text = || ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
-        let event = ObjectBuilder::new()
-            .description(Some("A CloudEvent 1.0 in the JSON event format."))
-            .property("specversion", text().enum_values(Some(["1.0"])))
-            .required("specversion");
-        let required = ["id", "source", "type"].into_iter();
-        required.fold(event, |event, name| event.property(name, text()).required(name)).into()
-    }
-}
-
-impl ToSchema for CloudEventSchema {
-    fn name() -> std::borrow::Cow<'static, str> {
-        "NewCloudEvent".into()
-    }
 }

@@ -1,7 +1,7 @@
 //! The content modes of the HTTP binding of CloudEvents, and bodies that are no CloudEvent.
 
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 
 use crate::adapters::http::ApiError;
 
@@ -25,7 +25,6 @@ pub enum Mode {
 
 impl Mode {
     pub fn of(headers: &HeaderMap) -> Result<Mode, ApiError> {
-        check_encoding(headers)?;
         let media = single(headers, CONTENT_TYPE.as_str())?.unwrap_or_default();
         let essence = media.split(';').next().unwrap_or_default().trim();
         if essence.eq_ignore_ascii_case(STRUCTURED) {
@@ -52,22 +51,10 @@ pub fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>,
         return Err(ApiError::malformed(format!("the header {name} appears twice")));
     }
     let text = std::str::from_utf8(value.as_bytes());
-    text.map(Some).map_err(|_| ApiError::malformed(format!("the header {name} is not UTF-8 text")))
-}
-
-/// Refuses a compressed body: an event has no place for its encoding, so consumers could not read it.
-fn check_encoding(headers: &HeaderMap) -> Result<(), ApiError> {
-    let is_encoded = |value: &&HeaderValue| {
-        !value.is_empty() && !value.as_bytes().eq_ignore_ascii_case(b"identity")
-    };
-    let Some(value) = headers.get_all(CONTENT_ENCODING).iter().find(is_encoded) else {
-        return Ok(());
-    };
-    let encoding = String::from_utf8_lossy(value.as_bytes());
-    Err(unsupported(format!("the Content-Encoding '{encoding}' is not supported")).hint(
-        "send the body uncompressed; to store it compressed, use a Content-Type such as \
-         application/gzip and no Content-Encoding",
-    ))
+    text.map(Some).map_err(|_| {
+        ApiError::malformed(format!("the header {name} is not UTF-8 text"))
+            .hint("send it in UTF-8, or percent-encode the bytes that are not ASCII")
+    })
 }
 
 fn unsupported(message: String) -> ApiError {

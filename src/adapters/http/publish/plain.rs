@@ -1,46 +1,30 @@
 //! A body that is no CloudEvent as one event, with the attributes that the request gives it.
 
-use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
+use super::extensions::is_without_token;
 use super::mode::single;
+use super::options::Attributes;
 use crate::adapters::http::ApiError;
+use crate::adapters::http::warning::{Warning, Warnings};
 use crate::types::{DedupKey, Event, Header, OrderKey, Value};
 
-/// The attributes of a plain body.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub struct Attributes {
-    /// The event's type, by which consumers select it.
-    #[param(nullable = false, example = "order.paid")]
-    r#type: Option<String>,
-    /// The domain of the type.
-    #[param(nullable = false)]
-    domain: Option<String>,
-    /// What the event is about.
-    #[param(nullable = false)]
-    subject: Option<String>,
-    /// Where the event comes from, as a URI reference. Each source has ids of its own.
-    #[param(nullable = false, format = "uri-reference")]
-    source: Option<String>,
-    /// The ordering key.
-    #[param(nullable = false)]
-    key: Option<String>,
-    /// Greater is more urgent.
-    #[param(nullable = false, minimum = -32767, maximum = 32767)]
-    priority: Option<i16>,
-    /// The event expires this long after it is accepted.
-    #[param(nullable = false, maximum = 4294967295u32)]
-    timeout_ms: Option<u32>,
-}
-
 /// The event of a plain body. Its id is the same as that of `pub --id`, unless it has a source.
-pub fn event(headers: &HeaderMap, given: Attributes, body: Bytes) -> Result<Event, ApiError> {
-    let id = idempotency_key(headers)?;
+pub fn event(
+    request: &Parts,
+    given: Attributes,
+    body: Bytes,
+    warnings: &mut Warnings,
+) -> Result<Event, ApiError> {
+    let headers = &request.headers;
+    let id = match named_header(request, "id_header", given.id_header.as_ref(), warnings)? {
+        Some(id) => Some(id),
+        None => idempotency_key(headers)?,
+    };
+    let kind = named_header(request, "type_header", given.type_header.as_ref(), warnings)?;
     let source = given.source.as_deref().unwrap_or_default();
     if !source.is_empty() && !Header::is_valid_attribute("source", source) {
         return Err(ApiError::malformed("the parameter 'source' is not a URI reference")
@@ -62,12 +46,29 @@ pub fn event(headers: &HeaderMap, given: Attributes, body: Bytes) -> Result<Even
         header: Header {
             variable: named.into_iter().filter_map(entry).collect(),
             domain: given.domain.unwrap_or_default(),
-            kind: given.r#type.unwrap_or_default(),
+            kind: kind.map(String::from).or(given.r#type).unwrap_or_default(),
             name: given.subject.unwrap_or_default(),
             fields: Vec::new(),
         },
         ..Event::of_body(body)
     })
+}
+
+/// The value of the header that `parameter` names. A request without it is still published, because
+/// its sender would not send it again.
+fn named_header<'a>(
+    request: &'a Parts,
+    parameter: &str,
+    name: Option<&HeaderName>,
+    warnings: &mut Warnings,
+) -> Result<Option<&'a str>, ApiError> {
+    let Some(name) = name else { return Ok(None) };
+    let value = single(&request.headers, name.as_str())?.filter(|value| !value.is_empty());
+    if value.is_none() {
+        let message = format!("the request has no header {name}");
+        warnings.add(Warning::new(message, format!("check the parameter {parameter}")));
+    }
+    Ok(value.filter(|value| is_without_token(name, value, request, warnings)))
 }
 
 /// The header `Idempotency-Key`, which some clients put in quotes.

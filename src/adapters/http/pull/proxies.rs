@@ -9,9 +9,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::adapters::http::event::default_source;
+use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{ApiError, Caller, limits};
+use crate::support::reports::filters_of;
 use crate::types::{Code, Name, ProxyId, Rejection};
-use crate::wire::admin::ProxyReport;
+use crate::wire::admin::{ProxyFilter, ProxyReport};
 
 /// How long a channel's proxies are remembered.
 const AGE_MAX: Duration = Duration::from_secs(5);
@@ -24,6 +26,8 @@ pub struct KnownProxy {
     pub ack_wait: Duration,
     /// The default `source` of its events.
     pub source: Arc<str>,
+    /// Set if its filter has failed for the last event that it has evaluated.
+    pub failing_filter: Option<Arc<Warning>>,
 }
 
 #[derive(Default)]
@@ -86,7 +90,11 @@ async fn look_up(
         return Ok(known.proxies.get(proxy).cloned());
     }
     let asked = Instant::now();
-    let report = caller.admin().channel(channel).await;
+    let admin = caller.admin();
+    let (report, filters) = tokio::join!(admin.channel(channel), filters_of(&admin, channel));
+    let filters = filters.map(|filters| filters.proxies).unwrap_or_default();
+    let mut failing: BTreeMap<_, _> =
+        filters.iter().filter_map(|of| Some((&of.name, failure(of)?.into()))).collect();
     let mut channels = directory.channels.lock();
     channels.retain(|name, known| name != channel && known.asked.elapsed() < AGE_MAX);
     let report = report?.value;
@@ -94,10 +102,18 @@ async fn look_up(
         default_source(caller.api().options().cluster, channel, report.id).into();
     let entry = |ProxyReport { id, name, exclusive, ack_wait_ms, .. }| {
         let ack_wait = Duration::from_millis(ack_wait_ms);
-        (name, KnownProxy { id, exclusive, ack_wait, source: source.clone() })
+        let failing_filter = failing.remove(&name);
+        (name, KnownProxy { id, exclusive, ack_wait, source: source.clone(), failing_filter })
     };
     let proxies: BTreeMap<_, _> = report.proxies.into_iter().map(entry).collect();
     let found = proxies.get(proxy).cloned();
     channels.insert(channel.clone(), KnownChannel { asked, proxies });
     Ok(found)
+}
+
+fn failure(filter: &ProxyFilter) -> Option<Warning> {
+    let watermark = filter.watermark?;
+    let error = filter.errors.latest.as_ref().filter(|error| error.seq + 1 >= watermark)?;
+    let message = format!("the filter failed for event {}: {}", error.seq, error.message);
+    Some(Warning::new(message, "correct the filter; a seek then offers retained events again"))
 }

@@ -23,14 +23,9 @@ impl Text {
         self.0 += "\n\n";
     }
 
-    /// Adds a comment, and with `id` moves the position that the client resumes from. Neither reaches
-    /// the application.
-    pub fn keep_alive(&mut self, id: Option<Seq>) {
+    /// Adds a comment. No empty line follows it, which some libraries would take for a message.
+    pub fn keep_alive(&mut self) {
         self.0 += ": keep-alive\n";
-        if let Some(id) = id {
-            self.0 += &format!("id: {id}\n");
-        }
-        self.0 += "\n";
     }
 
     /// JSON may have the line breaks of Unicode in its strings, and some readers split lines there.

@@ -8,11 +8,11 @@ use serde_json::json;
 
 use super::form::Item;
 use super::records::InputPosition;
-use super::times;
 use crate::cli::args::Format;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
 use crate::client::{Ack, AckRange, PublishOutcome, Publisher};
+use crate::support::event_times::time_warning;
 use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
 
 /// The outcomes of one run of `pub` or `serve`.
@@ -94,7 +94,7 @@ impl Report {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.has_stop_times |= qos.stop_ms > 0;
         self.has_late_events |= (1..=now.as_millis() as u64).contains(&qos.stop_ms);
-        let warning = times::warning(qos, self.inherited_timeout_ms, now.as_millis() as u64);
+        let warning = time_warning(qos, self.inherited_timeout_ms, now.as_millis() as u64);
         match (warning.filter(|warning| self.warned.insert(warning)), position) {
             (Some(warning), Some(position)) => {
                 eprintln!("warning: {position} (and later events like it): {warning}")

@@ -52,6 +52,17 @@ fn a_uri_is_taken_with_or_without_a_second_encoding() {
 }
 
 #[test]
+fn latin_1_is_read_except_in_a_key() {
+    let read = |name| {
+        let required = REQUIRED.iter().map(|(name, value)| (*name, value.as_bytes()));
+        let headers = required.chain([(name, &b"M\xfcller%20%E2%82%AC"[..])]);
+        Event::from_binary_message(headers, Bytes::new())
+    };
+    assert_eq!(read("ce-subject").unwrap().header.name, "Müller €");
+    assert!(read("ce-partitionkey").unwrap_err().to_string().contains("percent-encode"));
+}
+
+#[test]
 fn a_bad_header_is_named() {
     for (header, said) in [
         (("ce-subject", "%C0%A0"), "'subject' is not UTF-8"),

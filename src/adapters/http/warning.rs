@@ -1,0 +1,92 @@
+//! Warnings in answers: the request was carried out, but probably not as its author meant.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::core::filter::{Filter, ParseError};
+use crate::support::event_times::UNIX_SECONDS;
+use crate::types::Start;
+
+/// The warnings of one answer. Further ones are left out.
+const WARNINGS_MAX: usize = 8;
+
+/// A likely mistake in a request.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+pub struct Warning {
+    /// The cause.
+    message: String,
+    /// What to do instead. May be empty.
+    hint: String,
+    /// For a filter, two lines for a font of fixed width: the expression, and carets under the place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pointer: Option<String>,
+}
+
+impl Warning {
+    pub fn new(message: impl Into<String>, hint: impl Into<String>) -> Warning {
+        Warning { message: message.into(), hint: hint.into(), pointer: None }
+    }
+}
+
+impl From<&ParseError> for Warning {
+    fn from(error: &ParseError) -> Warning {
+        Warning { pointer: Some(error.pointer()), ..Warning::new(error.to_string(), error.hint()) }
+    }
+}
+
+/// Likely mistakes in a request that was carried out.
+#[derive(Debug, Default, PartialEq, Serialize, ToSchema)]
+pub struct Warnings(Vec<Warning>);
+
+impl Warnings {
+    /// The warnings about a filter. One that does not parse has none, because it is refused.
+    pub fn of_filter(filter: Option<&str>) -> Warnings {
+        let mut warnings = Warnings::default();
+        warnings.check_filter(filter);
+        warnings
+    }
+
+    pub fn check_filter(&mut self, filter: Option<&str>) {
+        if let Some(Ok(filter)) = filter.map(str::parse::<Filter>) {
+            filter.warnings().iter().for_each(|warning| self.add(warning.into()));
+        }
+    }
+
+    pub fn check_start(&mut self, start: Start) {
+        if let Start::Time(time) = start
+            && UNIX_SECONDS.contains(&time)
+        {
+            let hint = format!("for Unix seconds write time:{time}000");
+            self.add(Warning::new(format!("time:{time} is in 1970"), hint));
+        }
+    }
+
+    pub fn add(&mut self, warning: Warning) {
+        if self.0.len() < WARNINGS_MAX && !self.0.contains(&warning) {
+            self.0.push(warning);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Warning> {
+        self.0.iter()
+    }
+
+    /// `value` with these warnings.
+    pub fn about<T>(self, value: T) -> Warned<T> {
+        Warned { value, warnings: self }
+    }
+}
+
+/// An answer, and the warnings about its request.
+#[derive(Serialize, ToSchema)]
+pub struct Warned<T> {
+    #[serde(flatten)]
+    value: T,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
+}

@@ -1,0 +1,109 @@
+//! Notices that a client has closed its sending side while its request is in progress.
+//!
+//! hyper either drops such a request, which loses the answer to a publish, or does not look. So it is
+//! told not to look, and this reads one byte ahead of it. A pull or a stream can then end.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A stream that is read through a shared reference, within one task.
+pub(super) struct WatchedInput<S>(Mutex<State<S>>);
+
+struct State<S> {
+    stream: S,
+    /// A byte that was read ahead.
+    ahead: Option<u8>,
+}
+
+impl<S: AsyncRead + Unpin> WatchedInput<S> {
+    pub fn new(stream: S) -> WatchedInput<S> {
+        WatchedInput(Mutex::new(State { stream, ahead: None }))
+    }
+
+    /// Completes when all input has been read, and no more will come. The task must poll this each
+    /// time after it has polled the reader.
+    pub async fn ended(&self) {
+        poll_fn(|cx| {
+            let mut state = self.0.lock();
+            if state.ahead.is_some() {
+                return Poll::Pending;
+            }
+            let mut byte = [0];
+            let mut read = ReadBuf::new(&mut byte);
+            let outcome = ready!(Pin::new(&mut state.stream).poll_read(cx, &mut read));
+            state.ahead = read.filled().first().copied().filter(|_| outcome.is_ok());
+            if state.ahead.is_none() {
+                return Poll::Ready(());
+            }
+            // The reader may be waiting for this byte.
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for &WatchedInput<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context,
+        into: &mut ReadBuf,
+    ) -> Poll<io::Result<()>> {
+        let mut state = self.0.lock();
+        match state.ahead.take_if(|_| into.remaining() > 0) {
+            Some(byte) => {
+                into.put_slice(&[byte]);
+                Poll::Ready(Ok(()))
+            }
+            None => Pin::new(&mut state.stream).poll_read(cx, into),
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for &WatchedInput<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0.lock().stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context,
+        slices: &[IoSlice],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0.lock().stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.lock().stream.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reading_ahead_loses_no_byte_and_finds_the_end() {
+        let (input, mut read) = (WatchedInput::new(&b"abc"[..]), Vec::new());
+        while input.ended().now_or_never().is_none() {
+            read.push((&input).read_u8().await.unwrap());
+        }
+        assert_eq!(read, b"abc");
+    }
+}
