@@ -7,7 +7,17 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&[&str]] = &[
     &["planted", "runtime", "console"],
     &["types"],
-    &["schedule", "env", "filter", "system", "leases", "metrics", "version"],
+    &[
+        "schedule",
+        "env",
+        "filter",
+        "system",
+        "leases",
+        "metrics",
+        "version",
+        "event_times",
+        "trace_context",
+    ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
     &["hosts", "delivery", "handover", "reports"],

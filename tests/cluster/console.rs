@@ -64,6 +64,12 @@ async fn the_pages_work_in_a_browser() {
 }
 
 #[tokio::test]
+async fn a_page_of_another_origin_uses_the_api() {
+    let Some(browser) = Browser::find() else { return };
+    browser.run("origins.js", &secured_cluster(2, "cors_allow = ['*']\n").await).await;
+}
+
+#[tokio::test]
 async fn pages_stay_small_with_the_most_channels() {
     let Some(browser) = Browser::find() else { return };
     let cluster = secured_cluster(1, "").await;

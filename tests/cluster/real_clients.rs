@@ -1,7 +1,9 @@
-//! Programs that are not ours use the HTTP API: the examples, Alertmanager, and `curl` as the
-//! documents show it.
+//! Programs that are not ours use the HTTP API: the examples, generated clients, Alertmanager, and
+//! nginx and `curl` as the documents show them.
 
 mod alertmanager;
 mod documents;
 mod examples;
+mod generated;
+mod nginx;
 pub mod tools;

@@ -29,7 +29,7 @@ const browser = await chromium.launch({
 });
 after(() => browser.close());
 // Tabs share the cache of files, but each has its own token.
-const profile = await browser.newContext({ viewport: { width: 1280, height: 720 }, reducedMotion: "reduce" });
+export const profile = await browser.newContext({ viewport: { width: 1280, height: 720 }, reducedMotion: "reduce" });
 profile.setDefaultTimeout(SOON_MS);
 
 /** Calls the API as root, and returns the response. */

@@ -39,6 +39,29 @@ async fn web_pages_cannot_use_a_node_without_a_token() {
 }
 
 #[tokio::test]
+async fn only_pages_of_allowed_origins_are_answered() {
+    let cluster = cluster(1, &["--cors-allow", "https://Shop.example/"]).await;
+    for (origin, statuses) in
+        [("https://shop.example", [204, 200, 404]), ("https://other.example", [403, 403, 403])]
+    {
+        let page = Http::new(address(&cluster, 1)).header("origin", origin);
+        let asking = page.header("access-control-request-method", "POST");
+        let answers = [
+            asking.send("OPTIONS", EVENTS, "").await,
+            page.send("POST", EVENTS, "x").await,
+            page.get("/v1/channels/absent").await,
+        ];
+        for (answer, status) in answers.iter().zip(statuses) {
+            let shared = answer.headers.get("access-control-allow-origin");
+            assert_eq!(
+                (answer.status, shared.is_some_and(|to| to == origin)),
+                (status, status != 403)
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn tokens_are_checked_at_each_request_on_every_node() {
     let cluster = secured_cluster(3, "").await;
     let token = cluster.add_user("shop", &["--publish", "default"]).await;

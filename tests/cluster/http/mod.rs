@@ -5,3 +5,4 @@ pub mod client;
 mod consume;
 mod guards;
 mod publish;
+mod senders;

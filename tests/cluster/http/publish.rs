@@ -49,7 +49,7 @@ async fn batch(http: &Http, events: impl IntoIterator<Item = Value>) -> Answer {
 
 fn accepted(each: &[(u64, bool)]) -> Value {
     let each = each.iter().map(|(seq, duplicate)| json!({"seq": seq, "duplicate": duplicate}));
-    json!({"accepted": Value::from_iter(each)})
+    Value::from_iter(each)
 }
 
 async fn count(cluster: &Cluster) -> u64 {
@@ -78,17 +78,26 @@ async fn a_cloud_event_is_the_same_in_every_mode() {
     let full = |id| and(event(id), more.clone());
     let headers = [("ce-subject", r#""a \"%E2%82%AC\"""#), ("content-type", "application/json")];
     let binary = with(&with(&http, &BINARY), &headers);
-    assert_eq!(binary.send("POST", EVENTS, "[1]").await.json(200), accepted(&[(1, false)]));
+    assert_eq!(
+        binary.send("POST", EVENTS, "[1]").await.json(200)["accepted"],
+        accepted(&[(1, false)])
+    );
 
     // In structured mode the body counts, whatever the headers say.
     let media = "Application/CloudEvents+JSON ; charset=UTF-8";
     let structured = with(&http, &[("content-type", media), ("ce-id", "other")]);
     let saved = format!("\u{feff}{:#}\r\n", full(2));
-    assert_eq!(structured.send("POST", EVENTS, saved).await.json(200), accepted(&[(2, false)]));
+    assert_eq!(
+        structured.send("POST", EVENTS, saved).await.json(200)["accepted"],
+        accepted(&[(2, false)])
+    );
 
     let answer = batch(&http, [1, 3, 2, 3].map(full)).await;
-    assert_eq!(answer.json(200), accepted(&[(1, true), (3, false), (2, true), (3, true)]));
-    assert_eq!(batch(&http, []).await.json(200), accepted(&[]));
+    assert_eq!(
+        answer.json(200)["accepted"],
+        accepted(&[(1, true), (3, false), (2, true), (3, true)])
+    );
+    assert_eq!(batch(&http, []).await.json(200)["accepted"], accepted(&[]));
     assert_eq!(stored(&http).await, [1, 2, 3].map(|id| (id, full(id))).into());
 }
 
@@ -106,11 +115,14 @@ async fn a_plain_body_keeps_its_bytes_and_takes_attributes_from_the_request() {
     let keyed = http.header("idempotency-key", "\"order 17\"");
     let path = format!("{EVENTS}?type=paid&subject=a%20b&source=/shop&key=k&domain=d&priority=3");
     for duplicate in [false, true] {
-        assert_eq!(keyed.send("POST", &path, "").await.json(200), accepted(&[(5, duplicate)]));
+        assert_eq!(
+            keyed.send("POST", &path, "").await.json(200)["accepted"],
+            accepted(&[(5, duplicate)])
+        );
     }
     // Without a source it is another id: that of the command line.
     cluster.lines(&["pub", "default", "x", "--id", "order 17"]).await;
-    assert_eq!(keyed.send("POST", EVENTS, "x").await.json(200), accepted(&[(6, true)]));
+    assert_eq!(keyed.send("POST", EVENTS, "x").await.json(200)["accepted"], accepted(&[(6, true)]));
 
     let events = stored(&http).await;
     assert_eq!([&events[&1]["data"], &events[&1]["datacontenttype"]], ["a=1&b=%20", form]);
@@ -132,10 +144,24 @@ async fn bad_requests_name_their_cause_and_publish_nothing() {
     let long_type = format!("?type={}", "t".repeat(300));
     let cases: [(&[_], _, String, _, _); _] = [
         (&[("content-type", "application/cloudevents+avro")], "", "x".into(), 415, "event format"),
-        (&[("content-encoding", "gzip")], "", "x".into(), 415, "Content-Encoding 'gzip'"),
+        (&[("content-encoding", "br")], "", "x".into(), 415, "Content-Encoding 'br'"),
+        (&[("content-encoding", "gzip")], "", "x".into(), 400, "not valid gzip"),
+        (&[("transfer-encoding", "compress, chunked")], "", "x".into(), 415, "'compress'"),
         (&BINARY[1..], "", "x".into(), 400, "no 'specversion'"),
         (&BINARY, "?type=t", "x".into(), 400, "only to a plain body"),
-        (&[], "?tpye=t", "x".into(), 400, "tpye"),
+        (&[], "?key=%FF", "x".into(), 400, "'key' is not valid: it is not UTF-8"),
+        (&[], "?type=a&type=b", "x".into(), 400, "twice"),
+        (&[], "?keep_headers=a,Authorization", "x".into(), 400, "never kept"),
+        (&[], "?id_header=cookie", "x".into(), 400, "never kept"),
+        (&[], "?keep_headers=x-a-b,x-ab", "x".into(), 400, "both give the attribute 'xab'"),
+        (&[], "?field.id=1", "x".into(), 400, "cannot give the attribute 'id'"),
+        (
+            &structured,
+            "?field.n=1",
+            and(event(1), json!({"n": "2"})).to_string(),
+            400,
+            "another 'n'",
+        ),
         (&[], "?source=a%20b", "x".into(), 400, "URI reference"),
         (&[], long_type.as_str(), "x".into(), 400, "too long"),
         (&[("idempotency-key", "")], "", "x".into(), 400, "is empty"),
@@ -182,7 +208,7 @@ async fn a_channel_without_room_refuses_at_once_and_says_what_it_took() {
     assert_eq!(http.send("POST", EVENTS, "x").await.json(429)["error"]["code"], "suspended");
     cluster.lines(&["admin", "resume", "default", "default", "--supplier"]).await;
     let whole = batch(&http, [1, 2, 3].map(event)).await.json(200);
-    assert_eq!(whole, accepted(&[(1, true), (2, true), (3, false)]));
+    assert_eq!(whole["accepted"], accepted(&[(1, true), (2, true), (3, false)]));
     assert_eq!(count(&cluster).await, 3);
 }
 
@@ -248,7 +274,7 @@ async fn requests_wait_through_a_failover_and_repeats_are_known_at_every_node() 
     let leader = cluster.leader().await;
     let survivors = [leader % 3 + 1, (leader + 1) % 3 + 1].map(|id| node(&cluster, id));
     let first = node(&cluster, leader).header("idempotency-key", "first");
-    assert_eq!(first.send("POST", EVENTS, "").await.json(200), accepted(&[(1, false)]));
+    assert_eq!(first.send("POST", EVENTS, "").await.json(200)["accepted"], accepted(&[(1, false)]));
 
     let stop = Arc::new(AtomicBool::new(false));
     let supply = |supplier: usize| {
@@ -280,7 +306,7 @@ async fn requests_wait_through_a_failover_and_repeats_are_known_at_every_node() 
 
     for http in &survivors {
         let repeat = http.header("idempotency-key", "first").send("POST", EVENTS, "").await;
-        assert_eq!(repeat.json(200), accepted(&[(1, true)]));
+        assert_eq!(repeat.json(200)["accepted"], accepted(&[(1, true)]));
     }
     let events = stored(&survivors[0]).await;
     assert_eq!(events.len(), answered.len() + 1);

@@ -32,6 +32,11 @@ pub fn console_modules() -> Option<PathBuf> {
     installed("console/node_modules")
 }
 
+/// The npm packages that generate and check a TypeScript client.
+pub fn typescript_modules() -> Option<PathBuf> {
+    installed("typescript/node_modules")
+}
+
 fn installed(name: &str) -> Option<PathBuf> {
     let path = directory().join(name);
     match path.exists() {

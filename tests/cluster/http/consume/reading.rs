@@ -30,8 +30,18 @@ impl Stream {
         Stream { body: answer.into_body(), unread: Vec::new(), id: String::new() }
     }
 
-    /// The type and data of the next message, or `None` at the end of the stream.
+    /// Like [`Stream::message`], but passes over positions.
     async fn next(&mut self) -> Option<(String, Value)> {
+        loop {
+            let message = self.message().await?;
+            if message.0 != "position" {
+                return Some(message);
+            }
+        }
+    }
+
+    /// The type and data of the next message, or `None` at the end of the stream.
+    async fn message(&mut self) -> Option<(String, Value)> {
         let (mut name, mut data) = ("message".to_string(), None);
         loop {
             match self.line().await?.split_once(": ") {
@@ -39,8 +49,7 @@ impl Stream {
                 Some(("id", value)) => self.id = value.into(),
                 Some(("data", value)) => data = Some(serde_json::from_str(value).unwrap()),
                 Some((comment, _)) => assert_eq!(comment, ""),
-                None if data.is_some() => return Some((name, data?)),
-                None => {}
+                None => return Some((name, data.expect("every message has data"))),
             }
         }
     }
@@ -141,6 +150,25 @@ async fn a_stream_resumes_and_reports_what_is_gone() {
     run(&cluster, "channel rm jobs --yes").await;
     let (name, data) = filtered.next().await.unwrap();
     assert_eq!((name.as_str(), &data["error"]["code"]), ("end", &json!("unknown_channel")));
+}
+
+#[tokio::test]
+async fn a_stream_tells_its_position_and_leaves_none_in_a_removed_channel() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    publish(&cluster, 2).await;
+    let http = &nodes(&cluster)[0];
+    let mut stream = Stream::open(http, "own=1").await;
+    assert_eq!(stream.message().await.unwrap().0, "warning");
+    assert_eq!(stream.message().await, Some(("position".into(), json!({"after": 2}))));
+    assert_eq!(stream.id, "2");
+
+    run(&cluster, "channel rm jobs --yes").await;
+    assert_eq!(stream.next().await.unwrap().0, "end");
+    run(&cluster, "channel create jobs").await;
+    publish(&cluster, 3).await;
+    let mut resumed = Stream::open(&http.header("last-event-id", &stream.id), "").await;
+    assert_eq!(resumed.seqs(3).await, [1, 2, 3]);
 }
 
 #[tokio::test]

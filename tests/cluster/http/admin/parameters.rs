@@ -1,0 +1,62 @@
+//! Nothing in a request that changes something is ignored, and likely mistakes get a warning.
+
+use super::script::run;
+use crate::http::client::Http;
+use crate::support::cluster;
+
+#[tokio::test]
+async fn every_changing_route_refuses_an_unknown_option_by_name() {
+    let cluster = cluster(1, &[]).await;
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    let document = http.get("/v1/openapi.json").await.json(200);
+    let mut count = 0;
+    for (template, item) in document["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let id = operation["operationId"].as_str().unwrap();
+            let takes_any = ["publish", "validate", "check", "audit"];
+            if method == "get" || takes_any.iter().any(|word| id.starts_with(word)) {
+                continue;
+            }
+            let fill = |part| match part {
+                "{side}" => "consumer",
+                "{node}" => "9",
+                _ if str::starts_with(part, '{') => "default",
+                _ => part,
+            };
+            let path = template.split('/').map(fill).collect::<Vec<_>>().join("/");
+            let query = format!("{path}?dry_run=true");
+            for (path, body) in [(&query, ""), (&path, r#"{"dry_run":true}"#)] {
+                let error = http.send(&method.to_uppercase(), path, body).await.json(400);
+                assert!(error.to_string().contains("dry_run"), "{id}: {error}");
+            }
+            count += 1;
+        }
+    }
+    assert!(count >= 50, "{count}");
+}
+
+#[tokio::test]
+async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
+    let cluster = cluster(1, &[]).await;
+    let script = r#"
+        POST /channels/default/events x -> 200 {"warnings":[{"message":"~no consumers"}]}
+        GET /status?_=1 -> 200
+        GET /overview?_=1 -> 200
+        POST /filters/check?_=1 {"filter":"a"} -> 200
+        GET /channels/default/events?limit=1 -> 200 {"warnings":[{"message":"~'limit' is ignored"}]}
+        GET /channels/default/events?filter=a+OR+b+AND+c -> 200 MIXED
+        PUT /channels/default/proxies/p {"filter":"a OR b AND c"} -> 201 MIXED
+        PUT /channels/default/proxies/p/filter {"filter":"a OR b AND c"} -> 200 MIXED
+        POST /channels/default/proxies/p/purge {"filter":"a OR b AND c"} -> 200 MIXED
+        PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 201 MIXED
+        PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 200 MIXED
+        POST /channels/default/proxies/p/seek {"from":"time:1800000000"} -> 200 {"warnings":[{"message":"~1970"}]}
+        POST /channels/default/events/batch [{"specversion":"1.0","id":"1","source":"/","type":"t","aqstartms":1800000000}] -> 200 {"warnings":[{"message":"~1970"}]}
+        POST /channels/default/proxies/p/settle {"ack":["x"],"delay_ms":1} -> 200 {"warnings":[{"hint":"~nack"}]}
+        POST /users {"name":"ann"} -> 201 {"warnings":[{"hint":"~client_token_file"}]}
+        POST /channels/default/proxies/p/suspend null -> 200
+        DELETE /channels/default/proxies/p {} -> 200
+    "#;
+    let script = script.replace("MIXED", r#"{"warnings":[{"message":"~left to right"}]}"#);
+    run(&Http::new(&cluster.local.http_addrs()[0]), &script).await;
+}

@@ -1,0 +1,53 @@
+//! A real nginx stands before a node, with the configuration of `docs/HTTP.md`.
+
+use std::time::{Duration, Instant};
+
+use http_body_util::BodyExt;
+use tokio::net::TcpListener;
+use tokio::process::Command;
+
+use super::tools;
+use crate::http::client::Http;
+use crate::support::{SOON, cluster};
+
+const EVENTS: &str = "/v1/channels/default/events";
+
+#[tokio::test]
+async fn a_page_publishes_and_streams_through_nginx() {
+    let Some(program) = tools::on_path("nginx") else { return };
+    let cluster = cluster(1, &[]).await;
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let guide = include_str!("../../../docs/HTTP.md");
+    let block = guide.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    let block = block
+        .replace("127.0.0.1:7403", &cluster.local.http_addrs()[0])
+        .replace("127.0.0.1:8080", &address)
+        .replace("/var/log/nginx/", "");
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let temporary = temporary.map(|kind| format!("{kind}_temp_path {kind};")).concat();
+    let main = "daemon off; master_process off; pid nginx.pid; events {}";
+    let config = format!("{main} http {{ access_log off; {temporary} {block} }}");
+    std::fs::write(cluster.path("nginx.conf"), config).unwrap();
+    let mut command = Command::new(program);
+    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(cluster.path(""));
+    let _nginx = command.kill_on_drop(true).spawn().unwrap();
+    let page = Http::new(&address).header("origin", &format!("http://{address}"));
+    let deadline = Instant::now() + SOON;
+    while page.try_send("GET", "/readyz", "").await.is_err() {
+        assert!(Instant::now() < deadline, "nginx does not listen");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let reader = page.header("accept", "text/event-stream");
+    let mut stream = reader.open("GET", EVENTS, "").await.unwrap().into_body();
+    let large = vec![b'x'; 1 << 19];
+    page.send("POST", &format!("{EVENTS}?access_token=s3cret"), large).await.json(200);
+    let mut text = Vec::new();
+    while !String::from_utf8_lossy(&text).contains("id: 1\n") {
+        let frame = tokio::time::timeout(SOON, stream.frame()).await.unwrap().unwrap().unwrap();
+        text.extend(frame.into_data().unwrap());
+    }
+    page.get("/v1/status").await.json(200);
+    let log = std::fs::read_to_string(cluster.path("aqueduct.log")).unwrap();
+    assert!(log.contains("POST /v1/channels") && !log.contains("s3cret"), "{log}");
+}
