@@ -18,5 +18,5 @@ pub const DIGITS_MAX: u32 = 36;
 /// Steps of one expression for one event. Beyond them the evaluation fails with a `generic` error.
 /// This also bounds the text that functions can make.
 pub const EVALUATION_STEPS_MAX: usize = 32 << 20;
-/// Steps after which a member of a [`SelectorSet`](super::SelectorSet) stops, in one call.
+/// Steps after which a member of a set of selectors stops, in one call.
 pub const CALL_STEPS_MAX: usize = 4 << 20;
