@@ -55,12 +55,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for &WatchedInput<S> {
         into: &mut ReadBuf,
     ) -> Poll<io::Result<()>> {
         let mut state = self.0.lock();
-        match state.ahead.take_if(|_| into.remaining() > 0) {
-            Some(byte) => {
-                into.put_slice(&[byte]);
-                Poll::Ready(Ok(()))
-            }
-            None => Pin::new(&mut state.stream).poll_read(cx, into),
+        let ahead = state.ahead.take_if(|_| into.remaining() > 0);
+        into.put_slice(ahead.as_slice());
+        if ahead.is_some() && into.remaining() == 0 {
+            return Poll::Ready(Ok(()));
+        }
+        // More is read with that byte, or a long body would arrive one byte at a time.
+        match Pin::new(&mut state.stream).poll_read(cx, into) {
+            Poll::Pending if ahead.is_some() => Poll::Ready(Ok(())),
+            polled => polled,
         }
     }
 }
@@ -94,7 +97,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for &WatchedInput<S> {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -105,5 +108,17 @@ mod tests {
             read.push((&input).read_u8().await.unwrap());
         }
         assert_eq!(read, b"abc");
+    }
+
+    #[tokio::test]
+    async fn a_read_takes_all_that_has_arrived() {
+        let (mut sender, receiver) = tokio::io::duplex(64);
+        let (input, mut read) = (WatchedInput::new(receiver), [0; 64]);
+        for sent in [&b"a long body"[..], b"x"] {
+            sender.write_all(sent).await.unwrap();
+            assert!(input.ended().now_or_never().is_none());
+            let count = (&input).read(&mut read).await.unwrap();
+            assert_eq!(&read[..count], sent);
+        }
     }
 }
