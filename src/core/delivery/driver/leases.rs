@@ -9,7 +9,7 @@ use crate::core::dispatch::{
     Action, Attachment, Claim, ConsumerKey, Departure, Protected, Pull, StateView, Terms,
 };
 use crate::core::machine::Command;
-use crate::types::{Code, ProxyId, Rejection, SeqRanges, Timestamp};
+use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection, SeqRanges, Timestamp};
 use crate::wire::{self, Failed, PullLeased, SettleDelivery, TouchDelivery};
 
 /// The driver's state of leases.
@@ -114,8 +114,7 @@ impl Driver {
         let wire::Claim { identity, proxy, fencing, pulls, from, held, .. } = claim;
         let id = ConsumerId { session, handle: identity.consumer };
         // A claim that was delayed on an abandoned connection must not take events from the next one.
-        let is_later = |key| self.consumers.get(key).is_some_and(|c| c.id.session >= session);
-        let is_outdated = self.dispatcher.attached_as(proxy, identity).iter().any(is_later);
+        let is_outdated = self.latest_session(proxy, identity) >= Some(session);
         if is_outdated || self.leases.claims.contains_key(&id) || state.leases(proxy).is_none() {
             return;
         }
@@ -124,6 +123,12 @@ impl Driver {
         let claim = Claim { by: Protected { identity, pulls }, user, fencing, from, held };
         self.dispatcher.claim(state, (proxy, key), &claim, now);
         self.leases.claims.insert(id, Claimant { proxy, key, pulls });
+    }
+
+    /// The latest session in which a consumer of this identity is attached to a proxy.
+    fn latest_session(&self, proxy: ProxyId, identity: ConsumerIdentity) -> Option<SessionId> {
+        let keys = self.dispatcher.attached_as(proxy, identity).into_iter();
+        keys.filter_map(|key| Some(self.consumers.get(&key)?.id.session)).max()
     }
 
     /// The key for a consumer that attaches: that of its claim, or a new one.
@@ -162,7 +167,7 @@ impl Driver {
     }
 
     /// Detaches the protected consumers of a session that ends through no fault of its client, and keeps
-    /// their events for their claims.
+    /// their events for their claims. A push consumer that is back in a later session will claim no more.
     pub(in crate::core::delivery) fn await_claims(&mut self, session: SessionId, now: Timestamp) {
         let claims: Vec<(ConsumerId, Claimant)> =
             self.claimants(session).map(|(a, b)| (*a, *b)).collect();
@@ -172,8 +177,13 @@ impl Driver {
         }
         for (id, key) in self.of_session(session).collect::<Vec<_>>() {
             self.cancel_deferred(key);
-            if let Some(&AttachedConsumer { attachment: Attachment::Durable(proxy), .. }) =
-                self.consumers.get(&key)
+            if let Some(&AttachedConsumer {
+                attachment: Attachment::Durable(proxy),
+                identity,
+                pulls,
+                ..
+            }) = self.consumers.get(&key)
+                && (pulls || self.latest_session(proxy, identity) <= Some(session))
                 && self.dispatcher.await_claim(proxy, key, now)
             {
                 self.visited.insert(proxy);

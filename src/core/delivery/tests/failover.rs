@@ -123,6 +123,21 @@ fn a_consumer_that_does_not_return_holds_its_events_for_seconds() {
     assert_eq!(rig.after(1), [(2, 1, 2)]);
 }
 
+/// A dead relay can leave a session open, which gets events after its client has connected again.
+#[test]
+fn an_abandoned_session_keeps_no_events_for_a_client_that_is_back() {
+    let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
+    rig.join(1, proxy, ONE);
+    assert_eq!(rig.run().0, [(1, 1, 1)]);
+    let consumer = ConsumerId { session: SessionId(2), handle: 7 };
+    let (member, attachment) =
+        (ConsumerIdentity { client: 1, consumer: 7 }, Attachment::Durable(proxy));
+    rig.ask(Request::Attach { consumer, attachment, mode: PUSH, member, dead_letters: false });
+    rig.drive(|driver, _, now| driver.await_claims(SESSION, now));
+    rig.driver.disconnect(SESSION, Departure::Lost);
+    assert_eq!(rig.run().0, [(2, 1, 2)]);
+}
+
 #[test]
 fn an_event_that_its_consumer_does_not_claim_goes_again_at_once() {
     let (mut rig, proxy, lease) = crashed_after(RECORDED_MS, Qos::default());
