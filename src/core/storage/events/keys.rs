@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::PayloadKey;
 
+/// The runs that are collected, at least, before they are merged. Few in tests, so that they get there.
+const UNMERGED_RUNS: usize = if cfg!(test) { 4 } else { 1 << 18 };
+
 /// Positions `first..first + len` of one log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Run {
@@ -132,19 +135,30 @@ impl Keys {
     /// Builds a set from runs, each a first key and a number of positions in its entry. Runs may
     /// overlap and come in any order.
     pub fn of_runs(runs: impl IntoIterator<Item = (PayloadKey, u32)>) -> Keys {
-        let mut keys = Keys::default();
+        let (mut keys, mut merged) = (Keys::default(), 0);
         for (PayloadKey { index, position }, len) in runs.into_iter().filter(|run| run.1 > 0) {
             keys.push_run(Run { index, first: position, len });
+            // With many channels each event is a run of its own, and most of them join others.
+            if keys.0.len() >= 2 * merged + UNMERGED_RUNS {
+                merged = keys.merge();
+            }
         }
-        keys.0.sort_unstable_by_key(Run::start);
-        keys.0.dedup_by(|next, last| {
+        keys.merge();
+        keys.0.shrink_to_fit();
+        keys
+    }
+
+    /// Sorts the runs and joins those that touch. Returns how many remain.
+    fn merge(&mut self) -> usize {
+        self.0.sort_unstable_by_key(Run::start);
+        self.0.dedup_by(|next, last| {
             let joins = next.start() <= last.beyond();
             if joins {
                 last.len = last.end().max(next.end()) - last.first;
             }
             joins
         });
-        keys
+        self.0.len()
     }
 
     /// The keys that are in both sets.

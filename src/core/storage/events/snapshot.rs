@@ -63,8 +63,12 @@ impl Snapshot {
         machine: &[u8],
     ) -> Result<Snapshot, StorageError> {
         let head = Head { last, meta, held };
-        let bytes = encode(&head, machine)?;
-        let file = files::write(disk, name, &bytes)?;
+        let (beginning, rest) = encode(&head, machine)?;
+        let mut file = files::write(disk, name, &beginning)?;
+        files::write_at(disk, &file.name, file.len, rest)?;
+        let mut crc = crc32fast::Hasher::new_with_initial(file.crc);
+        crc.update(rest);
+        (file.len, file.crc) = (file.len + rest.len() as u64, crc.finalize());
         Ok(Snapshot::new(file, head, machine.len() as u64))
     }
 
@@ -119,10 +123,13 @@ fn parse(name: &str, bytes: Vec<u8>) -> Result<(Head, Bytes), StorageError> {
     decode(bytes.into()).map_err(|fault| fault.of(format!("snapshot {name}")))
 }
 
-fn encode(head: &Head, machine: &[u8]) -> Result<Vec<u8>, StorageError> {
+/// The beginning of the file, and the rest of the machine, which may be too large to copy.
+fn encode<'a>(head: &Head, machine: &'a [u8]) -> Result<(Vec<u8>, &'a [u8]), StorageError> {
     let head = postcard::to_stdvec(head)
         .map_err(|error| StorageError::corrupt("a snapshot head", error.to_string()))?;
-    let mut bytes = Vec::with_capacity(FIXED_BYTES + head.len() + machine.len());
+    let room = (files::PIECE_BYTES as usize).saturating_sub(FIXED_BYTES + head.len());
+    let (first, rest) = machine.split_at(room.min(machine.len()));
+    let mut bytes = Vec::with_capacity(FIXED_BYTES + head.len() + first.len());
     bytes.put_slice(MAGIC);
     bytes.put_u16_le(VERSION);
     bytes.put_u16_le(0);
@@ -132,8 +139,8 @@ fn encode(head: &Head, machine: &[u8]) -> Result<Vec<u8>, StorageError> {
     bytes.put_u32_le(crc32fast::hash(machine));
     bytes.put_u32_le(crc32fast::hash(&bytes));
     bytes.put_slice(&head);
-    bytes.put_slice(machine);
-    Ok(bytes)
+    bytes.put_slice(first);
+    Ok((bytes, rest))
 }
 
 fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
@@ -188,11 +195,21 @@ mod tests {
     }
 
     #[test]
+    fn a_machine_of_several_pieces_is_read_whole() {
+        let disk = crate::support::env::disk::MemDisk::new();
+        let machine: Vec<u8> = (0..2 * files::PIECE_BYTES + 7).map(|n| (n % 251) as u8).collect();
+        let head = (EntryId { term: 1, node: NodeId(1), index: 5 }, Bytes::new(), Keys::default());
+        let written = Snapshot::write(&disk, "large".into(), head, &machine).unwrap();
+        assert_eq!(Snapshot::open(&disk, written.file).unwrap().info, written.info);
+        assert!(read_machine(&disk, "large").unwrap() == machine);
+    }
+
+    #[test]
     fn golden_bytes() {
         let held = [PayloadKey { index: 3, position: 1 }].into_iter().collect();
         let last = EntryId { term: 2, node: NodeId(1), index: 9 };
         let head = Head { last, meta: Bytes::from_static(b"m"), held };
-        let bytes = encode(&head, b"state").unwrap();
+        let (bytes, _) = encode(&head, b"state").unwrap();
         let golden = b"AQSN\x01\0\0\0\
             \x09\0\0\0\xd7\xc1\xd5\xef\x05\0\0\0\0\0\0\0\xfb\xd2\x93\xa3\xeb*\xc8\xc8\
             \x02\x01\x09\x01m\x01\x03\x01\x01state";
