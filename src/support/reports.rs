@@ -25,6 +25,18 @@ pub async fn filters_of(
     Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
 }
 
+/// Filters that include those of one proxy. Only an older cluster lists the whole channel for that.
+pub async fn filters_of_proxy(
+    admin: &AdminClient<Network>,
+    channel: &Name,
+    proxy: &Name,
+) -> Result<ChannelFilters, AdminError> {
+    match if_supported(admin.proxy_filters(channel, proxy).await)? {
+        Some(filters) => Ok(filters),
+        None => filters_of(admin, channel).await,
+    }
+}
+
 /// The state of a proxy or lane, given whether it and its admin are suspended.
 pub fn state_text(itself: bool, admin: bool) -> &'static str {
     match (itself, admin) {

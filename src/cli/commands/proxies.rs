@@ -13,7 +13,7 @@ use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, Proxy
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
-use crate::support::reports::{FilterFields, filters_of, state_text};
+use crate::support::reports::{FilterFields, filters_of, filters_of_proxy, state_text};
 use crate::types::{Level, Name, QosKey, QosSetting, Side};
 use crate::wire::admin::{
     ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target, WebhookReport,
@@ -75,7 +75,7 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let admin_client = connect::admin(common)?;
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
-    let filters = filters_of(&admin_client, &flags.of.channel).await.ok();
+    let filters = filters_of_proxy(&admin_client, &flags.of.channel, &spec.name).await.ok();
     let added = filters.map(|filters| FilterFields::of_proxy(&filters, &spec.name));
     output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
         let head = webhook::report::created(&report.value);

@@ -2,6 +2,7 @@
 
 use super::context::AdminContext;
 use super::qos::{ResolvedTarget, cut, find_channel};
+use super::rejections::find_proxy;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
 use crate::transport::Net;
 use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
@@ -48,6 +49,21 @@ impl<N: Net> AdminContext<N> {
         let mut errors = self.delivery().subscriber_filter_errors().await;
         report.subscriber_errors = errors.remove(&id).unwrap_or_default();
         Ok(report)
+    }
+
+    /// Reports the filters of one proxy.
+    pub(crate) fn proxy_filters(
+        &self,
+        name: &Name,
+        proxy: &Name,
+    ) -> Result<ChannelFilters, Rejection> {
+        self.read_state(|machines| {
+            let channel = find_channel(machines.replicated(), name)?;
+            let (machine, mut report) =
+                (machines.of(channel.id()), ChannelFilters::new(name.clone()));
+            report.proxies.push(proxy_filter(machine, find_proxy(machine, channel, proxy)?));
+            Ok(report)
+        })
     }
 
     /// Reports the filters of the legs of all bridges.

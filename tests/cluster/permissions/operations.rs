@@ -86,6 +86,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("OfferedTypes", orders(none()), VIEW),
         ("Dedup", orders(none()), VIEW),
         ("Filters", orders(none()), VIEW),
+        ("ProxyFilters", orders(json!({"proxy": "missing"})), VIEW),
         ("Webhooks", orders(none()), VIEW),
         ("Explain", orders(none()), VIEW),
         ("Qos", json!({"target": proxy}), VIEW),

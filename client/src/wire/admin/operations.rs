@@ -502,4 +502,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call|
         kind: Read, on: Leader, since: SYSTEM, needs: Node,
         run: admin.announce(&events).await
     }
+
+    /// Like `filters`, for one proxy. The answer lists no admin and no other proxy.
+    pub fn proxy_filters(&channel: Name, &proxy: Name) -> Answer<ChannelFilters> = ProxyFilters {
+        kind: Read, on: Leader, since: PROXY_FILTERS, needs: View(channel),
+        run: call.read(async { admin.proxy_filters(&channel, &proxy) }).await
+    }
 }}}

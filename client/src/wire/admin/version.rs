@@ -13,6 +13,7 @@ pub(super) const CONNECTIONS: Since = Some((USERS_SINCE, "`connections`"));
 pub(super) const FILTERS: Since = Some((FILTERS_SINCE, "a filter"));
 pub(super) const HOSTS: Since = Some((HOSTS_SINCE, "`hosts`"));
 pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
+pub(super) const PROXY_FILTERS: Since = Some((14, "the filters of one proxy"));
 pub(super) const SYSTEM: Since = Some((SYSTEM_SINCE, "the channel `@system`"));
 pub(super) const USERS: Since = Some((USERS_SINCE, "`user`"));
 pub(super) const WEBHOOKS: Since = Some((WEBHOOKS_SINCE, "a webhook"));

@@ -14,7 +14,9 @@ use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, Caller};
 use crate::client::AdminError;
-use crate::support::reports::{FilterFields, filters_of, if_supported, state_text};
+use crate::support::reports::{
+    FilterFields, filters_of, filters_of_proxy, if_supported, state_text,
+};
 use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, Subscription, TypePattern};
 use crate::wire::admin::{
     Answer, ChannelReport, ProxyCreated, ProxyMoved, ProxyReport, ProxySpec, Purged, Target,
@@ -172,7 +174,7 @@ async fn create_proxy(
     };
     let (head, proxy) = split(answer);
     // The proxy exists now, so a failed lookup must not fail the request.
-    let filters = filters_of(&admin, &channel).await.ok();
+    let filters = filters_of_proxy(&admin, &channel, &proxy.proxy.name).await.ok();
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
     let (is_new, ready) = (proxy.created, ProxyReady { proxy, filters, webhook, secret });

@@ -27,7 +27,7 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     CloseConnection close_connection, CreateWebhook create_proxy, SetWebhook set_webhook, \
     RemoveWebhook remove_webhook, Webhooks list_webhooks, Dedup get_dedup, \
     Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
-    System get_status";
+    System get_status, ProxyFilters create_proxy";
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
