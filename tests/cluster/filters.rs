@@ -4,5 +4,6 @@
 mod boundaries;
 mod errors;
 mod policies;
+mod scattered;
 mod selection;
 pub mod steps;

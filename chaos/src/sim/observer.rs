@@ -171,6 +171,11 @@ fn drops(command: &Command) -> Vec<(ProxyId, Cause, Vec<u64>)> {
             drops.push((results.proxy, Cause::Filter(Ending::Filtered), list(&results.filtered)));
             drops.push((results.proxy, Cause::Filter(Ending::DeadLettered), dead));
         }
+        Command::SettleUnwanted(unwanted) => {
+            let filtered =
+                |proxy| (proxy, Cause::Filter(Ending::Filtered), list(&unwanted.sequences));
+            drops.extend(unwanted.proxies().map(filtered));
+        }
         _ => {}
     }
     drops.retain(|(.., seqs)| !seqs.is_empty());

@@ -5,6 +5,7 @@ mod handover;
 mod leases;
 mod settle;
 mod stats;
+mod unwanted;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,10 @@ pub struct Driver {
     /// The proxy and filter revision of filter reports in flight, by token.
     filter_reports: BTreeMap<u64, (ProxyId, u64)>,
     filter_jobs: Vec<FilterJob>,
+    /// Whether all members read the commands of protocol version 14.
+    has_version_14: bool,
+    /// The parts of the joined proposals in flight, by token.
+    joined: BTreeMap<u64, Vec<unwanted::Part>>,
     /// Proxies to which a consumer attached, or from which one detached, since `take_active`.
     visited: BTreeSet<ProxyId>,
     next_token: u64,
@@ -94,6 +99,8 @@ impl Driver {
             holds: BTreeMap::new(),
             filter_reports: BTreeMap::new(),
             filter_jobs: Vec::new(),
+            has_version_14: false,
+            joined: BTreeMap::new(),
             visited: BTreeSet::new(),
             next_token: first_token,
             outputs: Vec::new(),
@@ -240,6 +247,9 @@ impl Driver {
     /// Handles the outcome of a proposal. Sessions do not hear of a temporary refusal: the
     /// dispatcher retries, and they get the outcome of the retry.
     pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
+        if let Some(parts) = self.joined.remove(&token) {
+            return self.complete_parts(parts, &outcome, now);
+        }
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
         }
@@ -274,6 +284,7 @@ impl Driver {
 
     /// Delivers whatever can go now. Returns everything to be done since the last call.
     pub fn poll(&mut self, state: &impl StateView, now: Timestamp) -> Vec<Output> {
+        let earlier = self.outputs.len();
         self.end_draining(now);
         let actions = self.dispatcher.poll(state, now);
         self.release_deferred();
@@ -283,6 +294,9 @@ impl Driver {
             self.act_on_filter(action);
         }
         actions.into_iter().for_each(|action| self.act_or_defer(action, &deferred));
+        if self.has_version_14 {
+            self.join_unwanted(state, earlier);
+        }
         self.end_committing();
         std::mem::take(&mut self.outputs)
     }

@@ -16,7 +16,7 @@ use super::request::{LeaseRequest, Request, SessionId, SessionKind};
 use super::sweep::Sweep;
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Reply};
+use crate::core::machine::{Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
@@ -417,8 +417,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         outputs.into_iter().for_each(|output| self.carry_out(output));
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
-            let commands =
+            let mut commands =
                 self.cluster.read_pair(|machines| self.sweep.commands(&machines, active, now));
+            if self.cluster.read(Machine::gains_from_version_14) && self.cluster.may_record_leases()
+            {
+                commands.push(Command::BeginProtocol14);
+            }
             for command in commands {
                 self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
             }
@@ -450,7 +454,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                         done(Ok(Reply::Done))
                     }
                     // An older node has joined since the last check.
-                    Command::RecordLeases { .. } if !self.cluster.may_record_leases() => {
+                    Command::RecordLeases { .. } | Command::SettleUnwanted(_)
+                        if !self.cluster.may_record_leases() =>
+                    {
                         done(Err(self.cluster.not_serving()))
                     }
                     _ => {

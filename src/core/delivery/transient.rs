@@ -178,6 +178,7 @@ impl Memory {
             Command::SkipSequences { lane, .. } => self.machine.lane(*lane).is_some(),
             Command::Settle(settle) => self.machine.proxy(settle.proxy).is_some(),
             Command::SettleFiltered(results) => self.machine.proxy(results.proxy).is_some(),
+            Command::SettleUnwanted(unwanted) => self.machine.channel(unwanted.channel).is_some(),
             Command::CountAttempts { proxy, .. }
             | Command::Delay { proxy, .. }
             | Command::Purge { proxy, .. } => self.machine.proxy(*proxy).is_some(),

@@ -123,6 +123,10 @@ impl StateView for MachinePair<'_> {
         self.channel(channel).map_or(0, |channel| channel.definitions())
     }
 
+    fn redefined_proxies(&self, channel: ChannelId, known: u64) -> Option<Vec<ProxyId>> {
+        self.channel(channel)?.redefined_proxies(known)
+    }
+
     fn proxies(&self, channel: ChannelId) -> Vec<ProxyId> {
         let channel = self.channel(channel);
         channel.map(|channel| channel.proxies().map(|(_, id)| id).collect()).unwrap_or_default()

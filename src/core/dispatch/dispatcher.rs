@@ -1,6 +1,7 @@
 //! The [`Dispatcher`]: routes inputs to proxies and cursors, and serves those that have work.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
 
 use super::channel::index::EventIndex;
 use super::channel::run_queue::{RunQueue, TurnStats};
@@ -415,11 +416,12 @@ impl Dispatcher {
     pub fn channel_touched(&mut self, channel: ChannelId) {
         self.stale.insert(channel);
         let index = self.indexes.get(&channel);
+        // All three are ascending, so one pass replaces two lookups for each owner.
+        let mut by_type = index.into_iter().flat_map(|index| index.interests.proxies()).peekable();
+        let mut by_filter = index.into_iter().flat_map(|index| index.filters.proxies()).peekable();
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
-            let selects = index.is_some_and(|index| {
-                index.interests.has_patterns(*owner) || index.filters.contains(*owner)
-            });
-            if !selects || matches!(owner, Owner::Volatile(_)) {
+            let selects = |id| advance_to(&mut by_type, id) || advance_to(&mut by_filter, id);
+            if !owner.proxy().is_some_and(selects) {
                 self.run_queue.wake(*owner);
             }
         }
@@ -649,6 +651,12 @@ impl Dispatcher {
             }
         }
     }
+}
+
+/// Skips the ascending ids before `id`. Returns whether `id` is next.
+fn advance_to(ids: &mut Peekable<impl Iterator<Item = ProxyId>>, id: ProxyId) -> bool {
+    while ids.next_if(|next| *next < id).is_some() {}
+    ids.peek() == Some(&id)
 }
 
 pub(super) fn unknown_proxy() -> Rejection {

@@ -95,6 +95,12 @@ pub trait StateView {
     /// A number that rises whenever the definition of the channel or of a proxy changes.
     fn definitions(&self, channel: ChannelId) -> u64;
 
+    /// The proxies that were created, changed or deleted since that number was `known`. `None` if anything
+    /// else may have changed.
+    fn redefined_proxies(&self, _channel: ChannelId, _known: u64) -> Option<Vec<ProxyId>> {
+        None
+    }
+
     /// The durable proxies of a channel.
     fn proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
 

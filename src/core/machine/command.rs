@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{ReporterId, RightsChange, WebhookUpdate};
+use super::{ReporterId, RightsChange, Unwanted, WebhookUpdate};
 use crate::core::leases::LeaseTable;
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
@@ -356,6 +356,12 @@ pub enum Command {
         peer: ClusterId,
         servers: Vec<String>,
     },
+    /// Does what a `Settle` or a `SettleFiltered` would do for each of many proxies. Refused whole if one of
+    /// them has changed or is gone. Needs protocol version 14.
+    SettleUnwanted(Unwanted),
+    /// Has only the effect that every command of protocol version 14 has: from then on the machine may
+    /// do what older builds cannot follow.
+    BeginProtocol14,
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -402,7 +408,9 @@ impl Command {
             | Command::RemoveWebhook { .. } => 13,
             Command::RecordLeases { .. }
             | Command::ReplayLettersWithIds { .. }
-            | Command::RecordLearnedServers { .. } => 14,
+            | Command::RecordLearnedServers { .. }
+            | Command::SettleUnwanted(_)
+            | Command::BeginProtocol14 => 14,
             _ => 0,
         }
     }

@@ -36,6 +36,8 @@
 //!   channel's limit on types is refused; dead letters keep their type regardless.
 //! - `@system` is created by the first `Announce`, with a fixed id. It has no lanes and no dead-letter
 //!   channel, and when it is full its oldest pending events are `discarded`.
+//! - A change of a proxy's definition raises its revision. Until the log has a command of protocol version
+//!   14, it raises those of all proxies of the channel, as older builds do.
 //! - Settlements of sequences that were never offered to the proxy are ignored.
 //! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
 //!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
@@ -69,6 +71,7 @@ mod state_hash;
 #[cfg(test)]
 mod tests;
 mod transient;
+mod unwanted;
 mod users;
 mod webhooks;
 
@@ -102,5 +105,6 @@ pub(crate) use rejections::{no_webhook, unknown_user};
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;
+pub(crate) use unwanted::Unwanted;
 pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
 pub use webhooks::{WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate};

@@ -12,6 +12,9 @@ use crate::types::{
     SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
 };
 
+/// With fewer proxies in a channel, revising all of them costs far less than the commit.
+const MANY_PROXIES: usize = 64;
+
 /// The replicated state machine. Clones are cheap, because they share data copy-on-write.
 #[derive(Debug, Clone)]
 pub struct Machine {
@@ -38,7 +41,8 @@ pub struct Machine {
     /// Whether a command that needs protocol version 13 was applied. This decides only the version
     /// of snapshots, and is not hashed.
     pub(super) extended: bool,
-    /// Whether a command that needs protocol version 14 was applied. Not hashed.
+    /// Whether a command that needs protocol version 14 was applied. Not hashed, but the same on all
+    /// replicas: a snapshot's version tells it.
     pub(super) needs_version_14: bool,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
@@ -137,6 +141,22 @@ impl Machine {
     /// Whether the log has ever had a command that only nodes of protocol version 14 can read.
     pub(crate) fn needs_version_14(&self) -> bool {
         self.needs_version_14
+    }
+
+    /// Whether a first such command would save work: a channel has many proxies, or scattered events.
+    pub(crate) fn gains_from_version_14(&self) -> bool {
+        let gains = |channel: &Channel| {
+            channel.proxies.len() >= MANY_PROXIES || channel.slots.is_scattered()
+        };
+        !self.needs_version_14 && self.channels().any(gains)
+    }
+
+    /// Notes the first such command.
+    pub(super) fn begin_version_14(&mut self) {
+        self.needs_version_14 = true;
+        self.channels
+            .values_mut()
+            .for_each(|channel| Arc::make_mut(channel).slots.allow_thinning());
     }
 
     /// All durable proxies, by id.
@@ -347,7 +367,11 @@ impl Machine {
     pub(super) fn add_channel(&mut self, name: Name, qos: Qos) -> ChannelId {
         let id = ChannelId(self.next_id());
         self.names.insert(name.clone(), id);
-        self.channels.insert(id, Arc::new(Channel::new(id, name, qos)));
+        let mut channel = Channel::new(id, name, qos);
+        if self.needs_version_14 {
+            channel.slots.allow_thinning();
+        }
+        self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);
         self.resolve(id);
         id

@@ -39,14 +39,14 @@ impl<N: Net> AdminContext<N> {
         Err(no_system_channel())
     }
 
-    /// Refuses a joining node that cannot read the log entries of the channel, or those of leases. It
+    /// Refuses a joining node that cannot read the log entries of the channel, or those of version 14. It
     /// would get a vote, and fail when it applies the first of them.
     pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
         let needs_14 = self.replica().read(|machine| machine.needs_version_14());
         let (feature, since) = if version < SYSTEM_SINCE && self.has_system_channel() {
             ("the channel '@system'", SYSTEM_SINCE)
         } else if version < RECORDED_LEASES_SINCE && needs_14 {
-            ("lease records in its log", RECORDED_LEASES_SINCE)
+            ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
         } else {
             return Ok(());
         };

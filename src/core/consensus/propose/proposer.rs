@@ -431,7 +431,7 @@ fn submitter(source: u64, command: &Command) -> Submitter {
 
 /// Whether the command may be delayed to share an entry with others.
 fn can_piggyback(command: &Command) -> bool {
-    matches!(command, Command::Settle(_))
+    matches!(command, Command::Settle(_) | Command::SettleUnwanted(_))
 }
 
 /// The approximate encoded size of a command.
@@ -448,6 +448,7 @@ fn command_bytes(command: &Command) -> usize {
         | Command::ReplayLetters { sequences, .. }
         | Command::ReplayLettersWithIds { sequences, .. }
         | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
+        Command::SettleUnwanted(_) => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),
         Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),

@@ -53,6 +53,7 @@ impl Driver {
         is_on: bool,
         now: Timestamp,
     ) {
+        self.has_version_14 = is_on;
         self.dispatcher.set_recording(state, is_on, now);
     }
 

@@ -10,6 +10,7 @@ use crate::core::dispatch::{EventState, FilterJob, Wait};
 use crate::types::{Event, Subscription, Value};
 use crate::wire::EventsBlockBuilder;
 
+mod many;
 mod property;
 
 /// A rig that keeps jobs and proposals until they are asked for.
@@ -41,6 +42,12 @@ impl Filtering {
     fn new() -> Filtering {
         let (jobs, proposals) = (Vec::new(), Vec::new());
         Filtering { rig: Rig::new(), jobs, proposals, delivered: Vec::new(), messages: Vec::new() }
+    }
+
+    /// Tells the driver that all members speak protocol version 14.
+    fn allow_version_14(&mut self) {
+        let Rig { cluster, driver, .. } = &mut self.rig;
+        cluster.read_pair(|state| driver.set_recording(&state, true, cluster.now()));
     }
 
     /// Applies a command that changes the default channel.

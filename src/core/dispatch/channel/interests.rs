@@ -59,21 +59,24 @@ impl Interests {
         self.owners.keys().filter_map(|owner| owner.proxy())
     }
 
-    /// Reads the subscriptions of a channel's proxies; returns the proxies whose patterns changed.
-    pub fn define(&mut self, view: &impl StateView, channel: ChannelId) -> Vec<ProxyId> {
-        let mut gone: BTreeSet<ProxyId> = self.proxies().collect();
+    /// Reads the subscriptions of these proxies, and forgets those that are gone. Returns the others whose
+    /// patterns changed.
+    pub fn define(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        proxies: &[ProxyId],
+    ) -> Vec<ProxyId> {
         let mut changed = Vec::new();
-        for id in view.proxies(channel) {
-            let has_patterns = view.proxy(id).is_some_and(|proxy| proxy.picks);
-            let interest = if has_patterns { view.interest(id) } else { Interest::default() };
-            gone.remove(&id);
-            let owner = Owner::Proxy(id);
+        for &id in proxies {
+            let (owner, picks) = (Owner::Proxy(id), view.proxy(id).map(|proxy| proxy.picks));
+            let interest =
+                if picks == Some(true) { view.interest(id) } else { Interest::default() };
             if self.owners.get(&owner).unwrap_or(&Interest::default()) != &interest {
                 self.set(owner, interest);
-                changed.push(id);
+                changed.extend(picks.map(|_| id));
             }
         }
-        gone.into_iter().for_each(|id| self.set(Owner::Proxy(id), Interest::default()));
         self.register_all_types(view, channel);
         changed
     }

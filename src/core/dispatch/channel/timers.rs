@@ -82,18 +82,20 @@ impl Dispatcher {
         let index = self.indexes.entry(channel).or_default();
         let due = index.next_due();
         index.extend(view, channel);
-        let definitions = Some(view.definitions(channel));
-        if std::mem::replace(&mut index.definitions, definitions) != definitions {
-            let (changed, notified) = (index.interests.define(view, channel), index.notified());
-            self.run_queue.set_policy(channel, view.scheduling(channel));
-            self.start_unattended_proxies(view, channel);
-            for id in changed {
-                if let Some(queue) = self.queues.get_mut(&id) {
-                    queue.restart_filter(if notified == 0 { next } else { notified });
-                }
+        let definitions = view.definitions(channel);
+        let known = index.definitions.replace(definitions);
+        if known != Some(definitions) {
+            if let Some(proxies) = known.and_then(|known| view.redefined_proxies(channel, known)) {
+                self.define_proxies(view, channel, &proxies, next);
+                proxies.into_iter().for_each(|id| self.run_queue.wake(Owner::Proxy(id)));
+            } else {
+                let mut proxies = view.proxies(channel);
+                let selective = index.interests.proxies().chain(index.filters.proxies());
+                proxies.extend(selective.filter(|id| view.proxy(*id).is_none()));
+                self.run_queue.set_policy(channel, view.scheduling(channel));
+                self.define_proxies(view, channel, &proxies, next);
+                self.wake_all(channel);
             }
-            self.define_filters(view, channel);
-            self.wake_all(channel);
         }
         self.notify_filters(view, channel, next, now);
         if self.indexes.get(&channel).is_some_and(|index| !index.filters.is_empty()) {
@@ -102,6 +104,27 @@ impl Dispatcher {
         let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
         self.channel_timers.set(channel, due, due_now);
         self.discard_overflow(view, channel);
+    }
+
+    /// Reads the definitions of these proxies, some of which may be gone. `next` is the channel's next
+    /// sequence.
+    fn define_proxies(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        proxies: &[ProxyId],
+        next: Seq,
+    ) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let (changed, notified) =
+            (index.interests.define(view, channel, proxies), index.notified());
+        self.start_unattended_proxies(view, proxies);
+        for id in changed {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.restart_filter(if notified == 0 { next } else { notified });
+            }
+        }
+        self.define_filters(view, channel, proxies);
     }
 
     /// A policy settlement of this proxy was lost, so its channel must choose its discards again.
@@ -170,8 +193,8 @@ impl Dispatcher {
     }
 
     /// Creates the soft state of proxies that have work even without a consumer.
-    fn start_unattended_proxies(&mut self, view: &impl StateView, channel: ChannelId) {
-        for id in view.proxies(channel) {
+    fn start_unattended_proxies(&mut self, view: &impl StateView, proxies: &[ProxyId]) {
+        for &id in proxies {
             let acts = view.proxy(id).is_some_and(|proxy| proxy.acts_alone());
             if acts && self.queue(view, id).is_ok() {
                 self.run_queue.wake(Owner::Proxy(id));

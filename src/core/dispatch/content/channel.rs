@@ -74,11 +74,6 @@ impl ChannelFilters {
         self.members.is_empty()
     }
 
-    /// Whether the owner has a filter.
-    pub fn contains(&self, owner: Owner) -> bool {
-        self.members.contains_key(&owner)
-    }
-
     /// All owners that have a filter.
     pub fn owners(&self) -> impl Iterator<Item = Owner> + '_ {
         self.members.keys().copied()

@@ -172,14 +172,18 @@ impl Dispatcher {
         }
     }
 
-    /// Reads the filters of a channel's proxies after a definition changed.
-    pub(crate) fn define_filters(&mut self, view: &impl StateView, channel: ChannelId) {
-        let Some(index) = self.indexes.get_mut(&channel) else { return };
-        let gone: Vec<ProxyId> =
-            index.filters.proxies().filter(|id| view.filter(*id).is_none()).collect();
-        gone.into_iter().for_each(|id| index.filters.remove(Owner::Proxy(id)));
-        for id in view.proxies(channel) {
+    /// Reads the filters of these proxies of a channel after a definition changed.
+    pub(crate) fn define_filters(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        proxies: &[ProxyId],
+    ) {
+        for &id in proxies {
             let defined = view.filter(id);
+            if let (None, Some(index)) = (defined, self.indexes.get_mut(&channel)) {
+                index.filters.remove(Owner::Proxy(id));
+            }
             let known = self.queues.get(&id).and_then(|queue| queue.filter.as_ref());
             if known.map(|filter| filter.revision) == defined.map(|filter| filter.revision) {
                 continue;

@@ -111,7 +111,7 @@ impl Machine {
             host.slots.wait(range);
         }
         host.proxies.insert(proxy.name().clone(), id);
-        host.definitions += 1;
+        host.redefine_proxy(id);
         self.touched.insert(channel);
         let revision = proxy.revision();
         self.proxies.insert(id, Arc::new(proxy));
@@ -132,7 +132,7 @@ impl Machine {
         if channel.proxy(proxy.name()) == Some(id) {
             channel.proxies.remove(proxy.name());
         }
-        channel.definitions += 1;
+        channel.redefine_proxy(id);
         let unsettled = proxy.settled.unsettled(proxy.start_seq(), channel.next_seq() - 1);
         channel.slots.release(unsettled);
         self.touched.insert(channel.id());

@@ -1,4 +1,4 @@
-//! Commands that set a filter, and that record the results of its evaluation.
+//! Commands that set a filter, and that record which events proxies do not want.
 
 use std::sync::Arc;
 
@@ -7,8 +7,10 @@ use super::settle::cut;
 use super::step::Answer;
 use super::subscribe::check_filter_length;
 use crate::core::machine::rejections::{unknown_channel, unknown_proxy};
-use crate::core::machine::{FilterResults, Machine, Proxy, Reply, SettlePart, Target};
-use crate::types::{Code, FilterError, Outcome, Rejection, Seq, SeqRange, SeqRanges, limits};
+use crate::core::machine::{FilterResults, Machine, Proxy, Reply, SettlePart, Target, Unwanted};
+use crate::types::{
+    Code, FilterError, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
+};
 
 impl Machine {
     pub(super) fn set_filter(&mut self, target: &Target, filter: Option<&str>) -> Answer {
@@ -29,7 +31,7 @@ impl Machine {
             }
         };
         *types = std::mem::take(types).with_filter(filter);
-        Ok(self.changed(channel, side))
+        Ok(self.target_changed(target, channel, side))
     }
 
     pub(super) fn settle_filtered(&mut self, results: &FilterResults) -> Answer {
@@ -54,6 +56,45 @@ impl Machine {
         let parts = std::iter::once(filtered).chain(dead_letters).collect();
         self.settle_unfenced(results.proxy, parts)?;
         Ok(Reply::Done)
+    }
+
+    pub(super) fn settle_unwanted(&mut self, unwanted: &Unwanted) -> Answer {
+        let proxies = self.check_unchanged(unwanted).ok_or_else(|| {
+            Rejection::new(Code::UnknownProxy, "one of the proxies has changed or is gone")
+                .hint("settle for each of them separately")
+        })?;
+        // A decoded entry may hold ranges that overlap.
+        let sequences: SeqRanges = unwanted.sequences.iter().collect();
+        for (proxy, revision) in proxies {
+            let filtered = sequences.clone();
+            if let Some((evaluated, watermark)) = unwanted.marks {
+                let rest = FilterResults::default();
+                let results =
+                    FilterResults { proxy, revision, filtered, evaluated, watermark, ..rest };
+                self.settle_filtered(&results)?;
+            } else {
+                let (outcome, reason) = (Outcome::Filtered, String::new());
+                let part = SettlePart { outcome, sequences: filtered, reason };
+                self.settle_unfenced(proxy, vec![part])?;
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// The proxies with their revisions, if those are the ones under which the events were judged.
+    fn check_unchanged(&self, unwanted: &Unwanted) -> Option<Vec<(ProxyId, u64)>> {
+        let most = self.channel(unwanted.channel)?.proxies.len();
+        let current = |id| {
+            let proxy = self.proxy(id).filter(|proxy| proxy.channel() == unwanted.channel)?;
+            match unwanted.marks {
+                Some(_) => Some((id, proxy.filter.marks?.revision)),
+                None => Some((id, proxy.revision())),
+            }
+        };
+        let proxies: Vec<_> =
+            unwanted.proxies().take(most + 1).map(current).collect::<Option<_>>()?;
+        let sum = proxies.iter().fold(0u64, |sum, (_, revision)| sum.wrapping_add(*revision));
+        (proxies.len() <= most && sum == unwanted.revisions).then_some(proxies)
     }
 }
 

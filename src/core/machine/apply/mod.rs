@@ -13,6 +13,7 @@ mod loops;
 mod member_clusters;
 mod publish;
 mod qos;
+mod revise;
 mod seek;
 mod settle;
 mod step;
@@ -48,7 +49,9 @@ impl Machine {
         for command in &batch.commands {
             let answer = system::check(command).and_then(|()| self.step(place, command));
             self.extended = self.extended || (answer.is_ok() && command.since() >= 13);
-            self.needs_version_14 |= answer.is_ok() && command.since() >= 14;
+            if !self.needs_version_14 && answer.is_ok() && command.since() >= 14 {
+                self.begin_version_14();
+            }
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
             if let Some(publish) = command.events() {
@@ -155,6 +158,8 @@ impl Machine {
             }
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
+            Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
+            Command::BeginProtocol14 => Ok(Reply::Done),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),

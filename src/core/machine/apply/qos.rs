@@ -1,5 +1,4 @@
-//! Commands that create and delete admins, set QoS and suspend, and the resolution of inherited
-//! settings.
+//! Commands that create and delete admins, set QoS and suspend.
 
 use std::sync::Arc;
 
@@ -8,10 +7,10 @@ use super::subscribe::check_types;
 use crate::core::machine::rejections::{
     unknown_admin, unknown_channel, unknown_lane, unknown_proxy,
 };
-use crate::core::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};
+use crate::core::machine::{Admin, Lane, Machine, Target};
 use crate::types::{
-    ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, OnFilterError, ProxyId,
-    ProxyQos, Qos, QosChange, QosKey, QosSetting, Rejection, Side, Subscription, limits,
+    ChannelId, Code, LaneId, Level, MemberCluster, Name, ProxyId, Qos, QosChange, QosKey,
+    QosSetting, Rejection, Side, Subscription, limits,
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
@@ -135,7 +134,7 @@ impl Machine {
                 Arc::make_mut(lane).qos.apply(changes);
             }
         }
-        Ok(self.changed(found.channel, found.side))
+        Ok(self.target_changed(target, found.channel, found.side))
     }
 
     /// Allows `event_reliability` to change only while the channel is unused: reliable and
@@ -176,7 +175,7 @@ impl Machine {
                 Arc::make_mut(lane).suspended = suspended;
             }
         }
-        Ok(self.changed(found.channel, found.side))
+        Ok(self.target_changed(target, found.channel, found.side))
     }
 
     pub(super) fn find(&self, target: &Target) -> Result<ResolvedTarget, Rejection> {
@@ -237,96 +236,6 @@ impl Machine {
             return Err(unknown_admin(channel, side, name));
         }
         Ok(Arc::make_mut(channel).admins.of_mut(side).entry(name.clone()).or_default())
-    }
-
-    /// Handles a changed definition in a channel. A change on the consumer side raises the proxies'
-    /// revisions, which invalidates earlier policy settlements. A change on the supplier side does
-    /// not affect accepted events.
-    pub(super) fn changed(&mut self, id: ChannelId, side: Side) -> Reply {
-        if side == Side::Consumer {
-            self.revise_proxies(id);
-        }
-        self.redefined(id);
-        self.touched.insert(id);
-        if let Some(channel) = self.channels.get_mut(&id) {
-            Arc::make_mut(channel).trim(self.stamp);
-        }
-        let next_seq = self.channel(id).map_or(0, Channel::next_seq);
-        Reply::Changed { index: self.applied, next_seq }
-    }
-
-    /// Gives each proxy of a channel its new effective settings and a new revision.
-    fn revise_proxies(&mut self, id: ChannelId) {
-        let (applied, now) = (self.applied, self.stamp);
-        let next_seq = self.channel(id).map_or(0, Channel::next_seq);
-        let settings = |of: &Proxy| (of.id(), of.service.inactivity_ms, of.selection.clone());
-        let before: Vec<_> = self.proxies(id).map(settings).collect();
-        self.resolve(id);
-        for (proxy, inactivity_ms, selection) in before {
-            let Some(proxy) = self.proxies.get_mut(&proxy).map(Arc::make_mut) else { continue };
-            proxy.revision += 1;
-            // Activity was not recorded while the proxy had no inactivity limit.
-            if proxy.service.inactivity_ms > 0 && inactivity_ms == 0 {
-                proxy.last_active = now;
-            }
-            if !proxy.service.exclusive && proxy.holder.take().is_some() {
-                proxy.fence(applied);
-            }
-            if proxy.selection != selection {
-                proxy.begin_filter_revision();
-                proxy.settled.record.selection_since = next_seq;
-            }
-        }
-    }
-
-    /// Recomputes the effective settings of a channel and its proxies.
-    pub(crate) fn resolve(&mut self, id: ChannelId) {
-        let Some(channel) = self.channels.get_mut(&id) else { return };
-        let admission = ChannelQos::new(&channel.qos);
-        if channel.admission != admission {
-            Arc::make_mut(channel).admission = admission;
-        }
-        match admission.best_effort {
-            true => self.best_effort.insert(id),
-            false => self.best_effort.remove(&id),
-        };
-        for proxy in channel.proxies.values() {
-            if let Some(proxy) = self.proxies.get_mut(proxy) {
-                inherit(proxy, channel);
-            }
-        }
-    }
-
-    /// Recomputes the effective settings of one proxy.
-    pub(super) fn resolve_proxy(&mut self, id: ProxyId) {
-        if let Some(proxy) = self.proxies.get_mut(&id)
-            && let Some(channel) = self.channels.get(&proxy.channel())
-        {
-            inherit(proxy, channel);
-        }
-    }
-
-    /// Raises the channel's definition counter.
-    pub(super) fn redefined(&mut self, id: ChannelId) {
-        if let Some(channel) = self.channels.get_mut(&id) {
-            Arc::make_mut(channel).definitions += 1;
-        }
-    }
-}
-
-/// Gives a proxy the settings that follow from its own, its admin's and its channel's. A proxy that a
-/// snapshot shares is copied only if they change.
-fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
-    let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
-    let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
-    let delivery_suspended = proxy.suspended || admin.suspended;
-    if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
-        let proxy = Arc::make_mut(proxy);
-        (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
-    }
-    let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
-    if let Some(selection) = proxy.changed_selection(admin.types, on_error) {
-        Arc::make_mut(proxy).selection = selection;
     }
 }
 

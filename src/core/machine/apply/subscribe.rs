@@ -36,7 +36,7 @@ impl Machine {
                 change(&mut Arc::make_mut(proxy).types)?;
             }
         }
-        Ok(self.changed(channel, side))
+        Ok(self.target_changed(target, channel, side))
     }
 }
 

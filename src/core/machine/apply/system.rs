@@ -33,6 +33,9 @@ impl Machine {
         let (id, now) = (ChannelId::SYSTEM, self.stamp);
         self.names.entry(Name::system()).or_insert(id);
         let channel = Arc::make_mut(self.channels.entry(id).or_insert_with(new_channel));
+        if self.needs_version_14 {
+            channel.slots.allow_thinning();
+        }
         let supply = LaneQos::new(&Qos::default(), &Qos::default(), channel.qos());
         for (i, event) in (0..).zip(events(publish)) {
             let (dedup, seq) = (DedupKey::read(&event), channel.next_seq());

@@ -49,14 +49,14 @@ impl Machine {
             self.set_webhook_defaults(id);
         }
         self.webhooks.insert(id, Arc::new(webhook));
-        Ok(self.changed(channel, Side::Consumer))
+        Ok(self.proxy_changed(channel, id))
     }
 
     pub(super) fn remove_webhook(&mut self, id: ProxyId) -> Answer {
         let proxy = self.proxy(id).ok_or_else(unknown_proxy)?;
         let (channel, name) = (proxy.channel(), proxy.name().clone());
         self.webhooks.remove(&id).ok_or_else(|| no_webhook(&name))?;
-        Ok(self.changed(channel, Side::Consumer))
+        Ok(self.proxy_changed(channel, id))
     }
 
     fn check_new_webhook(&self, proxy: &Name, admin: Option<&Name>) -> Result<(), Rejection> {

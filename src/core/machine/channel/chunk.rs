@@ -2,12 +2,17 @@
 //!
 //! Consecutive positions of one log entry are stored as one run, and a column of equal values as
 //! one value. So a million pending events of one size cost little more than one record per entry.
+//!
+//! A *thin* chunk has dropped the slots that nobody waits for. The others keep their *places*, but lie at
+//! lower *rows* of the columns. In any other chunk a slot's row is its place.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::column::Column;
 use super::live::LiveRun;
+use super::runs::{Run, Runs};
 use super::slot::{DeliveryAttributes, Slot};
 use crate::core::machine::state_hash::HashSum;
 use crate::types::{OrderKey, PayloadKey, Timestamp, TypeId};
@@ -15,8 +20,9 @@ use crate::types::{OrderKey, PayloadKey, Timestamp, TypeId};
 /// Consecutive slots, addressed by offset (`place`). [`super::slots`] limits their number.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Chunk {
-    len: u32,
-    runs: Vec<Run>,
+    /// The number of rows.
+    rows: u32,
+    runs: Runs,
     sizes: Column<u32>,
     marks: Column<DeliveryAttributes>,
     /// Types of the retained events.
@@ -31,20 +37,48 @@ pub(crate) struct Chunk {
     /// Sum of the hash terms of all slots.
     #[serde(skip)]
     pub sum: HashSum,
+    /// Serialized in a separate snapshot section, which builds before protocol version 14 lack.
+    #[serde(skip)]
+    pub thin: Option<Box<Thin>>,
 }
 
-/// The slots from offset `first` up to the next run; their events are consecutive in one entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Run {
-    first: u32,
-    index: u64,
-    position: u32,
-    accepted: Timestamp,
+/// What a thin chunk keeps of its former shape.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Thin {
+    /// The number of places.
+    len: u16,
+    /// The place of each row, ascending.
+    places: Vec<u16>,
+    /// Sum of the hash terms of the dropped slots. So thinning does not change the state hash, and replicas
+    /// need not thin at the same time.
+    pub dropped: u64,
 }
 
 impl Chunk {
+    /// The number of places.
     pub fn len(&self) -> usize {
-        self.len as usize
+        self.thin.as_ref().map_or(self.rows(), |thin| thin.len.into())
+    }
+
+    fn rows(&self) -> usize {
+        self.rows as usize
+    }
+
+    /// The first row whose place is `place` or later; the end if there is none.
+    fn row_from(&self, place: usize) -> usize {
+        match &self.thin {
+            Some(thin) => thin.places.partition_point(|other| usize::from(*other) < place),
+            None => place.min(self.rows()),
+        }
+    }
+
+    fn rows_of(&self, places: Range<usize>) -> Range<usize> {
+        self.row_from(places.start)..self.row_from(places.end.max(places.start))
+    }
+
+    /// The place of a row; the end for a row beyond the last.
+    fn place_of(&self, row: usize) -> usize {
+        self.thin.as_ref().map_or(row, |thin| (*thin.places.get(row).unwrap_or(&thin.len)).into())
     }
 
     /// Whether anybody waits for any of the slots.
@@ -52,69 +86,91 @@ impl Chunk {
         self.awaited > 0
     }
 
-    /// Whether somebody waits for each of them.
+    /// Whether somebody waits for the slot of each place.
     pub fn is_all_awaited(&self) -> bool {
-        self.awaited == self.len
+        self.awaited as usize == self.len()
+    }
+
+    /// Whether somebody waits for at most one of `ratio` rows.
+    pub fn is_sparse(&self, ratio: u32) -> bool {
+        self.awaited <= self.rows / ratio
+    }
+
+    /// This chunk without the slots that nobody waits for. `term` gives the hash term of a slot.
+    pub fn thinned(&self, term: impl Fn(usize, &Slot) -> u64) -> Chunk {
+        let (mut chunk, mut places, mut dropped) = (Chunk::default(), Vec::new(), self.sum);
+        for row in (0..self.rows()).filter(|row| self.waiting.get(*row) > 0) {
+            let (place, Some(slot)) = (self.place_of(row), self.at_row(row)) else { continue };
+            dropped.remove(term(place, &slot));
+            places.push(place as u16);
+            chunk.push(slot);
+        }
+        let thin = Thin { len: self.len() as u16, places, dropped: dropped.value() };
+        Chunk { sum: self.sum, thin: Some(Box::new(thin)), ..chunk }
     }
 
     pub fn get(&self, place: usize) -> Option<Slot> {
-        (place < self.len()).then(|| self.slot(self.run_of(place), place))
+        let row = self.row_from(place);
+        (row < self.rows() && self.place_of(row) == place).then(|| self.at_row(row))?
     }
 
     /// The first place at or after `from` that somebody waits for; the end if there is none.
     pub fn next_awaited(&self, from: usize) -> usize {
-        let awaited = |place: &usize| self.waiting.get(*place) > 0;
-        (from..self.len()).find(awaited).unwrap_or(self.len())
+        let awaited = |row: &usize| self.waiting.get(*row) > 0;
+        self.place_of((self.row_from(from)..self.rows()).find(awaited).unwrap_or(self.rows()))
     }
 
-    /// The size of the event at a place.
+    /// The size of the event at a place that has a slot.
     pub fn size(&self, place: usize) -> u32 {
-        self.sizes.get(place)
+        self.sizes.get(self.row_from(place))
     }
 
-    /// The type of the event at a place.
+    /// The type of the event at a place that has a slot.
     pub fn kind(&self, place: usize) -> TypeId {
-        self.kinds.get(place)
+        self.kinds.get(self.row_from(place))
     }
 
     /// The slots from `from` on, with their places.
     pub fn iter(&self, from: usize) -> impl Iterator<Item = (usize, Slot)> + '_ {
-        let mut run = self.run_of(from);
-        (from..self.len()).map(move |place| {
-            while self.runs.get(run + 1).is_some_and(|next| next.first as usize <= place) {
-                run += 1;
+        let from = self.row_from(from);
+        let mut current = self.runs.of_row(from);
+        let mut next = current.and_then(|(at, _)| self.runs.get(at + 1));
+        (from..self.rows()).map_while(move |row| {
+            let (at, run) = current.as_mut()?;
+            if let Some(begun) = next.filter(|next| next.first as usize <= row) {
+                (*at, *run, next) = (*at + 1, begun, self.runs.get(*at + 2));
             }
-            (place, self.slot(run, place))
+            Some((self.place_of(row), self.slot(*run, row)))
         })
     }
 
     /// The payloads of all slots.
     pub fn runs(&self) -> impl Iterator<Item = LiveRun> + '_ {
-        let ends = self.runs.iter().skip(1).map(|next| next.first).chain([self.len]);
+        let ends = self.runs.iter().skip(1).map(|next| next.first).chain([self.rows]);
         self.runs.iter().zip(ends).map(|(run, end)| LiveRun {
             first: PayloadKey { index: run.index, position: run.position },
             count: end - run.first,
         })
     }
 
+    /// Appends a slot to a chunk that is not thin.
     pub fn push(&mut self, slot: Slot) {
-        let place = self.len;
+        let row = self.rows;
         let continues = self.runs.last().is_some_and(|run| {
             (run.index, run.accepted) == (slot.index, slot.accepted)
-                && u64::from(run.position) + u64::from(place - run.first)
-                    == u64::from(slot.position)
+                && u64::from(run.position) + u64::from(row - run.first) == u64::from(slot.position)
         });
         if !continues {
             let Slot { index, position, accepted, .. } = slot;
-            self.runs.push(Run { first: place, index, position, accepted });
+            self.runs.push(Run { first: row, index, position, accepted });
         }
-        self.sizes.push(self.len(), slot.size);
-        self.marks.push(self.len(), slot.mark);
-        self.kinds.push(self.len(), slot.kind);
-        self.order_keys.push(self.len(), slot.order_key);
-        self.waiting.push(self.len(), slot.waiting);
+        self.sizes.push(self.rows(), slot.size);
+        self.marks.push(self.rows(), slot.mark);
+        self.kinds.push(self.rows(), slot.kind);
+        self.order_keys.push(self.rows(), slot.order_key);
+        self.waiting.push(self.rows(), slot.waiting);
         self.awaited += u32::from(slot.waiting > 0);
-        self.len += 1;
+        self.rows += 1;
     }
 
     /// When the last of them was accepted, if there is one.
@@ -127,57 +183,60 @@ impl Chunk {
         !self.marks.each.is_empty() || self.marks.same != DeliveryAttributes::default()
     }
 
-    /// The types of these slots, in stretches of one type.
+    /// The types of the slots at these places, in stretches of one type.
     pub fn kinds(&self, places: Range<usize>) -> impl Iterator<Item = (Range<usize>, TypeId)> + '_ {
-        let (mut from, end) = (places.start, places.end.min(self.len()));
+        let mut rows = self.rows_of(places);
         std::iter::from_fn(move || {
-            let (first, kind) = (from, self.kinds.get(from));
-            from = match self.kinds.each.get(first..end) {
-                None if self.kinds.each.is_empty() => end.max(first),
-                None => first,
-                Some(rest) => first + rest.iter().take_while(|other| **other == kind).count(),
+            let first = rows.next()?;
+            let (place, kind) = (self.place_of(first), self.kinds.get(first));
+            let continues = |row: &usize| {
+                self.kinds.get(*row) == kind && self.place_of(*row) == place + (row - first)
             };
-            (first < from).then_some((first..from, kind))
+            rows.start += match self.kinds.each.is_empty() && self.thin.is_none() {
+                true => rows.len(),
+                false => rows.clone().take_while(continues).count(),
+            };
+            Some((place..place + (rows.start - first), kind))
         })
     }
 
     /// Clears the type of a slot.
     pub fn forget_kind(&mut self, place: usize) {
-        if place < self.len() {
-            self.kinds.change(place..place + 1, self.len(), |_| TypeId::default());
+        let rows = self.rows_of(place..place + 1);
+        if !rows.is_empty() {
+            self.kinds.change(rows, self.rows(), |_| TypeId::default());
         }
     }
 
     /// Adds one waiting proxy to each of these slots.
     pub fn wait(&mut self, places: Range<usize>) {
-        let places = places.start..places.end.min(self.len());
+        let rows = self.rows_of(places);
         let mut unawaited = Vec::new();
-        self.waiting.find(places.clone(), 0, &mut unawaited);
+        self.waiting.find(rows.clone(), 0, &mut unawaited);
         self.awaited += unawaited.len() as u32;
-        self.waiting.change(places, self.len(), |waiting| waiting.saturating_add(1));
+        self.waiting.change(rows, self.rows(), |waiting| waiting.saturating_add(1));
     }
 
-    /// Removes one waiting proxy from each of these slots. Adds to `unawaited` the offsets that
+    /// Removes one waiting proxy from each of these slots. Adds to `unawaited` the places that
     /// have none left.
     pub fn release(&mut self, places: Range<usize>, unawaited: &mut Vec<usize>) {
-        let places = places.start..places.end.min(self.len());
+        let (rows, before) = (self.rows_of(places), unawaited.len());
         // Fast path for the single events of priority order. The last slot takes the slow path,
         // which may compact the column.
-        if places.len() == 1
-            && places.end < self.len()
-            && let Some(waiting) = self.waiting.each.get_mut(places.start)
+        if rows.len() == 1
+            && rows.end < self.rows()
+            && let Some(waiting) = self.waiting.each.get_mut(rows.start)
         {
-            if *waiting == 1 {
-                self.awaited = self.awaited.saturating_sub(1);
-                unawaited.push(places.start);
-            }
+            unawaited.extend((*waiting == 1).then_some(rows.start));
             *waiting = waiting.saturating_sub(1);
-            return;
+        } else {
+            self.waiting.find(rows.clone(), 1, unawaited);
+            self.waiting.change(rows, self.rows(), |waiting| waiting.saturating_sub(1));
         }
-        let before = unawaited.len();
-        self.waiting.find(places.clone(), 1, unawaited);
         self.awaited = self.awaited.saturating_sub((unawaited.len() - before) as u32);
-        self.waiting.change(places, self.len(), |waiting| waiting.saturating_sub(1));
+        if self.thin.is_some() {
+            unawaited[before..].iter_mut().for_each(|row| *row = self.place_of(*row));
+        }
     }
 
     /// Resets all waiting counts to zero.
@@ -187,101 +246,37 @@ impl Chunk {
 
     /// Whether a decoded chunk is of a shape that this code can have written.
     pub fn is_sound(&self) -> bool {
-        let ascending = self.runs.windows(2).all(|pair| pair[0].first < pair[1].first);
-        let within = self.runs.last().is_none_or(|run| run.first < self.len);
-        let from_zero = self.runs.first().map_or(self.len == 0, |run| run.first == 0);
+        let ascending = self.runs.iter().is_sorted_by(|run, next| run.first < next.first);
+        let within = self.runs.last().is_none_or(|run| run.first < self.rows);
+        let from_zero = self.runs.get(0).map_or(self.rows == 0, |run| run.first == 0);
+        let is_placed = self.thin.as_deref().is_none_or(|Thin { len, places, .. }| {
+            places.len() == self.rows() && places.iter().chain([len]).is_sorted_by(|a, b| a < b)
+        });
         ascending
             && within
             && from_zero
-            && self.sizes.fits(self.len())
-            && self.marks.fits(self.len())
-            && self.kinds.fits(self.len())
-            && self.order_keys.fits(self.len())
+            && is_placed
+            && self.sizes.fits(self.rows())
+            && self.marks.fits(self.rows())
+            && self.kinds.fits(self.rows())
+            && self.order_keys.fits(self.rows())
     }
 
-    fn run_of(&self, place: usize) -> usize {
-        self.runs.partition_point(|run| run.first as usize <= place).saturating_sub(1)
+    fn at_row(&self, row: usize) -> Option<Slot> {
+        self.runs.of_row(row).map(|(_, run)| self.slot(run, row))
     }
 
-    fn slot(&self, run: usize, place: usize) -> Slot {
-        let run = self.runs[run];
+    fn slot(&self, run: Run, row: usize) -> Slot {
         Slot {
             index: run.index,
-            position: run.position.saturating_add(place as u32 - run.first),
-            size: self.sizes.get(place),
+            position: run.position.saturating_add(row as u32 - run.first),
+            size: self.sizes.get(row),
             accepted: run.accepted,
-            mark: self.marks.get(place),
-            kind: self.kinds.get(place),
-            order_key: self.order_keys.get(place),
-            waiting: self.waiting.get(place),
+            mark: self.marks.get(row),
+            kind: self.kinds.get(row),
+            order_key: self.order_keys.get(row),
+            waiting: self.waiting.get(row),
         }
-    }
-}
-
-/// One value for each slot.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Column<T> {
-    /// The value of all, or the default if they differ.
-    same: T,
-    /// Empty while all are the same.
-    each: Vec<T>,
-}
-
-impl<T: Copy + Default + PartialEq> Column<T> {
-    fn get(&self, place: usize) -> T {
-        self.each.get(place).copied().unwrap_or(self.same)
-    }
-
-    /// Appends a value after `len` others.
-    fn push(&mut self, len: usize, value: T) {
-        if len == 0 {
-            self.same = value;
-        } else if !self.each.is_empty() || self.same != value {
-            self.spread(len).push(value);
-        }
-    }
-
-    /// Adds the offsets among `places` that have this value. With a thousand proxies settling a
-    /// range in turn there are nearly always none.
-    fn find(&self, places: Range<usize>, value: T, found: &mut Vec<usize>) {
-        let start = places.start;
-        match self.each.get(places.clone()) {
-            Some(values) if !values.contains(&value) => {}
-            Some(values) => {
-                found.extend((start..).zip(values).filter(|(_, v)| **v == value).map(|(p, _)| p));
-            }
-            None if self.each.is_empty() && self.same == value => found.extend(places),
-            None => {}
-        }
-    }
-
-    fn spread(&mut self, len: usize) -> &mut Vec<T> {
-        if self.each.is_empty() {
-            self.each = vec![std::mem::take(&mut self.same); len];
-        }
-        &mut self.each
-    }
-
-    /// Changes the values at `places` of a column of `len`.
-    fn change(&mut self, places: Range<usize>, len: usize, to: impl Fn(T) -> T) {
-        if self.each.is_empty() && places == (0..len) {
-            self.same = to(self.same);
-            return;
-        }
-        let ends = places.end == len;
-        let values = self.spread(len).get_mut(places).unwrap_or_default();
-        values.iter_mut().for_each(|value| *value = to(*value));
-        // An in-order pass ends at the last slot, and may have made all values equal.
-        if ends
-            && let Some(first) = self.each.first()
-            && self.each.iter().all(|value| value == first)
-        {
-            *self = Column { same: *first, each: Vec::new() };
-        }
-    }
-
-    fn fits(&self, len: usize) -> bool {
-        self.each.is_empty() || (self.each.len() == len && self.same == T::default())
     }
 }
 
@@ -290,6 +285,26 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// A thin chunk has exactly the awaited slots, at their places.
+    fn check_thinned(chunk: &Chunk, model: &[Slot]) {
+        let mut thin = chunk.thinned(|_, _| 0);
+        let awaited = model.iter().copied().enumerate().filter(|(_, slot)| slot.waiting > 0);
+        assert!(thin.is_sound() && thin.len() == model.len());
+        for from in 0..=model.len() {
+            let rest = awaited.clone().filter(|(place, _)| *place >= from);
+            assert!(thin.iter(from).eq(rest.clone()));
+            assert_eq!(thin.get(from), chunk.get(from).filter(|slot| slot.waiting > 0));
+            assert_eq!(thin.next_awaited(from), chunk.next_awaited(from));
+            let each = |(places, kind): (Range<usize>, _)| places.map(move |place| (place, kind));
+            let kinds = rest.map(|(place, slot)| (place, slot.kind));
+            assert!(thin.kinds(from..model.len()).flat_map(each).eq(kinds));
+        }
+        let mut unawaited = Vec::new();
+        (0..model.len()).for_each(|place| thin.release(place..place + 1, &mut unawaited));
+        let last = awaited.filter(|(_, slot)| slot.waiting == 1).map(|(place, _)| place);
+        assert_eq!(unawaited, last.collect::<Vec<_>>());
+    }
 
     proptest! {
         #[test]
@@ -339,6 +354,7 @@ mod tests {
                 prop_assert!(each.eq(expected));
                 prop_assert!(kinds.windows(2).all(|pair| pair[0].1 != pair[1].1));
             }
+            check_thinned(&chunk, &model);
             let bytes = postcard::to_stdvec(&chunk).unwrap();
             let mut decoded: Chunk = postcard::from_bytes(&bytes).unwrap();
             prop_assert!(decoded.is_sound());

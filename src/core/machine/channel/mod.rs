@@ -1,11 +1,14 @@
 //! A channel: its definition, its retained events and its dead-letter metadata.
 
 pub mod chunk;
+mod column;
 pub mod dead_letters;
 pub mod dedup;
 pub mod live;
 pub mod loss;
 pub mod offered;
+mod redefined;
+mod runs;
 pub mod slot;
 pub mod slots;
 
@@ -16,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetters};
 use self::dedup::{Dedup, DedupUsage, Retention};
+use self::redefined::Redefined;
 use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use self::slots::Slots;
 use super::admin::Admins;
@@ -37,6 +41,9 @@ pub struct Channel {
     /// Rises whenever the definition of the channel or of one of its admins, proxies or lanes
     /// changes.
     pub(super) definitions: u64,
+    /// Not replicated: what the latest definitions concerned.
+    #[serde(skip)]
+    redefined: Redefined,
     /// The effective QoS, derived from `qos`.
     #[serde(skip)]
     pub(super) admission: ChannelQos,
@@ -73,6 +80,7 @@ impl Channel {
             qos,
             admins: Admins::default(),
             definitions: 0,
+            redefined: Redefined::default(),
             accepted: 0,
             no_interest: 0,
             expired_proxies: 0,

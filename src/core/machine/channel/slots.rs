@@ -4,8 +4,8 @@
 //! limits), or is *kept* (a dead letter not yet replayed or dropped), or a durable proxy waits for
 //! it. An event never becomes retained again, so storage may then delete its payload.
 //!
-//! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. Clones
-//! share chunks, which are copied on write.
+//! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. One with few
+//! retained events is thinned to these. Clones share chunks, which are copied on write.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::chunk::Chunk;
+use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
@@ -28,6 +28,10 @@ const CHUNK_SLOTS: u64 = 1024;
 /// Small, so that tests cross many borders.
 #[cfg(test)]
 const CHUNK_SLOTS: u64 = 8;
+
+/// A chunk is thinned when at most one of this many of its slots is retained. A smaller number would copy
+/// more of a backlog that is being consumed in order.
+const THIN_RATIO: u32 = if cfg!(test) { 2 } else { 8 };
 
 /// The slots of a channel. Sequence `s` lies in chunk `(s - 1) / CHUNK_SLOTS`; every chunk but the last
 /// is full.
@@ -54,6 +58,9 @@ pub(crate) struct Slots {
     retained: Tally,
     #[serde(skip)]
     sum: HashSum,
+    /// Whether chunks are thinned. Builds before protocol version 14 cannot read a snapshot of those.
+    #[serde(skip)]
+    may_thin: bool,
 }
 
 fn place(seq: Seq) -> (u64, usize) {
@@ -104,6 +111,7 @@ impl Slots {
             pending: Tally::default(),
             retained: Tally::default(),
             sum: HashSum::default(),
+            may_thin: false,
         }
     }
 
@@ -115,6 +123,7 @@ impl Slots {
             next_seq: first,
             history_start: first,
             first_retained: first,
+            may_thin: true,
             ..Slots::new(channel)
         }
     }
@@ -353,7 +362,7 @@ impl Slots {
                 }
             }
             self.forget_kinds(number, &gone);
-            self.drop_if_dead(number);
+            self.shrink(number);
         }
         self.advance_first();
     }
@@ -372,7 +381,7 @@ impl Slots {
             self.retained.remove(slot.size);
             self.forget_kinds(number, &[offset]);
         }
-        self.drop_if_dead(number);
+        self.shrink(number);
         self.advance_first();
     }
 
@@ -391,7 +400,7 @@ impl Slots {
         while let Some((number, _)) = parts.peek().cloned() {
             let within = std::iter::from_fn(|| parts.next_if(|(of, _)| *of == number));
             self.release_in(number, within.map(|(_, places)| places));
-            self.drop_if_dead(number);
+            self.shrink(number);
         }
         self.advance_first();
     }
@@ -444,7 +453,8 @@ impl Slots {
         let first = first_of(number);
         // If other proxies already wait for the whole chunk, no tally changes.
         let count_new = if chunk.is_all_awaited() { 0 } else { count };
-        let new = chunk.iter(offset).take(count_new).filter(|(_, slot)| slot.waiting == 0);
+        let new = chunk.iter(offset).take_while(|(place, _)| *place < offset + count_new);
+        let new = new.filter(|(_, slot)| slot.waiting == 0);
         for (place, slot) in new {
             self.pending.add(slot.size);
             let seq = first + place as u64;
@@ -487,12 +497,52 @@ impl Slots {
         holes
     }
 
-    fn drop_if_dead(&mut self, number: u64) {
-        let Some(chunk) = self.chunks.get(&number) else { return };
-        let sum = chunk.sum.value();
-        if !chunk.is_awaited() && last_of(number) < self.history_start && !self.keeps_in(number) {
-            self.sum.remove(sum);
+    /// Drops a chunk that has no retained event, or thins one that has few.
+    fn shrink(&mut self, number: u64) {
+        let is_past = last_of(number) < self.history_start;
+        let sparse =
+            self.chunks.get(&number).filter(|chunk| is_past && chunk.is_sparse(THIN_RATIO));
+        let Some(chunk) = sparse.filter(|_| !self.keeps_in(number)) else { return };
+        if !chunk.is_awaited() {
+            self.sum.remove(chunk.sum.value());
             self.chunks.remove(&number);
+        } else if self.may_thin {
+            let thin = chunk.thinned(|place, slot| {
+                let seq = first_of(number) + place as u64;
+                let of_type = type_term(self.channel, seq, self.offered.hash(slot.kind));
+                slot_term(self.channel, seq, slot).wrapping_add(of_type)
+            });
+            self.chunks.insert(number, Arc::new(thin));
+        }
+    }
+
+    /// Thins chunks from now on, and those that are sparse already. Needs the waiting counts.
+    pub fn allow_thinning(&mut self) {
+        if !std::mem::replace(&mut self.may_thin, true) {
+            let awaited = self.chunks.iter().filter(|(_, chunk)| chunk.is_awaited());
+            let numbers: Vec<u64> = awaited.map(|(number, _)| *number).collect();
+            numbers.into_iter().for_each(|number| self.shrink(number));
+        }
+    }
+
+    /// Whether the retained events are so scattered that some chunk is sparse. The two chunks at the ends
+    /// of the history do not count.
+    pub fn is_scattered(&self) -> bool {
+        let places = self.chunks.len().saturating_sub(2) as u64 * CHUNK_SLOTS;
+        places / u64::from(THIN_RATIO) > self.retained.events
+    }
+
+    /// The shapes of the thin chunks, by number.
+    pub fn thin_chunks(&self) -> impl Iterator<Item = (u64, &Thin)> {
+        self.chunks.iter().filter_map(|(number, chunk)| Some((*number, chunk.thin.as_deref()?)))
+    }
+
+    /// Gives decoded chunks their shapes. Check [`Slots::is_sound`] afterwards.
+    pub fn restore_thin_chunks(&mut self, shapes: Vec<(u64, Thin)>) {
+        for (number, thin) in shapes {
+            if let Some(chunk) = self.chunks.get_mut(&number) {
+                Arc::make_mut(chunk).thin = Some(Box::new(thin));
+            }
         }
     }
 
@@ -525,7 +575,9 @@ impl Slots {
     pub fn is_sound(&self, channel: ChannelId) -> bool {
         let chunk_fits = |(number, chunk): (&u64, &Arc<Chunk>)| {
             let slots = chunk.len() as u64;
+            let may_be_thin = slots == CHUNK_SLOTS && last_of(*number) < self.history_start;
             chunk.is_sound()
+                && (chunk.thin.is_none() || may_be_thin)
                 && slots <= CHUNK_SLOTS
                 && number.checked_mul(CHUNK_SLOTS).is_some_and(|zero| {
                     zero < self.next_seq && slots.min(self.next_seq - 1 - zero) == slots
@@ -550,7 +602,9 @@ impl Slots {
             let chunk = Arc::make_mut(chunk);
             chunk.forget_waiting();
             let mut sum = HashSum::default();
-            for (seq, (_, slot)) in (first_of(*number)..).zip(chunk.iter(0)) {
+            sum.add(chunk.thin.as_ref().map_or(0, |thin| thin.dropped));
+            for (place, slot) in chunk.iter(0) {
+                let seq = first_of(*number) + place as u64;
                 sum.add(slot_term(channel, seq, &slot));
                 sum.add(type_term(channel, seq, self.offered.hash(slot.kind)));
                 if seq >= history_start {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 14 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 15 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -12,7 +12,8 @@
 //!         from version 11: webhooks;
 //!         from version 12: hosts, and the rights of users may name hosts;
 //!         from version 13: lease records;
-//!         from version 14: the addresses that bridges have learned
+//!         from version 14: the addresses that bridges have learned;
+//!         from version 15: the shapes of thin chunks
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
 use self::extension::Extension;
+use super::channel::chunk::Thin;
 use super::federation::hop_dedup::{Dated, HopDedup};
 use super::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
@@ -54,6 +56,7 @@ const WITH_WEBHOOKS: u8 = 11;
 const WITH_HOSTS: u8 = 12;
 const WITH_LEASES: u8 = 13;
 const WITH_LEARNED: u8 = 14;
+const WITH_THIN: u8 = 15;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -61,7 +64,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LEARNED}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_THIN}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -181,10 +184,35 @@ impl LeaseSection {
 
     /// Entries without a proxy are dropped, which the hash check then detects.
     fn restore(mut self, machine: &mut Machine) {
-        machine.needs_version_14 = true;
         for (id, proxy) in &mut machine.proxies {
             Arc::make_mut(proxy).leases = self.0.remove(id).unwrap_or_default();
         }
+    }
+}
+
+/// The section of version 15: the shapes of thin chunks, by channel and number.
+#[derive(Serialize, Deserialize)]
+struct ThinSection(Vec<(ChannelId, Vec<(u64, Thin)>)>);
+
+impl ThinSection {
+    fn of(machine: &Machine) -> ThinSection {
+        let shapes = |channel: &Channel| {
+            let shapes = channel.slots.thin_chunks().map(|(number, thin)| (number, thin.clone()));
+            (channel.id(), shapes.collect::<Vec<_>>())
+        };
+        ThinSection(machine.channels().map(shapes).filter(|(_, of)| !of.is_empty()).collect())
+    }
+
+    /// Entries without a chunk are dropped, which the hash check then detects.
+    fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        for (id, shapes) in self.0 {
+            let Some(channel) = machine.channels.get_mut(&id) else { continue };
+            Arc::make_mut(channel).slots.restore_thin_chunks(shapes);
+            if !channel.is_sound() {
+                return Err(SnapshotError::Parse(format!("channel {id} is malformed")));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -202,7 +230,9 @@ impl Machine {
         let learned = self.bridges().map(|bridge| (bridge.name(), bridge.learned_servers()));
         let learned: BTreeMap<&Name, &[String]> =
             learned.filter(|(_, of)| !of.is_empty()).collect();
+        let thin = ThinSection::of(self);
         let version = match bridged {
+            _ if !thin.0.is_empty() => WITH_THIN,
             _ if !learned.is_empty() => WITH_LEARNED,
             _ if self.needs_version_14 => WITH_LEASES,
             _ if self.uses_hosts() => WITH_HOSTS,
@@ -247,6 +277,9 @@ impl Machine {
         if version >= WITH_LEARNED {
             put(&mut out, &learned);
         }
+        if version >= WITH_THIN {
+            put(&mut out, &thin);
+        }
         out
     }
 
@@ -254,7 +287,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_LEARNED).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_THIN).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -289,6 +322,9 @@ impl Machine {
                 Arc::make_mut(bridge).learned_servers = learned.remove(name).unwrap_or_default();
             }
         }
+        if *version >= WITH_THIN {
+            take::<ThinSection>(&mut rest)?.restore(&mut machine)?;
+        }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));
         }
@@ -302,6 +338,9 @@ impl Machine {
         }
         machine.derive();
         machine.check_ledger().map_err(SnapshotError::Ledger)?;
+        if *version >= WITH_LEASES {
+            machine.begin_version_14();
+        }
         Ok(machine)
     }
 

@@ -12,6 +12,7 @@ mod random;
 mod random_filters;
 mod random_users;
 mod random_webhooks;
+mod scattered;
 mod scripts;
 mod stored;
 mod system;

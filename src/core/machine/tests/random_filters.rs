@@ -1,10 +1,10 @@
-//! Generates random commands of protocol version 13.
+//! Generates random commands of filters, purges and seeks.
 
 use proptest::prelude::*;
 
 use super::model::Model;
 use super::random::{name, near, pick, ranges};
-use crate::core::machine::{Command, FilterResults, Target};
+use crate::core::machine::{Command, FilterResults, Target, Unwanted};
 use crate::types::{
     ChannelId, FilterError, Property, ProxyId, Qos, QosKey, Side, Start, Subscription, limits,
 };
@@ -25,6 +25,8 @@ enum Kind {
     SetFilter { level: u8, filter: u8 },
     ChangeQos { level: u8, on_error: Option<i64>, batch: i64 },
     Results { stale: bool, filtered: Ranges, errors: Ranges, letters: usize, marks: (u64, u64) },
+    Unwanted { stale: bool, members: u8, events: Ranges, marks: Option<(u64, u64)> },
+    BeginProtocol14,
     Purge(Ranges),
     Seek(u64),
 }
@@ -41,6 +43,9 @@ pub fn filter_op() -> impl Strategy<Value = FilterOp> {
         10 => results.prop_map(|(stale, filtered, errors, letters, marks)| {
             Kind::Results { stale, filtered, errors, letters, marks }
         }),
+        6 => (prop::bool::weighted(0.1), any::<u8>(), ranges(), prop::option::of((0u64..24, 0u64..24)))
+            .prop_map(|(stale, members, events, marks)| Kind::Unwanted { stale, members, events, marks }),
+        1 => Just(Kind::BeginProtocol14),
         2 => ranges().prop_map(Kind::Purge),
         2 => (0u64..20).prop_map(Kind::Seek),
     ];
@@ -114,6 +119,21 @@ impl FilterOp {
                     errors,
                 })
             }
+            Kind::Unwanted { stale, members, events, marks } => {
+                let channel = known.map_or(channel, |proxy| proxy.channel);
+                let all = model.proxies.iter().filter(|(_, proxy)| proxy.channel == channel);
+                let chosen =
+                    all.filter(|(id, _)| members >> (id.0 % 8) & 1 == 1).map(|(id, proxy)| {
+                        let revision = marks.map_or(proxy.revision(), |_| proxy.filter.revision);
+                        (*id, revision.saturating_sub((*stale).into()))
+                    });
+                let place = |mark: u64| (floor + mark).saturating_sub(6);
+                let marks =
+                    marks.map(|(evaluated, watermark)| (place(evaluated), place(watermark)));
+                let events = near(floor, events);
+                Command::SettleUnwanted(Unwanted::new(channel, chosen.collect(), events, marks))
+            }
+            Kind::BeginProtocol14 => Command::BeginProtocol14,
             Kind::Purge(ranges) => Command::Purge { proxy, sequences: near(floor, ranges) },
             Kind::Seek(to) => {
                 let start = match to {

@@ -23,6 +23,8 @@ struct World {
     proxies: Vec<Model>,
     /// The events that the plain subscriber got in this tenure.
     seen: Vec<Seq>,
+    /// Whether the leader may join the settlements of proxies.
+    has_version_14: bool,
 }
 
 fn text(remainder: i64) -> String {
@@ -48,12 +50,16 @@ impl World {
             Model { id, remainder: Some(0), pending, held: Vec::new(), acked }
         };
         let proxies = (0..PROXIES).map(proxy).collect();
-        let mut world = World { rig, random, events: Vec::new(), proxies, seen: Vec::new() };
+        let (events, seen, has_version_14) = (Vec::new(), Vec::new(), seed % 2 == 1);
+        let mut world = World { rig, random, events, proxies, seen, has_version_14 };
         world.attach();
         world
     }
 
     fn attach(&mut self) {
+        if self.has_version_14 {
+            self.rig.allow_version_14();
+        }
         let mode = Mode::Push { events: 10_000, bytes: 1 << 20 };
         for (session, proxy) in (0..).zip(&mut self.proxies) {
             proxy.held.clear();
@@ -163,7 +169,7 @@ impl World {
 
 #[test]
 fn consumers_get_exactly_the_events_that_pass() {
-    for seed in 0..100 {
+    for seed in 0..200 {
         println!("seed {seed}");
         let mut world = World::new(seed);
         (0..250).for_each(|_| world.step());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Answer, Model, ProxyModel, refuse};
-use crate::core::machine::{FilterResults, Reply, Settle, SettlePart, Settled, Target};
+use crate::core::machine::{FilterResults, Reply, Settle, SettlePart, Settled, Target, Unwanted};
 use crate::types::{
     Code, FilterErrors, Interest, OnFilterError, Outcome, ProxyId, Seq, SeqRanges, Side, Start,
     limits,
@@ -65,7 +65,7 @@ impl Model {
             Target::Proxy(id) => &mut self.proxies.get_mut(id).unwrap().types,
         };
         *types = types.clone().with_filter(filter);
-        Ok(self.changed(id, side))
+        Ok(self.target_changed(target, id, side))
     }
 
     pub(super) fn settle_filtered(&mut self, results: &FilterResults) -> Answer {
@@ -87,6 +87,37 @@ impl Model {
             parts.push(part(Outcome::DeadLettered, SeqRanges::from_iter([*seq]), reason));
         }
         self.settle_as_holder(results.proxy, parts).map(|_| Reply::Done)
+    }
+
+    pub(super) fn settle_unwanted(&mut self, unwanted: &Unwanted) -> Answer {
+        let mut current = Vec::new();
+        for id in unwanted.proxies() {
+            let proxy = self.proxies.get(&id).filter(|proxy| proxy.channel == unwanted.channel);
+            let proxy = proxy.filter(|proxy| unwanted.marks.is_none() || proxy.filter.is_set());
+            let proxy = proxy.ok_or(refuse(Code::UnknownProxy))?;
+            current.push((id, unwanted.marks.map_or(proxy.revision, |_| proxy.filter.revision)));
+        }
+        let sum: u64 = current.iter().map(|(_, revision)| revision).sum();
+        if sum != unwanted.revisions || !self.channels.contains_key(&unwanted.channel) {
+            return Err(refuse(Code::UnknownProxy));
+        }
+        for (proxy, revision) in current {
+            let filtered = unwanted.sequences.clone();
+            match unwanted.marks {
+                Some((evaluated, watermark)) => self.settle_filtered(&FilterResults {
+                    proxy,
+                    revision,
+                    filtered,
+                    evaluated,
+                    watermark,
+                    ..FilterResults::default()
+                })?,
+                None => {
+                    self.settle_as_holder(proxy, vec![part(Outcome::Filtered, filtered, "")])?
+                }
+            };
+        }
+        Ok(Reply::Done)
     }
 
     pub(super) fn purge(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {

@@ -24,6 +24,8 @@ use crate::types::{
 pub struct Model {
     pub stamp: Timestamp,
     applied: u64,
+    /// Whether a command of protocol version 14 was applied.
+    has_version_14: bool,
     pub tenure: Tenure,
     last_id: u64,
     pub channels: BTreeMap<ChannelId, ChannelModel>,
@@ -409,7 +411,9 @@ impl Model {
             let base = if let Command::Publish(_) = command { bases.next().unwrap() } else { 0 };
             let place =
                 (LaneId { index, position: i as u32 }, PayloadKey { index, position: base });
-            replies.push(self.step(place, command).unwrap_or_else(Reply::Rejected));
+            let answer = self.step(place, command);
+            self.has_version_14 |= answer.is_ok() && command.since() == 14;
+            replies.push(answer.unwrap_or_else(Reply::Rejected));
             self.forget();
             self.revise_filters();
         }
@@ -441,6 +445,8 @@ impl Model {
             Command::ChangeQos { target, settings } => self.set_qos(target, settings),
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
+            Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
+            Command::BeginProtocol14 => Ok(Reply::Done),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
@@ -748,7 +754,7 @@ impl Model {
                 self.proxies.get_mut(&proxy).unwrap().last_active = self.stamp;
             }
         }
-        Ok(self.changed(id, side))
+        Ok(self.target_changed(target, id, side))
     }
 
     fn subscribe(
@@ -774,7 +780,7 @@ impl Model {
             return Err(refuse(Code::BadRequest));
         }
         *types = changed.with_filter(types.filter());
-        Ok(self.changed(id, Side::Consumer))
+        Ok(self.target_changed(target, id, Side::Consumer))
     }
 
     fn suspend(&mut self, target: &Target, suspended: bool) -> Answer {
@@ -788,7 +794,7 @@ impl Model {
             Target::Proxy(id) => self.proxies.get_mut(id).unwrap().suspended = suspended,
             Target::Lane(id) => self.lanes.get_mut(id).unwrap().suspended = suspended,
         }
-        Ok(self.changed(id, side))
+        Ok(self.target_changed(target, id, side))
     }
 
     fn find(&mut self, target: &Target) -> Result<(ChannelId, Side, Level), Rejection> {
@@ -868,8 +874,17 @@ impl Model {
     }
 
     fn changed(&mut self, id: ChannelId, side: Side) -> Reply {
-        let members = self.proxies.values_mut().filter(|proxy| proxy.channel == id);
-        members.filter(|_| side == Side::Consumer).for_each(|proxy| proxy.revision += 1);
+        self.target_changed(&Target::Channel(id), id, side)
+    }
+
+    fn target_changed(&mut self, target: &Target, id: ChannelId, side: Side) -> Reply {
+        for (member, proxy) in &mut self.proxies {
+            let is_concerned = match target {
+                Target::Proxy(changed) if self.has_version_14 => member == changed,
+                _ => proxy.channel == id && side == Side::Consumer,
+            };
+            proxy.revision += u64::from(is_concerned);
+        }
         let members = self.proxies.iter().filter(|(_, proxy)| proxy.channel == id);
         let members: Vec<ProxyId> = members.map(|(id, _)| *id).collect();
         for member in members {

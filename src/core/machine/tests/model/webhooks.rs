@@ -1,7 +1,7 @@
 //! The model of webhooks: a field of each proxy, which is copied and deleted with it.
 
 use super::{Answer, Model, refuse};
-use crate::core::machine::{Command, Reply, WebhookUpdate};
+use crate::core::machine::{Command, Reply, Target, WebhookUpdate};
 use crate::types::{Code, Property, ProxyId, Qos, Side, Webhook};
 
 impl Model {
@@ -51,14 +51,14 @@ impl Model {
         webhook.owner = owner;
         let channel = proxy.channel;
         self.put_webhook(id, webhook);
-        Ok(self.changed(channel, Side::Consumer))
+        Ok(self.target_changed(&Target::Proxy(id), channel, Side::Consumer))
     }
 
     pub(super) fn remove_webhook(&mut self, id: ProxyId) -> Answer {
         let proxy = self.proxies.get_mut(&id).ok_or(refuse(Code::UnknownProxy))?;
         proxy.webhook.take().ok_or(refuse(Code::BadRequest))?;
         let channel = proxy.channel;
-        Ok(self.changed(channel, Side::Consumer))
+        Ok(self.target_changed(&Target::Proxy(id), channel, Side::Consumer))
     }
 
     fn put_webhook(&mut self, id: ProxyId, webhook: Webhook) {
