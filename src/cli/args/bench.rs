@@ -65,6 +65,8 @@ pub enum WorkloadRow {
     Metrics,
     /// Time steady publishing beside 10,000 proxies while the status is read, and while it is not.
     Status,
+    /// Create 1,000 proxies with different filters on one channel: the last quarter against the first.
+    Proxies,
 }
 
 /// How a benchmark's load connects, and as whom.

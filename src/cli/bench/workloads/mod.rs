@@ -1,7 +1,8 @@
 //! `bench workloads`: kept events, the pipeline, many channels and monitoring, as ratios to plain
-//! publishing. Each row also reports the peak memory of the node that needed most.
+//! publishing, with the peak memory of the node that needed most. One row times new proxies.
 
 mod monitoring;
+mod proxies;
 
 use futures::FutureExt;
 
@@ -49,6 +50,7 @@ pub async fn run(common: &Common, flags: &BenchWorkloads) -> Result<Exit, Failur
             }
             WorkloadRow::Metrics => monitoring::measure(&plan, Source::Metrics).boxed_local(),
             WorkloadRow::Status => monitoring::measure(&plan, Source::Status).boxed_local(),
+            WorkloadRow::Proxies => proxies::measure(&plan).boxed_local(),
         };
         comparisons.await
     };
