@@ -84,6 +84,8 @@ pub mod machine {
 }
 
 pub mod planted {
+    #[cfg(feature = "planted-bugs")]
+    pub use crate::support::planted::plant;
     pub use crate::support::planted::{Bug, Shows, planted};
 }
 
