@@ -213,6 +213,41 @@ async fn processes_and_disks_fail_and_a_cluster_survives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_syncs_fail_is_restarted_and_reports_no_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = options(1, dir.path());
+    options.shim = true;
+    let testbed = &mut Testbed::start(options).await.unwrap();
+    let (seen, rng) = (&Seen::default(), &mut fastrand::Rng::with_seed(3));
+    // After a late failure sled syncs again as it closes, and panics.
+    let fault = Fault::FailingSync(FailingSync { whom: Target::All, count: 0, late: true });
+    // The fault ends at the first failed sync, and then only after the node's exit.
+    for ends_early in [true, false] {
+        let failed = |testbed: &Testbed| testbed.shim(1).unwrap().counts().unwrap().failed_syncs;
+        let before = failed(testbed);
+        let running =
+            fault.begin(&mut FaultContext { testbed, rng, recorder: seen }).await.unwrap();
+        let load = tokio::spawn(try_publish(testbed.servers(), 100));
+        let is_due = || match ends_early {
+            true => failed(testbed) > before,
+            false => !testbed.node(1).unwrap().state.is_running(),
+        };
+        let due = async {
+            while !is_due() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), due).await.expect("the syncs fail");
+        load.abort();
+        running.end(&mut FaultContext { testbed, rng, recorder: seen }).await.unwrap();
+        assert!(seen.last_end().ends_with("nodes [1] had ended"), "{}", seen.last_end());
+        publish(testbed, 100).await;
+    }
+    let log = std::fs::read_to_string(dir.path().join("node1.log")).unwrap();
+    assert!(log.contains("Input/output error") && !log.contains("is damaged"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn networks_and_members_change_and_a_cluster_survives() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = options(3, dir.path());

@@ -80,6 +80,8 @@ pub struct FaultState {
     pub observed: Vec<damage::Observed>,
     /// Nodes it added.
     added: Vec<u64>,
+    /// For each target, how many of its syncs had failed before.
+    failed_syncs: Vec<u64>,
     /// Links it blocked or shaped.
     links: Vec<(Host, Host)>,
     /// Counts the operations of the background tasks.

@@ -124,8 +124,13 @@ impl Shared {
 
     /// Fails the log and all queued operations after the writer has panicked.
     pub fn abandon(&self) {
-        let error = StorageError::corrupt("the log", "writing it caused a panic");
-        tracing::error!(%error, "the log has failed: nothing more is acknowledged");
+        // sled panics when it closes a database whose syncs fail. The earlier error is the cause.
+        let earlier = self.lock().failed.clone();
+        let error = earlier.unwrap_or_else(|| {
+            let error = StorageError::corrupt("the log", "writing it caused a panic");
+            tracing::error!(%error, "the log has failed: nothing more is acknowledged");
+            error
+        });
         self.fail(error.clone());
         let left = {
             let mut inner = self.lock();
