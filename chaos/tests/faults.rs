@@ -221,7 +221,7 @@ async fn a_node_whose_syncs_fail_is_restarted_and_reports_no_damage() {
     let (seen, rng) = (&Seen::default(), &mut fastrand::Rng::with_seed(3));
     // After a late failure sled syncs again as it closes, and panics.
     let fault = Fault::FailingSync(FailingSync { whom: Target::All, count: 0, late: true });
-    // The fault ends at the first failed sync, and then only after the node's exit.
+    // The first round ends the fault while the node is exiting, the second after it has exited.
     for ends_early in [true, false] {
         let failed = |testbed: &Testbed| testbed.shim(1).unwrap().counts().unwrap().failed_syncs;
         let before = failed(testbed);
