@@ -110,8 +110,13 @@ impl RunningNode {
         let Ports { credentials, access, .. } = &context.ports;
         let (identity, token) = (storage.identity, credentials.cluster_token());
         let net = credentials.tls().peer_network();
+        let tuning = &context.settings.consensus;
+        let defaults = consensus::Options::new(member.clone());
         let options = consensus::Options {
             token: token.clone(),
+            timing: tuning.timing(),
+            snapshot_bytes_per_s: tuning.snapshot_bytes_per_s.0,
+            scrub: consensus::Pace { bytes_per_s: tuning.scrub_bytes_per_s.0, ..defaults.scrub },
             snapshot_log_bytes: config.snapshot_log_bytes.0,
             payload_cache_bytes: config.log_tail_bytes.0 as usize,
             space: SpaceOptions {
@@ -119,7 +124,7 @@ impl RunningNode {
                 ballast: config.ballast.0,
                 reserve: limits::ROOM_TO_OPEN_BYTES,
             },
-            ..consensus::Options::new(member.clone())
+            ..defaults
         };
         let version_max = config.protocol_version_max;
         let replica =

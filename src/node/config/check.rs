@@ -73,6 +73,7 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_adapters(settings, &mut findings);
     check_data_dir(&config.data_dir, &mut findings);
     check_sizes(config, &mut findings);
+    settings.consensus.check(&mut findings);
     check_version(config, &mut findings);
     if let Err(reason) = crate::node::telemetry::check_filter(&config.log) {
         findings.error("log", reason);

@@ -349,6 +349,6 @@ mod tests {
         let shown: Vec<_> = table.keys().collect();
         let known = Settings::default().table();
         assert_eq!(shown, known.keys().collect::<Vec<_>>());
-        assert_eq!(load(Some(&path), [], &[]).unwrap().config, Config::default());
+        assert_eq!(load_settings(Some(&path), [], &[]).unwrap().settings, Settings::default());
     }
 }

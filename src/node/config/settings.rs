@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use toml::Table;
 
 use super::basic::Config;
+use super::consensus::ConsensusSettings;
 use super::optional;
 use crate::support::tls::{TlsFiles, TlsMode};
 use crate::types::parse;
@@ -32,13 +33,15 @@ const RELOADED: &[&str] = &[
     "webhook_ca_file",
 ];
 
-/// All settings of one node. In a file, the keys of `config` stand beside the others.
+/// All settings of one node. In a file, the keys of `config` and `consensus` stand beside the others.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Settings {
     #[serde(flatten)]
     pub config: Config,
+    #[serde(flatten)]
+    pub consensus: ConsensusSettings,
 
     /// The peer addresses of all founding nodes, the same on each. A node whose data directory is empty
     /// joins their cluster, or founds it if all of them are empty.
