@@ -111,6 +111,16 @@ impl StateView for MachinePair<'_> {
         marked.into_iter().flatten().map(|(seq, slot)| (seq, slot_view(slot)))
     }
 
+    fn active(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        let active = self.channel(channel).map(|channel| channel.active_from(from, time));
+        active.into_iter().flatten().map(|(seq, slot)| (seq, slot_view(slot)))
+    }
+
     fn first_seq(&self, channel: ChannelId) -> Option<Seq> {
         self.channel(channel).map(|channel| channel.first_seq())
     }

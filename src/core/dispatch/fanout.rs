@@ -161,8 +161,8 @@ impl Cursor {
     fn look_back(&mut self, view: &impl StateView, index: &EventIndex, from: Seq, now: Timestamp) {
         let passed = SeqRange { first: from, last: self.next - 1 };
         let has_patterns = index.interests.has_patterns(Owner::Volatile(self.consumer));
-        let (mut timed, lately) =
-            (index.unstarted().within(passed), index.started_lately_within(passed));
+        let mut timed = index.unstarted().within(passed);
+        let lately = index.started_lately_within(view, self.channel, passed, now);
         if !has_patterns {
             // There may be many, and it wants them all.
             self.early = std::mem::take(&mut timed);

@@ -53,6 +53,16 @@ pub trait StateView {
     /// The retained events at or after `from` that have a delivery attribute, ascending.
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)>;
 
+    /// Those of [`StateView::marked`] that a proxy waits for, or that start after `time`.
+    fn active(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        self.marked(channel, from).filter(move |(_, slot)| slot.waiting > 0 || slot.start > time)
+    }
+
     /// The ids and names of the types of a channel's retained events, except the empty type.
     fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)>;
 

@@ -4,13 +4,18 @@
 //! Only *marked* events, those with a delivery attribute, are indexed. Marked events of equal rank
 //! form a *class*. All other events have the *ordinary* rank and are found by sequence, so a
 //! channel without priorities and times costs nothing here.
+//!
+//! Nor does settled history: a new index omits it. A proxy that is created in that history, as by a
+//! seek, has it added. A plain subscriber needs only start times, and those to come are all indexed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::interests::Interests;
 use crate::core::dispatch::content::channel::ChannelFilters;
 use crate::core::dispatch::{SlotView, StateView};
-use crate::types::{ChannelId, Order, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits};
+use crate::types::{
+    ChannelId, Order, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits,
+};
 
 /// The index is rebuilt when the entries added exceed twice its size after the last rebuild by this
 /// many.
@@ -64,6 +69,12 @@ pub(crate) fn ordinary(order: Order) -> Rank {
 pub(crate) struct EventIndex {
     /// Events before this sequence are indexed.
     known: Seq,
+    /// Before this sequence, events that were settled at the last build may be omitted.
+    complete_from: Seq,
+    /// The proxies at the last build. They wait for no omitted event.
+    built_for: BTreeSet<ProxyId>,
+    /// The first omitted event that had started lately, and the time of the build.
+    omitted_lately: Option<(Seq, Timestamp)>,
     /// The channel's definition counter when its proxies were last read.
     pub definitions: Option<u64>,
     /// The type subscriptions of proxies and plain subscribers.
@@ -101,19 +112,63 @@ pub(crate) struct EventIndex {
 
 impl EventIndex {
     /// Indexes the events accepted since the last call.
-    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId) {
+    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = view.next_seq(channel) else { return };
-        if self.entered > 2 * self.kept + SLACK {
-            self.clear();
-        }
-        let fresh = self.known == 0;
-        for (seq, slot) in view.marked(channel, self.known) {
-            self.enter(seq, &slot);
+        if self.known == 0 || self.entered > 2 * self.kept + SLACK {
+            self.build(view, channel, now);
+            self.complete_from = next;
+        } else {
+            view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
         }
         self.known = next;
-        if fresh {
-            (self.kept, self.entered) = (self.entered, 0);
+    }
+
+    /// Indexes the events that are pending, or whose start is still to be reported.
+    ///
+    /// Of the settled events that started lately it takes only the oldest. Those leave the history
+    /// first, and then the index alone can tell a resumed subscriber of the gap.
+    fn build(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let unreported = self.starts.keys().next().map(|first| Timestamp(first.0 - 1));
+        let reported = unreported.map_or(now, |time| time.min(now));
+        self.clear();
+        let mut started = 0;
+        for (seq, slot) in view.active(channel, 0, lately_after(reported)) {
+            started += u64::from(slot.waiting == 0 && slot.start <= reported);
+            if started > limits::HISTORY_EVENTS {
+                self.omitted_lately = Some((seq, now));
+                view.active(channel, seq, reported).for_each(|(seq, slot)| self.enter(seq, &slot));
+                break;
+            }
+            self.enter(seq, &slot);
         }
+        self.built_for = view.proxies(channel).into_iter().collect();
+        self.kept = std::mem::take(&mut self.entered);
+    }
+
+    /// Adds the omitted events that a new proxy among these waits for. Their start times have passed.
+    pub fn cover(&mut self, view: &impl StateView, channel: ChannelId, proxies: &[ProxyId]) {
+        let new = proxies.iter().filter(|id| !self.built_for.contains(id));
+        let first = new.filter_map(|id| view.next_unsettled(*id, 0)).min();
+        let Some(first) = first.filter(|first| *first < self.complete_from) else { return };
+        // Gathered apart and merged, because each insertion would shift the ranges behind it.
+        let mut older = EventIndex::default();
+        for (seq, slot) in
+            view.marked(channel, first).take_while(|(seq, _)| *seq < self.complete_from)
+        {
+            older.enter(seq, &SlotView { start: Timestamp(0), ..slot });
+        }
+        merge(&mut self.priorities, older.priorities);
+        merge(&mut self.stops, older.stops);
+        self.with_priority.insert_all(&older.with_priority);
+        self.with_stop.insert_all(&older.with_stop);
+        self.kept += older.entered;
+        self.complete_from = first;
+    }
+
+    /// How many events were entered by the last build and since.
+    #[cfg(test)]
+    pub fn indexed(&self) -> usize {
+        self.kept + self.entered
     }
 
     /// Whether the events before `next` are indexed.
@@ -150,9 +205,10 @@ impl EventIndex {
             && self.definitions == Some(view.definitions(channel))
     }
 
-    /// Empties the index, so that `extend` rebuilds it from the retained events.
     fn clear(&mut self) {
-        (self.known, self.entered, self.rebuilt) = (0, 0, true);
+        self.rebuilt = self.known > 0;
+        self.entered = 0;
+        self.omitted_lately = None;
         self.priorities.clear();
         self.stops.clear();
         self.starts.clear();
@@ -179,7 +235,7 @@ impl EventIndex {
 
     /// Takes the events whose start time has come.
     pub fn started(&mut self, now: Timestamp) -> SeqRanges {
-        let lately = |time: Timestamp| time.plus_millis(limits::RESUME_STARTS_MS) > now;
+        let lately = |time: Timestamp| time > lately_after(now);
         for (time, events) in self.starts.range(..=now).filter(|(time, _)| lately(**time)) {
             self.started_lately.entry(*time).or_default().insert_all(events);
         }
@@ -192,9 +248,23 @@ impl EventIndex {
     }
 
     /// The events of a range whose start time came lately.
-    pub fn started_lately_within(&self, range: SeqRange) -> SeqRanges {
+    pub fn started_lately_within(
+        &self,
+        view: &impl StateView,
+        channel: ChannelId,
+        range: SeqRange,
+        now: Timestamp,
+    ) -> SeqRanges {
         let found = self.started_lately.values().flat_map(|events| events.overlap(range));
-        sorted(found.collect())
+        let mut found = sorted(found.collect());
+        let after = lately_after(now);
+        if let Some((first, _)) = self.omitted_lately.filter(|(_, built)| *built > after) {
+            let events = view.active(channel, first.max(range.first), after);
+            let events = events.take_while(|(seq, _)| *seq <= range.last);
+            let started = events.filter(|(_, slot)| after < slot.start && slot.start <= now);
+            found.insert_all(&started.map(|(seq, _)| seq).collect());
+        }
+        found
     }
 
     /// Whether the index was rebuilt since the last call.
@@ -283,6 +353,17 @@ impl EventIndex {
             Order::Priority => self.priorities.get(&rank),
             Order::Deadline => self.stops.get(&Timestamp(rank.max(0).unsigned_abs())),
         }
+    }
+}
+
+/// An event has started *lately* if it did so after this time.
+fn lately_after(now: Timestamp) -> Timestamp {
+    Timestamp(now.0.saturating_sub(limits::RESUME_STARTS_MS * 1000))
+}
+
+fn merge<K: Ord>(classes: &mut BTreeMap<K, SeqRanges>, more: BTreeMap<K, SeqRanges>) {
+    for (key, events) in more {
+        classes.entry(key).or_default().insert_all(&events);
     }
 }
 

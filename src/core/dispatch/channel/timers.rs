@@ -81,7 +81,7 @@ impl Dispatcher {
         };
         let index = self.indexes.entry(channel).or_default();
         let due = index.next_due();
-        index.extend(view, channel);
+        index.extend(view, channel, now);
         let definitions = view.definitions(channel);
         let known = index.definitions.replace(definitions);
         if known != Some(definitions) {
@@ -116,6 +116,7 @@ impl Dispatcher {
         next: Seq,
     ) {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
+        index.cover(view, channel, proxies);
         let (changed, notified) =
             (index.interests.define(view, channel, proxies), index.notified());
         self.start_unattended_proxies(view, proxies);

@@ -206,7 +206,8 @@ impl Progress {
         let oldest = view.slot(scope.channel, self.seen).filter(|_| self.timeout_ms > 0);
         let mut first = oldest.map_or(ordinary_rank, |slot| rank(scope.service, &slot));
         let mut arrived = vec![ordinary_rank];
-        for (_, slot) in view.marked(scope.channel, self.seen).take_while(|(seq, _)| *seq < next) {
+        let pending = view.active(scope.channel, self.seen, Timestamp(u64::MAX));
+        for (_, slot) in pending.take_while(|(seq, _)| *seq < next) {
             arrived.push(class_rank(scope.service, &slot));
             first = first.min(rank(scope.service, &slot));
         }

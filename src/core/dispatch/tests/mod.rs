@@ -2,6 +2,7 @@
 
 mod bulk;
 mod fake;
+mod history;
 mod model;
 mod property;
 mod scripts;

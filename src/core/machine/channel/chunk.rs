@@ -34,6 +34,9 @@ pub(crate) struct Chunk {
     /// Slots somebody waits for.
     #[serde(skip)]
     awaited: u32,
+    /// The latest start time of any slot.
+    #[serde(skip)]
+    pub last_start: Timestamp,
     /// Sum of the hash terms of all slots.
     #[serde(skip)]
     pub sum: HashSum,
@@ -170,6 +173,7 @@ impl Chunk {
         self.order_keys.push(self.rows(), slot.order_key);
         self.waiting.push(self.rows(), slot.waiting);
         self.awaited += u32::from(slot.waiting > 0);
+        self.last_start = self.last_start.max(slot.mark.start);
         self.rows += 1;
     }
 

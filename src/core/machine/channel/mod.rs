@@ -232,6 +232,15 @@ impl Channel {
         self.slots.marked_from(from)
     }
 
+    /// Those of [`Channel::marked_from`] that a proxy waits for, or that start after `time`.
+    pub(crate) fn active_from(
+        &self,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, Slot)> {
+        self.slots.active_from(from, time)
+    }
+
     /// The retained events at or after `from`.
     pub fn slots_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         self.slots.iter_from(from)

@@ -206,8 +206,24 @@ impl Slots {
     /// The retained events at or after `from` that have a delivery attribute, ascending. Chunks
     /// without any are skipped.
     pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        self.marked_in(from, |_| true)
+    }
+
+    /// Those of [`Slots::marked_from`] that a proxy waits for, or that start after `time`. Chunks
+    /// without any are skipped.
+    pub fn active_from(&self, from: Seq, time: Timestamp) -> impl Iterator<Item = (Seq, Slot)> {
+        self.marked_in(from, move |chunk| chunk.is_awaited() || chunk.last_start > time)
+            .filter(move |(_, slot)| slot.waiting > 0 || slot.mark.start > time)
+    }
+
+    fn marked_in(
+        &self,
+        from: Seq,
+        is_wanted: impl Fn(&Chunk) -> bool,
+    ) -> impl Iterator<Item = (Seq, Slot)> {
         let (start, offset) = place(from);
-        let chunks = self.chunks.range(start..).filter(|(_, chunk)| chunk.has_marks());
+        let chunks = self.chunks.range(start..);
+        let chunks = chunks.filter(move |(_, chunk)| chunk.has_marks() && is_wanted(chunk));
         chunks.flat_map(move |(number, chunk)| {
             let first = first_of(*number);
             chunk
@@ -601,10 +617,12 @@ impl Slots {
         for (number, chunk) in &mut self.chunks {
             let chunk = Arc::make_mut(chunk);
             chunk.forget_waiting();
+            let mut last_start = Timestamp(0);
             let mut sum = HashSum::default();
             sum.add(chunk.thin.as_ref().map_or(0, |thin| thin.dropped));
             for (place, slot) in chunk.iter(0) {
                 let seq = first_of(*number) + place as u64;
+                last_start = last_start.max(slot.mark.start);
                 sum.add(slot_term(channel, seq, &slot));
                 sum.add(type_term(channel, seq, self.offered.hash(slot.kind)));
                 if seq >= history_start {
@@ -616,6 +634,7 @@ impl Slots {
                 }
             }
             chunk.sum = sum;
+            chunk.last_start = last_start;
             self.sum.add(sum.value());
         }
     }
@@ -624,5 +643,37 @@ impl Slots {
     pub fn refind_first(&mut self) {
         let first = self.iter_from(0).next().map(|(seq, _)| seq);
         self.first_retained = first.unwrap_or(self.next_seq);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{OrderKey, TypeRef};
+
+    /// Event `n` starts at time `n`.
+    fn settled_history() -> Slots {
+        let mut slots = Slots::new(ChannelId(1));
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: false };
+        let arrivals = (1..=80).map(|start| Arrival {
+            size: 1,
+            mark: DeliveryAttributes { start: Timestamp(start), ..DeliveryAttributes::default() },
+            kind: TypeRef::default(),
+            order_key: OrderKey::default(),
+        });
+        slots.append((PayloadKey::default(), Timestamp(0)), 0, room, arrivals);
+        slots
+    }
+
+    #[test]
+    fn pending_and_unstarted_events_are_found_also_after_decoding() {
+        let bytes = postcard::to_stdvec(&settled_history()).unwrap();
+        let mut decoded: Slots = postcard::from_bytes(&bytes).unwrap();
+        decoded.resum(std::iter::empty());
+        for mut slots in [settled_history(), decoded] {
+            slots.wait(SeqRange::one(20));
+            let found: Vec<Seq> = slots.active_from(0, Timestamp(78)).map(|(seq, _)| seq).collect();
+            assert_eq!(found, [20, 79, 80]);
+        }
     }
 }
