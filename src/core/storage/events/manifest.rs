@@ -42,12 +42,6 @@ pub fn path() -> String {
 }
 
 impl Manifest {
-    /// Whether the manifest names the file.
-    pub fn names(&self, name: &str) -> bool {
-        let snapshots = self.current.iter().chain(&self.previous);
-        snapshots.chain(self.segments.iter().map(|segment| &segment.file)).any(|f| f.name == name)
-    }
-
     /// Reads the manifest; `None` if there is none.
     pub fn read(disk: &dyn Disk) -> Result<Option<Manifest>, StorageError> {
         match disk.read_all(&path()) {

@@ -58,9 +58,17 @@ pub(super) struct State {
 impl State {
     /// Whether the named file is live.
     pub(super) fn names(&self, name: &str) -> bool {
+        self.files().any(|file| file.name == name)
+    }
+
+    /// The names of the live files, for many lookups.
+    fn name_set(&self) -> BTreeSet<&str> {
+        self.files().map(|file| file.name.as_str()).collect()
+    }
+
+    fn files(&self) -> impl Iterator<Item = &FileInfo> {
         let snapshots = self.current.iter().chain(&self.previous).map(|snapshot| &snapshot.file);
-        let segments = self.segments.iter().map(|segment| &segment.info.file);
-        snapshots.chain(segments).any(|file| file.name == name)
+        snapshots.chain(self.segments.iter().map(|segment| &segment.info.file))
     }
 
     pub(super) fn manifest(&self, next: u64) -> Manifest {
@@ -290,14 +298,12 @@ impl EventStore {
 
     /// Total size of the live files.
     pub fn bytes(&self) -> u64 {
-        self.live_files().iter().map(|file| file.len).sum()
+        self.state().files().map(|file| file.len).sum()
     }
 
     /// The live snapshot and segment files.
     pub(super) fn live_files(&self) -> Vec<FileInfo> {
-        let Manifest { current, previous, segments, .. } = self.state().manifest(0);
-        let segments = segments.into_iter().map(|segment| segment.file);
-        current.into_iter().chain(previous).chain(segments).collect()
+        self.state().files().cloned().collect()
     }
 
     /// Writes the manifest for `state`. The caller holds the commit lock.
@@ -351,8 +357,8 @@ impl EventStore {
             let mut current = self.0.state.write();
             std::mem::replace(&mut *current, Arc::new(state))
         };
-        let old = old.manifest(0);
-        self.sweep(|name| old.names(name))
+        let old = old.name_set();
+        self.sweep(|name| old.contains(name))
     }
 
     /// Releases pins. It deletes nothing, because it may run where blocking is not allowed.
@@ -365,7 +371,8 @@ impl EventStore {
         }
         pins.retain(|_, count| *count > 0);
         let state = self.state();
-        let gone = |name: &&String| !pins.contains_key(*name) && !state.names(name);
+        let live = state.name_set();
+        let gone = |name: &&String| !pins.contains_key(*name) && !live.contains(name.as_str());
         let names = pinned.iter().map(|file| &file.name).filter(gone);
         self.0.leftovers.modify(|leftovers| leftovers.extend(names.cloned()));
     }
@@ -386,10 +393,11 @@ impl EventStore {
     /// Deletes the files that `which` selects, unless they are live or pinned.
     pub(super) fn sweep(&self, which: impl Fn(&str) -> bool) -> Result<(), StorageError> {
         let pins = self.0.pins.lock();
-        let manifest = self.state().manifest(0);
+        let state = self.state();
+        let live = state.name_set();
         let names = self.disk().list(DIR).map_err(StorageError::io("listing the event store"))?;
         let counts = |name: &str| {
-            manifest.names(name) || pins.contains_key(name) || files::path(name) == manifest::path()
+            live.contains(name) || pins.contains_key(name) || files::path(name) == manifest::path()
         };
         for name in names.iter().filter(|name| which(name) && !counts(name)) {
             let failed = StorageError::io(format!("removing {name}"));
