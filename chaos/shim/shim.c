@@ -31,7 +31,7 @@ struct control {
     uint32_t fail_syncs; /* so many fail; all of them if UINT32_MAX */
     uint32_t slow_sync_ms;
     uint32_t full; /* writes fail */
-    uint32_t late; /* writing back succeeds: only the sync after it fails */
+    uint32_t late; /* writing back is spared: only the sync after it is slow or fails */
     int64_t clock_offset_ns;
     /* What happened, for whoever looks. */
     uint64_t syncs;
@@ -111,12 +111,13 @@ static uint64_t log_of(int fd) {
 static int spoil_sync(int fd, int only_writes_back) {
     if (!control) return 0;
     COUNT(syncs);
+    if (only_writes_back && LOOK(late)) return 0;
     uint32_t ms = LOOK(slow_sync_ms);
     if (ms) {
         COUNT(slowed_syncs);
         sleep_ms(ms);
     }
-    if ((only_writes_back && LOOK(late)) || !take_failure()) return 0;
+    if (!take_failure()) return 0;
     COUNT(failed_syncs);
     uint64_t log = log_of(fd);
     if (log) {

@@ -1,6 +1,7 @@
 //! Command-line parsing, dispatch and exit codes.
 
 mod list;
+mod measure;
 mod runs;
 
 use std::io::IsTerminal;
@@ -14,6 +15,7 @@ use crate::print;
 use crate::scenarios::{self, StartError};
 use crate::sim::{SimArgs, UsageError, simulate};
 use crate::verdict::RunResult;
+use measure::MeasureArgs;
 use runs::{AllArgs, RunArgs};
 
 /// Tests aqueduct under faults: simulates whole clusters by seed, or injects faults into real
@@ -47,6 +49,8 @@ enum Command {
     Run(RunArgs),
     /// Run all scenarios, one after the other, with at most 300 s of faults each by default
     All(AllArgs),
+    /// Benchmark three nodes, or time their failovers, with delayed links and syncs
+    Measure(MeasureArgs),
     /// List the scenarios with their purpose and requirements
     List,
     /// Check a recorded run again and rewrite its verdict and reports
@@ -124,6 +128,7 @@ impl Cli {
             Command::Sim(args) => sim(&args, self.output),
             Command::Run(args) => runs::run(&args, self.output),
             Command::All(args) => runs::all(&args, self.output),
+            Command::Measure(args) => measure::measure(&args, self.output),
             Command::List => list::list(self.output),
             Command::Report { dir } => {
                 let hint = "name the directory of a run, see 'run --out'";

@@ -21,6 +21,7 @@ pub mod clock;
 pub mod damage;
 pub mod disk_full;
 pub mod failing_sync;
+pub mod failover;
 pub mod flip;
 pub mod flood;
 pub mod frames;
@@ -155,6 +156,7 @@ faults! {
     Clock(clock),
     DiskFull(disk_full),
     FailingSync(failing_sync),
+    Failover(failover),
     Flip(flip),
     Flood(flood),
     Frames(frames),

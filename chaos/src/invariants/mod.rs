@@ -20,6 +20,7 @@ mod explicit_outcome;
 mod failed_sync_final;
 mod filter_exact;
 mod judged_rightly;
+mod keeps_pace;
 mod lane_once;
 mod leader_stays;
 mod lease_kept;
@@ -56,6 +57,7 @@ mod within_its_time;
 #[cfg(test)]
 mod testing;
 
+pub use keeps_pace::STEP;
 pub use rules::Rules;
 
 use crate::history::{Record, What};
@@ -119,6 +121,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(voters_match::VotersMatch),
         Box::new(leader_stays::LeaderStays::new(rules)),
         Box::new(replaced_in_time::ReplacedInTime::new(rules)),
+        Box::new(keeps_pace::KeepsPace::default()),
         Box::new(overload_relieved::OverloadRelieved::new(rules)),
         Box::new(committed_immutable::CommittedImmutable::new(rules)),
         Box::new(status_linearizable::StatusLinearizable::default()),

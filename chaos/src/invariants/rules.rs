@@ -42,6 +42,8 @@ pub struct Rules {
     pub filled_is_short: bool,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
+    /// There is no election while no fault is active. Faults must not overlap.
+    pub leader_stays_between_faults: bool,
     /// Longest median time without an acknowledgement for each kind of fault, in milliseconds.
     pub failover_ms_max: Option<u64>,
     /// The corresponding limit for deliveries to each consumer. All consumers must have a backlog
@@ -72,6 +74,7 @@ impl Default for Rules {
             resources_flat: false,
             filled_is_short: false,
             leader_stays: false,
+            leader_stays_between_faults: false,
             failover_ms_max: None,
             delivery_ms_max: None,
             restart_ms_max: None,

@@ -34,7 +34,8 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 12] = [
+const ABOUT_TIME: [&str; 13] = [
+    "keeps-pace",
     "not-stuck",
     "no-client-starves",
     "leader-stays",

@@ -25,7 +25,7 @@ mod stall_monitor;
 mod table;
 
 use crate::invariants::Rules;
-use crate::testbed::{DiskKind, NetworkKind};
+use crate::testbed::{Delays, DiskKind, NetworkKind};
 use crate::workloads::Load;
 
 pub use plan::{Plan, Round, TimedFault};
@@ -82,6 +82,9 @@ pub struct TestbedNeeds {
     pub bridged: bool,
     /// Whether the nodes have the same settings and go by names, for the fault `Redeploy`.
     pub orchestrated: bool,
+    /// Delays that last until the faults end, of which the seed chooses one in turn. They need the
+    /// shim, and apply to the founding only if the testbed is orchestrated.
+    pub delays: &'static [Delays],
     /// Further lines of the nodes' configuration. Empty: default settings.
     pub config: &'static str,
 }

@@ -23,6 +23,7 @@ use super::stall_monitor::StallMonitor;
 use super::{Plan, Scenario, members};
 use crate::faults::{FaultContext, redeploy};
 use crate::history::{Phase, Recorder, What};
+use crate::invariants::STEP;
 use crate::testbed::{
     self, Host, NetworkKind, NodeRegistry, State, Testbed, TestbedOptions, binary,
 };
@@ -315,6 +316,11 @@ impl Run<'_> {
             false => None,
         };
         let mut testbed = Testbed::start(options).await.context("start the nodes")?;
+        if let Some(turn) = self.seed.checked_rem(needs.delays.len() as u64) {
+            let delays = needs.delays[turn as usize];
+            testbed.delay(delays)?;
+            self.note(STEP, delays.step_ms(), format!("{delays:?}"));
+        }
         if needs.orchestrated {
             let mut scene = FaultContext { testbed: &mut testbed, rng, recorder: &*self.recorder };
             redeploy::deploy(&mut scene).await.context("deploy the nodes")?;

@@ -15,6 +15,7 @@ pub mod binary;
 pub mod certificates;
 mod cleanup;
 mod cluster;
+mod delays;
 mod disk;
 mod disk_work;
 mod names;
@@ -31,6 +32,7 @@ mod sockets;
 mod testbed;
 
 pub use cleanup::sweep;
+pub use delays::Delays;
 pub use disk::Disk;
 pub use network::{Host, Links, Network, Shape};
 pub use options::{DiskKind, NetworkKind, TestbedOptions};

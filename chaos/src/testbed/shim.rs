@@ -83,7 +83,8 @@ impl ShimControl {
         self.write(FAIL_SYNCS, &count.to_ne_bytes())
     }
 
-    /// Whether writing back (`sync_file_range`) is spared, so that it is the sync after it that fails.
+    /// Whether writing back (`sync_file_range`) is spared, so that only the sync after it is slow or
+    /// fails.
     pub fn fail_late(&self, late: bool) -> Result<()> {
         self.write(LATE, &u32::from(late).to_ne_bytes())
     }

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 
 use super::certificates::{Authority, Certificates};
 use super::cleanup::{self, CleanupFile};
+use super::delays::Delays;
 use super::disk::{self, Disk, unmount_patiently};
 use super::disk_work::DiskWork;
 use super::names::{self, Names};
@@ -146,6 +147,20 @@ impl Testbed {
     /// A node's shim; an error if the testbed has none.
     pub fn shim(&self, id: u64) -> Result<&ShimControl> {
         self.slot(id)?.shim.as_ref().context("this bed was started without the shim")
+    }
+
+    /// Delays the links and disks of all present hosts, whether or not their nodes have started.
+    pub fn delay(&self, delays: Delays) -> Result<()> {
+        for (from, slot) in &self.slots {
+            let shim = slot.shim.as_ref().context("this bed was started without the shim")?;
+            // sled's flush writes back before each sync, which would double the delay.
+            shim.fail_late(true)?;
+            shim.slow_syncs(delays.sync_ms)?;
+            for to in self.slots.keys().filter(|to| *to != from) {
+                self.network.shape(*from, *to, delays.shape(*from, *to));
+            }
+        }
+        Ok(())
     }
 
     /// The certificates; an error if the testbed has none.

@@ -3,6 +3,7 @@
 mod consumers;
 mod crashes;
 mod damage;
+mod delays;
 mod elections;
 mod endurance;
 mod http;
@@ -27,6 +28,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         power::ALL,
         damage::ALL,
         links::ALL,
+        delays::ALL,
         members::ALL,
         consumers::ALL,
         jobs::ALL,
@@ -53,6 +55,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     tls: false,
     bridged: false,
     orchestrated: false,
+    delays: &[],
     config: "",
 };
 
