@@ -21,6 +21,7 @@ mod database_set;
 mod entry;
 mod files;
 mod inspect;
+mod mark;
 mod record;
 mod recovery;
 mod shared;

@@ -17,8 +17,8 @@ use crate::core::storage::lock::DirIdentity;
 use crate::support::env::{BusyPoll, Watch, WatchSender, watch};
 use crate::types::EntryId;
 
-/// An idle writer raises the high-water mark after this long; a busy one as often.
-pub(super) const MARK_INTERVAL: Duration = Duration::from_millis(100);
+/// An idle writer checks its directory this often.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The completion callback of an operation. Callbacks run once each, in submission order, on the
 /// writer's thread, and must not block.
@@ -33,6 +33,8 @@ pub(super) enum Op {
     },
     Vote {
         vote: Bytes,
+        /// Whether one slot is enough.
+        amends: bool,
         done: Done,
     },
     Truncate {
@@ -49,7 +51,7 @@ pub(super) enum Op {
         end: u64,
         done: Done,
     },
-    /// A reader found durable data damaged.
+    /// A reader found durable data damaged, or the mark could not be saved.
     Condemned {
         error: StorageError,
     },
@@ -156,7 +158,7 @@ impl Shared {
         }
         let mut inner = self.lock();
         if inner.queue.is_empty() && !inner.closing {
-            self.wake.wait_for(&mut inner, MARK_INTERVAL);
+            self.wake.wait_for(&mut inner, IDLE_CHECK_INTERVAL);
         }
         if inner.queue.is_empty() && inner.closing {
             return None;

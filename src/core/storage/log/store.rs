@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 
 use super::backend::Backend;
 use super::entry::{Entry, LogState};
+use super::mark::Mark;
 use super::record::Assembler;
-use super::shared::{Done, Inner, MARK_INTERVAL, Op, Shared};
+use super::shared::{Done, Inner, Op, Shared};
 use super::sync_times::SyncTimes;
 use super::writer::Writer;
 use crate::core::storage::error::StorageError;
@@ -79,17 +80,7 @@ impl LogStore {
                 inline: mode == WriterMode::Inline,
             },
             WriterMode::Thread => {
-                let shared = shared.clone();
-                let thread = thread::Builder::new().name("log-writer".into());
-                let handle = thread.spawn(move || {
-                    let writing = AssertUnwindSafe(|| write_until_closed(writer, &shared));
-                    if catch_unwind(writing).is_err() {
-                        shared.abandon();
-                    }
-                });
-                Runner::Thread(Mutex::new(Some(
-                    handle.map_err(StorageError::io("starting the log writer"))?,
-                )))
+                Runner::Thread(Mutex::new(Some(spawn_writer(writer, shared.clone())?)))
             }
         };
         Ok(LogStore(Arc::new(Handle { shared, runner, dir_lock: Mutex::default() })))
@@ -135,10 +126,20 @@ impl LogStore {
 
     /// Saves the vote as opaque bytes. It is durable in both slots when `done` is called.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
+        self.submit_vote(vote, false, done);
+    }
+
+    /// Saves a vote that is equivalent to the last one. It is durable in one slot when `done` is
+    /// called, so damage to that slot brings back the last one.
+    pub(crate) fn amend_vote(&self, vote: Bytes, done: Done) {
+        self.submit_vote(vote, true, done);
+    }
+
+    fn submit_vote(&self, vote: Bytes, amends: bool, done: Done) {
         self.submit(|inner| {
             inner.vote = Some(vote.clone());
             inner.tail.forget_followers();
-            Op::Vote { vote, done }
+            Op::Vote { vote, amends, done }
         });
     }
 
@@ -403,20 +404,50 @@ impl Drop for Handle {
     }
 }
 
-fn write_until_closed<B: Backend>(mut writer: Writer<B>, shared: &Shared) {
-    let mut raised = std::time::Instant::now();
-    while let Some(ops) = shared.wait() {
-        let idle = ops.is_empty();
-        match idle {
-            true => writer.check_idle(),
-            false => writer.run(ops),
+/// Starts the writer's thread, and beside it the one that raises the mark. The first ends last.
+fn spawn_writer<B: Backend + 'static>(
+    writer: Writer<B>,
+    shared: Arc<Shared>,
+) -> Result<JoinHandle<()>, StorageError> {
+    let mark = writer.mark();
+    let raising = {
+        let mark = mark.clone();
+        let shared = shared.clone();
+        move || raise_until_stopped(&mark, &shared)
+    };
+    let raising = thread::Builder::new().name("log-mark".into()).spawn(raising);
+    let raising = raising.map_err(StorageError::io("starting the log writer"))?;
+    let stopping = mark.clone();
+    let writing = thread::Builder::new().name("log-writer".into()).spawn(move || {
+        if catch_unwind(AssertUnwindSafe(|| write_until_closed(writer, &shared))).is_err() {
+            shared.abandon();
         }
-        if idle || raised.elapsed() >= MARK_INTERVAL {
-            writer.raise_mark();
-            raised = std::time::Instant::now();
+        stopping.stop();
+        let _ = raising.join();
+    });
+    writing.inspect_err(|_| mark.stop()).map_err(StorageError::io("starting the log writer"))
+}
+
+fn write_until_closed<B: Backend>(mut writer: Writer<B>, shared: &Shared) {
+    while let Some(ops) = shared.wait() {
+        if ops.is_empty() {
+            writer.check_idle();
+        } else {
+            writer.run(ops);
         }
     }
     writer.close();
+}
+
+fn raise_until_stopped(mark: &Mark, shared: &Shared) {
+    while mark.wait() && shared.lock().failed.is_none() {
+        if let Err(error) = shared.check_dir().and_then(|()| mark.raise()) {
+            // The writer fails the log, and with it every later operation.
+            shared.lock().queue.push_front(Op::Condemned { error });
+            shared.wake.notify_one();
+            return;
+        }
+    }
 }
 
 /// Collects entries up to a byte limit, but at least one.

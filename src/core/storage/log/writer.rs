@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::backend::Backend;
 use super::entry::Entry;
+use super::mark::Mark;
 use super::record::{self, Assembler, Header, Packer, Record};
 use super::shared::{Done, Op, Shared};
 use crate::core::storage::error::StorageError;
@@ -55,21 +56,19 @@ impl Registers {
 
     /// Saves the purge floor, durably.
     pub fn write_floor(&mut self, floor: Option<EntryId>) -> Result<(), StorageError> {
-        let bytes = postcard::to_stdvec(&floor)
-            .map_err(|error| StorageError::corrupt("purge floor", error.to_string()))?;
-        self.floor.write_both(&bytes)
+        write_floor(&mut self.floor, floor)
     }
 
     /// Sets the mark in both slots, so that a stale slot cannot bring back an earlier value.
     pub fn set_mark(&mut self, end: u64) -> Result<(), StorageError> {
         self.mark.write_both(&end.to_le_bytes())
     }
+}
 
-    fn raise_mark(&mut self, mark: HighWaterMark) -> Result<(), StorageError> {
-        let mut bytes = mark.end.to_le_bytes().to_vec();
-        bytes.extend(mark.chain.iter().flat_map(|chain| chain.to_le_bytes()));
-        self.mark.write_next(&bytes)
-    }
+fn write_floor(register: &mut Register, floor: Option<EntryId>) -> Result<(), StorageError> {
+    let bytes = postcard::to_stdvec(&floor)
+        .map_err(|error| StorageError::corrupt("purge floor", error.to_string()))?;
+    register.write_both(&bytes)
 }
 
 /// Decodes the value of the floor register.
@@ -96,11 +95,10 @@ pub fn read_mark(value: Option<&Bytes>) -> Result<HighWaterMark, StorageError> {
 pub struct Writer<B> {
     shared: Arc<Shared>,
     backend: B,
-    registers: Registers,
+    vote: Register,
+    floor: Register,
+    mark: Arc<Mark>,
     packer: Packer,
-    /// The mark in the register, and the one that the last sync allows.
-    saved: HighWaterMark,
-    synced: HighWaterMark,
     failed: Option<StorageError>,
 }
 
@@ -119,7 +117,14 @@ impl<B: Backend> Writer<B> {
         let packer = Packer { chain };
         let found = HighWaterMark { end, chain: Some(chain) };
         let synced = if end > saved.end { found } else { saved };
-        Ok(Writer { shared, backend, registers, packer, saved, synced, failed: None })
+        let Registers { vote, floor, mark } = registers;
+        let mark = Arc::new(Mark::new(mark, saved.end, synced));
+        Ok(Writer { shared, backend, vote, floor, mark, packer, failed: None })
+    }
+
+    /// The high-water mark, for a thread that raises it.
+    pub(super) fn mark(&self) -> Arc<Mark> {
+        self.mark.clone()
     }
 
     /// Executes operations in order. Consecutive appends share one sync.
@@ -144,12 +149,7 @@ impl<B: Backend> Writer<B> {
 
     /// Saves the high-water mark if it has moved. A failure is sticky.
     pub(super) fn raise_mark(&mut self) {
-        if self.synced.end > self.saved.end {
-            let mark = self.synced;
-            if self.guard(|writer| writer.registers.raise_mark(mark)).is_ok() {
-                self.saved = mark;
-            }
-        }
+        let _sticky = self.guard(|writer| writer.mark.raise());
     }
 
     /// Raises the mark and closes the backend.
@@ -180,7 +180,8 @@ impl<B: Backend> Writer<B> {
             writer.shared.check_dir()
         });
         if let (Ok(()), Some(last)) = (&result, batch.entries.last()) {
-            self.synced = HighWaterMark { end: last.id.index + 1, chain: Some(self.packer.chain) };
+            self.mark
+                .allow(HighWaterMark { end: last.id.index + 1, chain: Some(self.packer.chain) });
             let mut inner = self.shared.lock();
             inner.tail.set_durable(batch.epoch, last.id.index);
             inner.backend_bytes = self.backend.bytes();
@@ -195,7 +196,7 @@ impl<B: Backend> Writer<B> {
                 let _sticky = self.guard(|_| Err::<(), _>(error));
                 return;
             }
-            Op::Vote { vote, done } => (self.save_vote(&vote), done),
+            Op::Vote { vote, amends, done } => (self.save_vote(&vote, amends), done),
             Op::Truncate { after, done } => (self.guard(|w| w.truncate(after)), done),
             Op::Purge { upto, empties, done } => (self.guard(|w| w.purge(upto, empties)), done),
             Op::Lost { end, done } => (self.guard(|w| w.lose(end)), done),
@@ -206,23 +207,16 @@ impl<B: Backend> Writer<B> {
         done(result);
     }
 
-    fn save_vote(&mut self, vote: &[u8]) -> Result<(), StorageError> {
+    fn save_vote(&mut self, vote: &[u8], amends: bool) -> Result<(), StorageError> {
         if planted(Bug::VoteNotPersisted) {
             return Ok(());
         }
-        self.guard(|writer| writer.registers.vote.write_both(vote))
+        let write = if amends { Register::write_next } else { Register::write_both };
+        self.guard(|writer| write(&mut writer.vote, vote))
     }
 
     fn truncate(&mut self, after: Option<u64>) -> Result<(), StorageError> {
-        let end = after.map_or(0, |index| index + 1);
-        let lowered = HighWaterMark { end, chain: None };
-        if self.saved.end > end {
-            self.registers.set_mark(end)?;
-            self.saved = lowered;
-        }
-        if self.synced.end > end {
-            self.synced = lowered;
-        }
+        self.mark.lower(after.map_or(0, |index| index + 1))?;
         let (chain, prefix) = match after {
             None => (0, None),
             Some(index) => self.cut(index)?,
@@ -262,13 +256,13 @@ impl<B: Backend> Writer<B> {
     }
 
     fn purge(&mut self, upto: EntryId, empties: bool) -> Result<(), StorageError> {
-        if self.registers.read_floor()?.is_some_and(|floor| floor.index >= upto.index) {
+        if read_floor(self.floor.value())?.is_some_and(|floor| floor.index >= upto.index) {
             return Ok(());
         }
         if planted(Bug::FloorAfterDelete) {
             self.drop_purged(upto, empties)?;
         }
-        self.registers.write_floor(Some(upto))?;
+        write_floor(&mut self.floor, Some(upto))?;
         self.drop_purged(upto, empties)
     }
 
@@ -285,9 +279,8 @@ impl<B: Backend> Writer<B> {
 
     /// Raises the mark beyond the log's end and fails, so the next open quarantines the node.
     fn lose(&mut self, end: u64) -> Result<(), StorageError> {
-        self.registers.set_mark(end)?;
-        self.saved = HighWaterMark { end, chain: None };
-        let had = self.synced.end;
+        self.mark.force(end)?;
+        let had = self.mark.synced_end();
         Err(StorageError::corrupt(
             "the log",
             format!("it ends before entry {had}, but entries before {end} were durable here"),
