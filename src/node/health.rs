@@ -19,9 +19,10 @@ use super::http::HealthSource;
 use super::ports::Ports;
 use super::process;
 use super::router::Services;
+use crate::core::consensus::{Cause, Replica};
 use crate::operations::admin::LocalNode;
 use crate::operations::handover;
-use crate::support::env::{OneAtATime, Watch, WatchSender, watch};
+use crate::support::env::{OneAtATime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::metrics::Sample;
 use crate::support::tls::TlsMode;
 use crate::transport::Net;
@@ -182,6 +183,7 @@ impl<N: Net> HealthSource for Health<N> {
             if let Ok(services) = self.services() {
                 let timings = services.replica.timings();
                 super::handover::metrics(&self.0.handover, &timings, &mut sample);
+                timing_metrics(&services.replica, &mut sample);
                 super::clock::metrics(&services.admin_context, &mut sample);
                 services.gather(&mut sample).await;
                 state = Some(State::of(&services).await);
@@ -196,6 +198,15 @@ impl<N: Net> HealthSource for Health<N> {
             });
             text.await
         })
+    }
+}
+
+fn timing_metrics(replica: &Replica<TokioRuntime>, sample: &mut Sample) {
+    let stretch = replica.times().stretch;
+    let help = "The factor by which timing is stretched, for its greatest cause; otherwise 1.";
+    for cause in Cause::ALL {
+        let factor = stretch.filter(|now| now.cause == cause).map_or(1.0, |now| now.factor);
+        sample.gauge_of("timing_stretch", help, &[("cause", cause.name())], factor);
     }
 }
 

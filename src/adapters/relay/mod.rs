@@ -21,8 +21,9 @@ use crate::wire::{ClientOrigin, Greeting, Hangup, Hello, Payload, RECORDED_LEASE
 use aqueduct_client::unstable::debug_without_token;
 use aqueduct_client::unstable::splice_with_last;
 
-/// The time limit for connecting to the leader, including the handshake.
-const DIAL_MAX: Duration = Duration::from_secs(1);
+/// The time limit for connecting to the leader, including the handshake: [`RELAYED_WAIT`] and three
+/// long round trips.
+const DIAL_MAX: Duration = Duration::from_secs(2);
 /// How long a relayed client waits for this node's tenure to begin. Shorter than the relay's own
 /// time limit.
 pub const RELAYED_WAIT: Duration = Duration::from_millis(800);
@@ -69,10 +70,15 @@ impl<N: Net> Relay<N> {
         origin: Option<&ClientOrigin>,
     ) {
         let (hello, reader, mut writer) = client;
+        let mut leadership = leadership.clone();
+        let has_moved = |now: &Leadership| now.leader.as_ref().map(|l| l.id) != Some(leader.id);
         let greeted = if hello.leader_only {
             Err(no_leader(format!("node {} does not lead, but {leader}", self.node)))
         } else {
-            self.greet_in_time(env, leader, &hello, origin).await
+            tokio::select! { biased;
+                greeted = self.greet_in_time(env, leader, &hello, origin) => greeted,
+                _ = leadership.wait_for(has_moved) => Err(no_leader(format!("{leader} leads no longer"))),
+            }
         };
         let (welcome, upstream) = match greeted {
             Ok(greeted) => greeted,
@@ -90,10 +96,8 @@ impl<N: Net> Relay<N> {
             let hangup = is_known.then(|| Hangup::default().encode().into());
             Some(splice_with_last((reader, writer), upstream, hangup).await)
         };
-        let mut leadership = leadership.clone();
-        let moved = leadership.wait_for(|now| now.leader.as_ref().map(|l| l.id) != Some(leader.id));
         tokio::select! { biased;
-            _ = moved => debug!(%leader, client = hello.name, "the leader changed under a relay"),
+            _ = leadership.wait_for(has_moved) => debug!(%leader, client = hello.name, "the leader changed under a relay"),
             end = carried => debug!(?end, %leader, client = hello.name, "a relay ended"),
         }
     }

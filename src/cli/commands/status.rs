@@ -5,7 +5,7 @@ use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, ClockWarning, StatusReport};
+use crate::wire::admin::{Answer, Audit, ClockWarning, StatusReport, StretchedTiming};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -42,12 +42,17 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         bridges => format!("\n\n{}", bridge::table(bridges)),
     };
     let warnings: String = answer.value.clocks.warnings.iter().map(warning).collect();
+    let stretched: String = answer.value.stretched_timing.iter().map(stretched_timing).collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
-    format!("{head}\n\n{nodes}{warnings}\n\n{channels}{bridges}")
+    format!("{head}\n\n{nodes}{warnings}{stretched}\n\n{channels}{bridges}")
 }
 
 fn warning(ClockWarning { message, hint, .. }: &ClockWarning) -> String {
     format!("\n\nwarning: {}\n  hint: {}", output::escape(message), output::escape(hint))
+}
+
+fn stretched_timing(StretchedTiming { node, message, .. }: &StretchedTiming) -> String {
+    format!("\nnode {node}: {}", output::escape(message))
 }
 
 fn nodes(StatusReport { status, clocks, .. }: &StatusReport) -> String {

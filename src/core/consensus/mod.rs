@@ -54,6 +54,7 @@ pub use disk::monitor::SpaceOptions;
 pub use disk::space::DiskSpace;
 pub(crate) use election::participation::Participation;
 pub(crate) use election::preparation::Prepare;
+pub(crate) use election::timeouts::Cause;
 pub use error::{MembershipError, ProposeError, StartError};
 pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};
 pub use payload::lookup::PayloadError;

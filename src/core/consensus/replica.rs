@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, LinearizableReadError, RaftError};
-use openraft::{LogIdOptionExt, ReadPolicy, ServerState};
+use openraft::{LinearizerOption, LogIdOptionExt, ServerState};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use crate::core::intake::LaneTurns;
@@ -28,16 +28,20 @@ use super::disk::monitor::{DiskMonitor, SpaceOptions};
 use super::disk::space::DiskSpace;
 use super::election::failure_detector::{DetectorTask, FailureDetector};
 use super::election::leadership::{Handover, LeadershipMonitor};
+use super::election::log_regression::Confirmed;
 use super::election::participation::LeaderContact;
 use super::election::preparation::Preparation;
+use super::election::timeouts::{Timeouts, Times};
+use super::election::timer::ElectionTimer;
 use super::error::{ProposeError, StartError};
 use super::member::{Leadership, Member, ReplicaStatus, Role};
 use super::payload::lookup::{PayloadError, Payloads};
 use super::payload::repair::Repairer;
 use super::payload::scrub::{Pace, Scrubber};
 use super::peer::addresses::Addresses;
-use super::peer::dial::{Dialer, PeerIdentity};
+use super::peer::dial::{ASK_ROUND_TRIPS, Dialer, PeerIdentity};
 use super::peer::link::Link;
+use super::peer::links::Links;
 use super::peer::network::Peers;
 use super::peer::rpc::Request;
 use super::peer::token::SharedToken;
@@ -47,6 +51,7 @@ use super::propose::clock_sync::ClockSync;
 use super::propose::proposer::{Done, Proposer};
 use super::raft::config::{RaftRuntime, Timing};
 use super::raft::instance::{Raft, RaftWriter};
+use super::raft::log_activity::LogActivity;
 use super::raft::log_store::RaftLog;
 use super::raft::state_machine::StateMachine;
 use super::shared_state::{Audit, SharedState};
@@ -134,10 +139,9 @@ struct Inner<E: RaftRuntime> {
     preparation: Preparation,
     contact: LeaderContact,
     timings: TimingsRecorder,
-    /// Opens a link to a member. A closure, so that this type does not name the network.
-    link_to: Box<dyn Fn(Member) -> Link<E> + Send + Sync>,
-    /// See [`Timing::patience`].
-    patience: Duration,
+    links: Links<E>,
+    timeouts: Timeouts,
+    log_activity: LogActivity,
     /// Keeps the directory locked until the end.
     storage: parking_lot::Mutex<Option<Storage>>,
     env: E,
@@ -169,7 +173,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         return Err(StartError::Config(format!("the disk is that of node {node}, not {member}")));
     }
     let (log, store) = (storage.log.clone(), storage.events.clone());
-    let config = timing.raft_config().map_err(|e| StartError::Config(e.to_string()))?;
+    let config = timing.raft_config().map_err(StartError::Config)?;
     let bytes_per_s = options.snapshot_bytes_per_s.max(1);
     let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
     let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
@@ -178,18 +182,29 @@ pub async fn start<N: Net, E: RaftRuntime>(
     let identity = PeerIdentity { node, cluster, token: token.clone(), incarnation };
     let addresses = Addresses::default();
     let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
-    let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
+    let timeouts = Timeouts::new(timing, env.clone());
+    let dialer = Dialer {
+        identity,
+        addresses: addresses.clone(),
+        versions: versions.clone(),
+        timeouts: timeouts.clone(),
+        net,
+    };
+    let links = Links::new(dialer.clone(), env.clone());
+    let log_activity = LogActivity::new(timeouts.clone());
     let (detector, alarms) = FailureDetector::new();
     let raft = Raft::new(
         member.id.0,
         config,
-        Peers::new(
-            dialer.clone(),
-            env.clone(),
-            SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
-            timing,
-        ),
-        RaftLog::new(log, env.clone()),
+        Peers {
+            links: links.clone(),
+            timeouts: timeouts.clone(),
+            log_activity: log_activity.clone(),
+            confirmed: Confirmed::default(),
+            sender: SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
+            env: env.clone(),
+        },
+        RaftLog::new(log, env.clone()).reporting_to(log_activity.clone()),
         StateMachine::new(shared.clone(), clock.clone(), env.clone()),
     );
     let (registers, pace) = (storage.registers(), options.scrub);
@@ -201,8 +216,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
         Some(full) => StartError::Full(full),
         None => StartError::Storage(e.to_string()),
     })?;
-    let proposer =
-        Proposer::start(RaftWriter(raft.clone()), shared.clone(), clock.clone(), env.clone());
+    let writer = RaftWriter(raft.clone(), timeouts.clone());
+    let proposer = Proposer::start(writer, shared.clone(), clock.clone(), env.clone());
     let (publisher, leadership) = watch(Leadership {
         me: member.id,
         leader: None,
@@ -216,7 +231,6 @@ pub async fn start<N: Net, E: RaftRuntime>(
     let ((space, space_seen), (write_block, write_block_seen)) =
         (watch(DiskSpace::default()), watch(None));
     let disk = storage.disk.clone();
-    let (link_dialer, link_env) = (dialer.clone(), env.clone());
     let replica = Replica(Arc::new(Inner {
         cluster,
         member,
@@ -239,22 +253,27 @@ pub async fn start<N: Net, E: RaftRuntime>(
         preparation: Preparation::default(),
         contact: LeaderContact::default(),
         timings: TimingsRecorder::default(),
-        link_to: Box::new(move |member| Link::new(member, link_dialer.clone(), link_env.clone())),
-        patience: timing.patience(),
+        links: links.clone(),
+        timeouts: timeouts.clone(),
+        log_activity: log_activity.clone(),
         storage: parking_lot::Mutex::new(Some(storage)),
         env: env.clone(),
     }));
     let me = replica.me();
-    let detector_task =
-        DetectorTask::new(raft.clone(), detector.clone(), dialer.clone(), env.clone());
+    let detector_task = DetectorTask::new(
+        raft.clone(),
+        detector.clone(),
+        dialer.clone(),
+        links.clone(),
+        env.clone(),
+    );
     let repairer = Repairer {
         raft: raft.clone(),
         shared: shared.clone(),
         dialer: dialer.clone(),
         env: env.clone(),
     };
-    let clock_sync =
-        ClockSync { raft: raft.clone(), dialer: dialer.clone(), clock, env: env.clone() };
+    let clock_sync = ClockSync { raft: raft.clone(), links, timeouts: timeouts.clone(), clock };
     let disk_monitor = DiskMonitor {
         raft: raft.clone(),
         shared: shared.clone(),
@@ -281,9 +300,12 @@ pub async fn start<N: Net, E: RaftRuntime>(
         addresses,
         detector,
         handover,
-        timing,
+        contact: replica.contact().clone(),
+        log_activity,
+        timeouts,
         env,
     };
+    replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
     replica.run_until_stopped(detector_task.run(alarms));
     replica.run_until_stopped(compaction.run());
     replica.run_until_stopped(repairer.run());
@@ -472,7 +494,10 @@ impl<E: RaftRuntime> Replica<E> {
         if planted(Bug::StatusWithoutReadIndex) {
             return Ok(self.read(Machine::applied));
         }
-        match self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
+        // No earlier answer counts, which makes this a read index.
+        let read_index = LinearizerOption::new(Some(Duration::ZERO), self.may_send_heartbeats())
+            .with_wait_timeout(self.times().lease());
+        match self.0.raft.ensure_linearizable(read_index).await {
             Ok(read) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader { leader: forward.leader_node })
@@ -569,6 +594,7 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::error!(%error, "openraft did not end cleanly");
         }
+        self.0.links.close();
         let storage = self.0.storage.lock().take();
         let closed = self.0.env.blocking(move || storage.map(|storage| storage.log.close()));
         closed.await;
@@ -595,20 +621,43 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     pub(super) fn link_to(&self, member: Member) -> Link<E> {
-        (self.0.link_to)(member)
+        self.0.links.separate(member)
     }
 
-    /// Makes round trips to a member, on a connection of their own. Each ends within a second.
+    pub(super) fn links(&self) -> &Links<E> {
+        &self.0.links
+    }
+
+    /// The time limits of consensus that apply now.
+    pub(crate) fn times(&self) -> Times {
+        self.0.timeouts.current()
+    }
+
+    /// Adapts the time limit for connecting to a member and asking it, to the timing and the link.
+    pub(crate) fn time_to_ask(&self, member: NodeId, limit: Duration) -> Duration {
+        self.times().scale(limit) + ASK_ROUND_TRIPS * self.0.timeouts.round_trip_to(member.0)
+    }
+
+    pub(super) fn timeouts(&self) -> &Timeouts {
+        &self.0.timeouts
+    }
+
+    pub(super) fn log_activity(&self) -> &LogActivity {
+        &self.0.log_activity
+    }
+
+    /// Makes round trips to a member, on a connection of their own. Each ends within the patience.
     pub(crate) fn round_trips_to(&self, member: Member) -> RoundTrip {
-        let (link, patience) = (self.link_to(member), self.patience());
+        let link = self.link_to(member);
+        let timeouts = self.0.timeouts.clone();
         Box::new(move || {
-            let link = link.clone();
-            Box::pin(async move { link.call(&Request::Room, Vec::new(), patience).await.is_ok() })
+            let asked = link.call(&Request::Room, Vec::new(), timeouts.current().patience());
+            Box::pin(async move { asked.await.is_ok() })
         })
     }
 
     pub(super) fn patience(&self) -> Duration {
-        self.0.patience
+        self.times().patience()
     }
 
     pub(super) fn inbox(&self) -> &Inbox {

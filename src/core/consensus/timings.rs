@@ -118,13 +118,20 @@ impl<E: RaftRuntime> TimingsPoll<E> {
             let link = || (member.clone(), self.replica.link_to(member.clone()));
             self.links.entry(member.id).or_insert_with(link);
         }
-        let asked = self.links.iter().map(|(id, (_, link))| ask(*id, link));
+        let asked = self
+            .links
+            .iter()
+            .map(|(id, (_, link))| ask(*id, link, self.replica.time_to_ask(*id, ASK_MAX)));
         join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 }
 
-async fn ask<E: RaftRuntime>(id: NodeId, link: &Link<E>) -> Option<(NodeId, Timings)> {
-    match link.call(&Request::Timings, Vec::new(), ASK_MAX).await {
+async fn ask<E: RaftRuntime>(
+    id: NodeId,
+    link: &Link<E>,
+    ttl: Duration,
+) -> Option<(NodeId, Timings)> {
+    match link.call(&Request::Timings, Vec::new(), ttl).await {
         Ok((Response::Timings(timings), _)) => Some((id, timings)),
         _ => None,
     }

@@ -41,6 +41,9 @@ use crate::wire::admin::{Joined, MemberEntry, Role};
 const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// Time limit of one request to the cluster. A failed one is repeated.
 const ASK_MAX: Duration = Duration::from_secs(5);
+/// The limit of a request to join doubles up to this while its answer is late: an admission takes
+/// several syncs, and a repeated one begins anew.
+const JOIN_MAX: Duration = Duration::from_secs(80);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 /// How often a node that still waits says so in its log.
@@ -90,10 +93,11 @@ pub async fn find_cluster(
             return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
         }
         let mut said: Option<(String, Instant)> = None;
+        let mut join_limit = ASK_MAX;
         loop {
             let attempt = match founding.initial_cluster.is_empty() {
-                true => join(context, member, None, &servers).await?,
-                false => found_or_join(context, member, &founding).await?,
+                true => join(context, member, None, &servers, &mut join_limit).await?,
+                false => found_or_join(context, member, &founding, &mut join_limit).await?,
             };
             let why = match attempt {
                 Attempt::Admitted(admission) => return Ok(Some(admission)),
@@ -128,6 +132,7 @@ async fn found_or_join(
     context: &NodeContext,
     member: &Member,
     founding: &Founding,
+    join_limit: &mut Duration,
 ) -> Result<Attempt, NodeError> {
     let listed = &founding.initial_cluster;
     let others = listed.iter().filter(|addr| **addr != member.peer_addr).cloned();
@@ -142,7 +147,7 @@ async fn found_or_join(
         }
         Step::Join { cluster, through } => (cluster, through),
     };
-    let members = match client(context, Some(cluster), &through).cluster().await {
+    let members = match client(context, Some(cluster), &through, ASK_MAX).cluster().await {
         Ok(answer) => answer.value.members,
         Err(error) => {
             let through = through.join(", ");
@@ -160,7 +165,7 @@ async fn found_or_join(
             member.peer_addr
         )));
     }
-    join(context, member, Some(cluster), &through).await
+    join(context, member, Some(cluster), &through, join_limit).await
 }
 
 /// A voter that is silent while this node replaces nobody. This node may be that voter under another
@@ -186,9 +191,14 @@ async fn join(
     member: &Member,
     cluster: Option<ClusterId>,
     servers: &[String],
+    limit: &mut Duration,
 ) -> Result<Attempt, NodeError> {
     let through = servers.join(", ");
-    match client(context, cluster, servers).join(to_wire(member)).await {
+    let joined = client(context, cluster, servers, *limit).join(to_wire(member)).await;
+    if matches!(joined, Err(AdminError::Unknown { .. })) {
+        *limit = JOIN_MAX.min(2 * *limit);
+    }
+    match joined {
         Ok(Joined { cluster_id, node_id, members }) => {
             info!(cluster = %cluster_id, node = %node_id, "admitted as a learner");
             let seed_peers = members.into_iter().map(|member| member.peer_addr).collect();
@@ -205,9 +215,10 @@ fn client(
     context: &NodeContext,
     cluster: Option<ClusterId>,
     servers: &[String],
+    limit: Duration,
 ) -> AdminClient<Network> {
     // The cluster must know what this build can read, whatever its `protocol_version_max`.
-    peer_client_of(cluster, servers.to_vec(), context, "a joining node", ASK_MAX)
+    peer_client_of(cluster, servers.to_vec(), context, "a joining node", limit)
         .at_most(crate::wire::PROTOCOL_VERSION)
 }
 

@@ -12,9 +12,7 @@ use super::state::reports::Reports;
 use super::state::{Deployment, Hosts, SystemPublisher};
 use crate::adapters::{bridge, webhook};
 use crate::core::access::{Access, Principal};
-use crate::core::consensus::{
-    ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, Timing, route,
-};
+use crate::core::consensus::{ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, route};
 use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Reply};
@@ -297,7 +295,7 @@ impl<N: Net> AdminContext<N> {
 
     /// An upper bound on the time since this node last heard from a leader.
     fn stale_ms(&self) -> u64 {
-        let patience = Timing::default().patience();
+        let patience = self.replica().times().patience();
         if self.leadership().leader.is_some() {
             return patience.as_millis() as u64;
         }

@@ -20,7 +20,7 @@ use crate::types::{Name, Outcome, limits};
 use crate::wire::admin::{
     AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, FailingWebhook,
     NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE, OVERVIEW_WEBHOOKS_MAX, Overview,
-    OverviewQuery,
+    OverviewQuery, StretchedTiming,
 };
 
 /// The first protocol version with [`OverviewQuery::times_only`].
@@ -42,18 +42,22 @@ impl<N: Net> AdminContext<N> {
         self.read_copy(read).await
     }
 
-    /// An overview with nothing but the times.
+    /// An overview with nothing but the clocks and the timing.
     fn times(&self) -> Overview {
         let mut overview = Overview::default();
         overview.time_ms = self.env().wall().as_millis() as u64;
         overview.cluster_time_ms = self.leadership().tenure.map(|_| self.replica().now().0 / 1000);
+        overview.stretched_timing = self.replica().times().stretch.map(|stretch| {
+            StretchedTiming::new(self.me(), stretch.cause.name().into(), stretch.to_string())
+        });
         overview
     }
 
-    /// Reports all members and their clocks. They are asked in parallel.
+    /// Reports all members, their clocks and their timing. They are asked in parallel.
     pub(crate) async fn node_list(&self) -> NodeList {
         let began = Instant::now();
-        let reading = Reading::new(&self.times(), began, began);
+        let times = self.times();
+        let own_times = Some((Reading::new(&times, began, began), times.stretched_timing));
         let here = NodeEntry::new(self.node_report(), self.http_url());
         let ask = |service: AdminServiceClient, context| async move {
             let node = match service.node_status(context).await? {
@@ -67,23 +71,26 @@ impl<N: Net> AdminContext<N> {
                     false => Ok(None),
                 }
             };
-            let reading = async {
+            let times = async {
                 if node.protocol < TIMES_SINCE {
                     return None;
                 }
                 let (mut query, sent) = (OverviewQuery::default(), Instant::now());
                 (query.stale, query.times_only) = (true, true);
                 let times = service.overview(context, query).await.ok()?.ok()?;
-                Reading::new(&times.value, began, sent)
+                Some((Reading::new(&times.value, began, sent), times.value.stretched_timing))
             };
-            let (http_url, reading) = futures::join!(http_url, reading);
-            Ok(Ok((NodeEntry::new(node, http_url?), reading)))
+            let (http_url, times) = futures::join!(http_url, times);
+            Ok(Ok((NodeEntry::new(node, http_url?), times)))
         };
         let (mut nodes, mut readings) = (Vec::new(), Vec::new());
-        let here = std::future::ready(Ok((here, reading)));
+        let mut stretched_timing = Vec::new();
+        let here = std::future::ready(Ok((here, own_times)));
         for (info, answer) in self.ask_all(MEMBER_WAIT, here, ask).await {
             let silent = |why| (NodeEntry::new(unreachable_report(&info, &why), None), None);
-            let (node, reading) = answer.unwrap_or_else(silent);
+            let (node, times) = answer.unwrap_or_else(silent);
+            let (reading, stretched) = times.unwrap_or_default();
+            stretched_timing.extend(stretched);
             nodes.push(node);
             readings.extend(reading.map(|reading| (info.member.id, reading)));
         }
@@ -91,6 +98,7 @@ impl<N: Net> AdminContext<N> {
         let leader = leadership.leader.map(|leader| leader.id);
         let mut list = NodeList::new(self.cluster(), leader, leadership.term, nodes);
         list.clocks = clocks::report(&readings);
+        list.stretched_timing = stretched_timing;
         list
     }
 

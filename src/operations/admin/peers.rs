@@ -73,7 +73,8 @@ impl<N: Net> AdminContext<N> {
         };
         let origin = client.map(|client| ClientOrigin::new(&client.addr, &client.adapter));
         let hello = hello.encode_with_origin(origin.as_ref());
-        let dialled = dial_admin_with(&options.net, &member.peer_addr, hello, DIAL_WAIT).await;
+        let wait = options.replica.time_to_ask(member.id, DIAL_WAIT);
+        let dialled = dial_admin_with(&options.net, &member.peer_addr, hello, wait).await;
         let (service, welcome) = dialled.map_err(|error| match error {
             DialError::Refused { rejection, .. } if rejection.code == Code::UnknownCluster => {
                 match client.map(|client| &client.principal) {
@@ -93,8 +94,8 @@ impl<N: Net> AdminContext<N> {
         Ok((service, welcome.version))
     }
 
-    /// Asks all other members in parallel, while `here` answers for this node. The results are
-    /// sorted by node id.
+    /// Asks all other members in parallel, while `here` answers for this node. `wait` grows with
+    /// the delays of the links. The results are sorted by node id.
     pub async fn ask_all<T, Here, Asked>(
         &self,
         wait: Duration,
@@ -105,7 +106,6 @@ impl<N: Net> AdminContext<N> {
         Here: Future<Output = Result<T, Rejection>>,
         Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
     {
-        let deadline = Instant::now() + wait;
         let (mine, others): (Vec<_>, Vec<_>) = self
             .replica()
             .members()
@@ -113,6 +113,8 @@ impl<N: Net> AdminContext<N> {
             .partition(|info| info.member.id == self.replica().me());
         let asked = others.into_iter().map(|info| {
             let ask = &ask;
+            let wait = self.replica().time_to_ask(info.member.id, wait);
+            let deadline = Instant::now() + wait;
             async move {
                 let answer = tokio::time::timeout(wait, self.ask(&info.member, deadline, ask));
                 let late = |_| Err(unreachable_member(format!("no answer within {wait:?}")));

@@ -21,17 +21,17 @@ impl<N: Net> AdminClient<N> {
         }
     }
 
-    /// Like [`status`](Self::status), with `@system` and the nodes' clocks.
+    /// Like [`status`](Self::status), with `@system` and the nodes' clocks and timing.
     pub async fn status_report(&self, stale: bool) -> Result<Answer<StatusReport>, AdminError> {
         let answer = self.status(stale).await?;
         let system = self.system_channel(stale).await?;
-        let clocks = match self.nodes().await {
+        let (clocks, stretched_timing) = match self.nodes().await {
             Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
                 Default::default()
             }
-            nodes => nodes?.value.clocks,
+            nodes => nodes.map(|nodes| (nodes.value.clocks, nodes.value.stretched_timing))?,
         };
-        Ok(answer.map(|status| StatusReport { status, system, clocks }))
+        Ok(answer.map(|status| StatusReport { status, system, clocks, stretched_timing }))
     }
 
     /// Like [`channels`](Self::channels), with `@system`.

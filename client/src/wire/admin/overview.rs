@@ -72,6 +72,29 @@ pub struct Overview {
     /// The first 20 webhooks that are failing or blocked, whatever the search. Only the leader knows them.
     #[serde(default)]
     pub failing_webhooks: Vec<FailingWebhook>,
+    /// Set while the answering node has stretched its timing.
+    #[serde(default)]
+    pub stretched_timing: Option<StretchedTiming>,
+}
+
+/// A node that allows more time for heartbeats or elections than its `election_timeout` does,
+/// because something is slow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct StretchedTiming {
+    pub node: NodeId,
+    /// `disk`, `network`, `processor`, `heartbeats` or `elections`.
+    pub cause: String,
+    /// The factor and the measured delay, in words.
+    pub message: String,
+}
+
+impl StretchedTiming {
+    /// Creates the entry.
+    pub fn new(node: NodeId, cause: String, message: String) -> StretchedTiming {
+        StretchedTiming { node, cause, message }
+    }
 }
 
 /// A webhook in an [`Overview`].
@@ -171,6 +194,8 @@ pub struct NodeList {
     pub nodes: Vec<NodeEntry>,
     #[serde(default)]
     pub clocks: ClockReport,
+    #[serde(default)]
+    pub stretched_timing: Vec<StretchedTiming>,
 }
 
 impl NodeList {
@@ -181,7 +206,14 @@ impl NodeList {
         term: u64,
         nodes: Vec<NodeEntry>,
     ) -> NodeList {
-        NodeList { cluster_id: id, leader, term, nodes, clocks: ClockReport::default() }
+        NodeList {
+            cluster_id: id,
+            leader,
+            term,
+            nodes,
+            clocks: ClockReport::default(),
+            stretched_timing: Vec::new(),
+        }
     }
 }
 

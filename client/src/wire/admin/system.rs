@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{AdminServiceRequest, ChannelEntry, ChannelReport, ClockReport, ClusterStatus};
+use super::{
+    AdminServiceRequest, ChannelEntry, ChannelReport, ClockReport, ClusterStatus, StretchedTiming,
+};
 use crate::types::{Name, NodeId, Timestamp};
 
 /// The first protocol version that has the channel `@system`.
@@ -30,6 +32,9 @@ pub struct StatusReport {
     pub system: Option<ChannelReport>,
     #[serde(default)]
     pub clocks: ClockReport,
+    /// The nodes whose timing is stretched.
+    #[serde(default)]
+    pub stretched_timing: Vec<StretchedTiming>,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

@@ -268,8 +268,9 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             let link = || Link::new(member.clone(), self.dialer.clone(), self.env.clone());
             state.links.entry(id).or_insert_with(|| (member.clone(), link()));
         }
+        let ttl = self.dialer.timeouts.current().scale(ASK_MAX);
         let ask = async |(id, (_, link)): (&u64, &(Member, Link<E>))| match link
-            .call(&Request::Room, Vec::new(), ASK_MAX)
+            .call(&Request::Room, Vec::new(), ttl)
             .await
         {
             Ok((Response::Room(space), _)) => Some((*id, VoterSpace::Reported(space))),

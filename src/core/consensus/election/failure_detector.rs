@@ -34,8 +34,9 @@ use crate::transport::Net;
 use crate::types::NodeId;
 
 use crate::core::consensus::member::Member;
-use crate::core::consensus::peer::dial::Dialer;
+use crate::core::consensus::peer::dial::{ASK_ROUND_TRIPS, Dialer};
 use crate::core::consensus::peer::link::Link;
+use crate::core::consensus::peer::links::{LinkKind, Links};
 use crate::core::consensus::peer::rpc::{CandidateRank, Request, Response, VoterReport};
 use crate::core::consensus::raft::config::{RaftRuntime, RaftVote};
 use crate::core::consensus::raft::instance::Raft;
@@ -48,13 +49,12 @@ const DIAL_MAX: Duration = Duration::from_millis(500);
 /// Pause before redialling after a reset. A reset proves nothing: both a dying listener and an
 /// overloaded one send it.
 const REDIAL_PAUSE: Duration = Duration::from_millis(5);
-/// Longest wait for a voter's report. The first request includes connecting, three round trips in
-/// all. On links too slow for that, only the timeouts replace a leader.
+/// Longest wait for a voter's report, besides [`ASK_ROUND_TRIPS`].
 const ASK_MAX: Duration = Duration::from_millis(200);
 /// Pause between polls of the voters, which may still be probing the leader.
 const ASK_PAUSE: Duration = Duration::from_millis(5);
-/// After this time the fast path gives up and leaves the election to the timeouts.
-const CAMPAIGN_MAX: Duration = Duration::from_millis(600);
+/// After this many waits for a report, the fast path leaves the election to the timeouts.
+const CAMPAIGN_ASKS: u32 = 3;
 
 /// A reason to dial a leader: its connection has ended, or another voter has found it gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -170,6 +170,7 @@ pub(crate) struct DetectorTask<N, E: RaftRuntime> {
     raft: Raft<E>,
     detector: FailureDetector,
     dialer: Dialer<N>,
+    links: Links<E>,
     env: E,
 }
 
@@ -178,9 +179,10 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         raft: Raft<E>,
         detector: FailureDetector,
         dialer: Dialer<N>,
+        links: Links<E>,
         env: E,
     ) -> DetectorTask<N, E> {
-        DetectorTask { me: dialer.identity.node, raft, detector, dialer, env }
+        DetectorTask { me: dialer.identity.node, raft, detector, dialer, links, env }
     }
 
     /// Runs until openraft stops or every [`FailureDetector`] is dropped.
@@ -200,15 +202,20 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
             return Some(());
         }
         let Some(leader) = self.leader_of(&lost.vote) else { return Some(()) };
+        let dialled_at = self.env.monotonic();
         if !self.is_gone(&leader, lost.incarnation).await {
             tracing::debug!(%leader, "a connection from the leader ended, but it may be alive");
             return Some(());
         }
         tracing::info!(%leader, "the leader's process is gone");
         self.detector.dead_leader.set(Some(lost.vote));
-        match following == lost.vote {
-            true => self.replace(lost.vote).await?,
-            false => self.await_election(following).await?,
+        // The refusal took one round trip.
+        let round_trip = self.env.monotonic().saturating_sub(dialled_at);
+        let ask_max = ASK_MAX + ASK_ROUND_TRIPS * round_trip;
+        if following == lost.vote {
+            self.replace(lost.vote, ask_max).await?;
+        } else {
+            self.await_election(following, ask_max).await?;
         }
         // From here on timeouts decide.
         self.detector.withdraw(&lost.vote);
@@ -220,7 +227,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         if planted(Bug::AlarmTrusted) {
             return true;
         }
-        let until = self.env.monotonic() + DIAL_MAX;
+        let until = self.env.monotonic() + self.dialer.timeouts.current().scale(DIAL_MAX);
         loop {
             let rest = until.saturating_sub(self.env.monotonic());
             match self.dialer.dial(leader, &self.env, rest).await {
@@ -237,22 +244,27 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     }
 
     /// Polls the voters and calls an election when this node may stand. Ends when the vote changes,
-    /// the leader is heard again, or [`CAMPAIGN_MAX`] has passed.
-    async fn replace(&self, vote: RaftVote) -> Option<()> {
-        let until = self.env.monotonic() + CAMPAIGN_MAX;
+    /// the leader is heard again, or its time is over.
+    async fn replace(&self, vote: RaftVote, ask_max: Duration) -> Option<()> {
+        let until = self.env.monotonic() + CAMPAIGN_ASKS * ask_max;
         let mut links = self.links_to_voters(&vote);
         while self.env.monotonic() < until {
             let (following, standing) = self.vote_and_rank().await?;
             if following != vote || !self.detector.is_leader_gone(&vote) {
                 break;
             }
-            let outcome = self.poll_voters(&mut links, vote, standing).await;
+            let outcome = self.poll_voters(&mut links, vote, standing, ask_max).await;
             // The leader may have been heard during the poll.
             if outcome == ProbeOutcome::Elect && self.detector.is_leader_gone(&vote) {
                 tracing::info!(%vote, "a majority found the leader gone: calling an election");
                 let request = TransferLeaderRequest::new(vote, self.me.0, None);
-                if let Ok(Err(refused)) = self.raft.handle_transfer_leader(request).await {
-                    tracing::info!(%refused, "no election can be called now");
+                // It waits until the vote for the lost leader is synced.
+                let election = self.dialer.timeouts.current().election(0);
+                tokio::select! { biased;
+                    called = self.raft.handle_transfer_leader(request) => if let Ok(Err(refused)) = called {
+                        tracing::info!(%refused, "no election can be called now");
+                    },
+                    () = self.env.sleep(election) => {}
                 }
             }
             self.pause().await?;
@@ -261,9 +273,9 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     }
 
     /// Waits while the others replace a leader that this node has never followed. Ends when its vote
-    /// changes, or [`CAMPAIGN_MAX`] has passed.
-    async fn await_election(&self, following: RaftVote) -> Option<()> {
-        let until = self.env.monotonic() + CAMPAIGN_MAX;
+    /// changes, or its time is over.
+    async fn await_election(&self, following: RaftVote, ask_max: Duration) -> Option<()> {
+        let until = self.env.monotonic() + CAMPAIGN_ASKS * ask_max;
         while self.env.monotonic() < until && self.vote_and_rank().await?.0 == following {
             self.pause().await?;
         }
@@ -287,10 +299,11 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         links: &mut BTreeMap<u64, Link<E>>,
         vote: RaftVote,
         standing: CandidateRank,
+        ask_max: Duration,
     ) -> ProbeOutcome {
         let request = Request::Inquiry { vote, standing };
         let ask = async |(id, link): (&u64, &Link<E>)| match link
-            .call(&request, Vec::new(), ASK_MAX)
+            .call(&request, Vec::new(), ask_max)
             .await
         {
             Ok((Response::Found(report), _)) => Some((*id, report)),
@@ -303,14 +316,13 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         count(server.membership_config.membership().get_joint_config(), self.me.0, &reports)
     }
 
-    /// Opens new connections, because an idle one may have died unnoticed.
+    /// Opens new connections, because an idle one may have died unnoticed. The votes use them next.
     fn links_to_voters(&self, vote: &RaftVote) -> BTreeMap<u64, Link<E>> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
         let others =
             membership.voter_ids().filter(|id| *id != self.me.0 && *id != vote.leader_id.node_id);
-        let link =
-            |member: &Member| Link::new(member.clone(), self.dialer.clone(), self.env.clone());
+        let link = |member: &Member| self.links.renew(member, LinkKind::Heartbeat);
         others.filter_map(|id| Some((id, link(membership.get_node(&id)?)))).collect()
     }
 

@@ -18,16 +18,18 @@ use tokio::sync::oneshot;
 use crate::core::machine::{Batch, Command, Reply};
 use crate::support::env::WatchSender;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Net;
 use crate::types::{NodeId, Tenure};
 
 use super::failure_detector::FailureDetector;
+use super::participation::LeaderContact;
+use super::timeouts::Timeouts;
 use crate::core::consensus::member::{Leadership, Member};
 use crate::core::consensus::peer::addresses::Addresses;
 use crate::core::consensus::propose::clock_sync::ClockSync;
 use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter, Proposer};
-use crate::core::consensus::raft::config::{RaftRuntime, RaftVote, Timing};
+use crate::core::consensus::raft::config::{RaftRuntime, RaftVote};
 use crate::core::consensus::raft::instance::{Raft, RaftWriter};
+use crate::core::consensus::raft::log_activity::LogActivity;
 
 /// Pause before a leader tries again to begin its tenure.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -53,6 +55,11 @@ impl Handover {
         *self.0.lock() = Some(by);
     }
 
+    /// Whether the leader of this vote has announced a handover.
+    pub fn is_by(&self, leader: &RaftVote) -> bool {
+        self.0.lock().as_ref() == Some(leader)
+    }
+
     /// Whether `vote` was won in the election that the handover started.
     fn led_to(&self, vote: &RaftVote) -> bool {
         let by = *self.0.lock();
@@ -61,22 +68,24 @@ impl Handover {
 }
 
 /// The task that publishes [`Leadership`] and opens and closes the proposer.
-pub(crate) struct LeadershipMonitor<N, E: RaftRuntime> {
+pub(crate) struct LeadershipMonitor<E: RaftRuntime> {
     pub me: NodeId,
     pub raft: Raft<E>,
     pub proposer: Proposer,
-    pub clock_sync: ClockSync<N, E>,
+    pub clock_sync: ClockSync<E>,
     pub publisher: WatchSender<Leadership>,
     pub addresses: Addresses,
     pub detector: FailureDetector,
     pub handover: Handover,
-    pub timing: Timing,
+    pub contact: LeaderContact,
+    pub log_activity: LogActivity,
+    pub timeouts: Timeouts,
     pub env: E,
 }
 
 type TenureStart = Pin<Box<dyn Future<Output = Tenure> + Send>>;
 
-impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
+impl<E: RaftRuntime> LeadershipMonitor<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let mut metrics = self.raft.server_metrics();
@@ -86,8 +95,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         let mut dead_leader = self.detector.watch();
         let mut joint_until = Duration::ZERO;
         loop {
-            let heard = self.hears_leader().await;
-            let view = self.view(&mut member, heard);
+            let view = self.view(&mut member);
             if view.leading != held {
                 if held.is_some() {
                     self.proposer.close(view.leader.clone());
@@ -114,13 +122,13 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
                     None => std::future::pending().await,
                 }
             };
-            let pause = Duration::from_millis(self.timing.heartbeat_ms);
+            let pause = self.timeouts.current().heartbeat();
             tokio::select! { biased;
                 changed = metrics.changed() => if changed.is_err() { break },
                 tenure = begun => {
                     beginning = None;
                     // The majority may have gone while the entry was applied.
-                    if self.view(&mut member, heard).leading == held {
+                    if self.view(&mut member).leading == held {
                         self.proposer.open(tenure);
                         self.publish(&view, Some(tenure));
                     } else {
@@ -142,7 +150,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
 
     /// Reads openraft's current state. `member` records whether this node was ever in a committed
     /// configuration; until then, being absent means "not yet added", not "removed".
-    fn view(&self, member: &mut bool, heard: bool) -> RaftView {
+    fn view(&self, member: &mut bool) -> RaftView {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let leads = server.state == ServerState::Leader
             && server.vote.committed
@@ -152,7 +160,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         self.addresses.learn(nodes.nodes().map(|(_, member)| member));
         let known = server.current_leader.filter(|id| match *id == self.me.0 {
             true => leading.is_some(),
-            false => heard && !self.detector.is_leader_gone(&server.vote),
+            false => self.hears_leader() && !self.detector.is_leader_gone(&server.vote),
         });
         let committed = server.committed_membership_config.membership();
         let here = committed.get_node(&self.me.0).is_some();
@@ -166,20 +174,16 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         }
     }
 
-    /// Whether the leader was heard from recently. openraft keeps naming a silent leader until
-    /// another is elected. Only a follower's core is queried, because a leader's may be busy.
-    async fn hears_leader(&self) -> bool {
-        if self.raft.server_metrics().borrow_watched().state == ServerState::Leader {
-            return true;
-        }
-        let heard = self.raft.with_raft_state(|state| state.vote_last_modified());
-        tokio::select! { biased;
-            heard = heard => match heard {
-                Ok(at) => at.is_none_or(|at| at.elapsed() < self.timing.patience()),
-                Err(_) => false,
-            },
-            () = self.env.sleep(self.timing.patience()) => false,
-        }
+    /// Whether the leader was heard from, or voted for, recently. openraft keeps naming a silent
+    /// leader until another is elected.
+    fn hears_leader(&self) -> bool {
+        let now = self.env.monotonic();
+        let heard_at = self.contact.latest().map(|(_, at)| at).max(self.log_activity.voted_at(now));
+        heard_at.is_some_and(|at| now < at + self.patience())
+    }
+
+    fn patience(&self) -> Duration {
+        self.timeouts.current().patience()
     }
 
     /// Whether a majority answered recently. A newly elected leader is assumed to have one.
@@ -188,9 +192,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         let metrics = metrics.borrow_watched();
         let voters = metrics.membership_config.membership().voter_ids();
         voters.take(2).count() == 1
-            || metrics
-                .last_quorum_acked
-                .is_none_or(|acked| acked.elapsed() < self.timing.patience())
+            || metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.patience())
     }
 
     fn publish(&self, view: &RaftView, tenure: Option<Tenure>) {
@@ -218,7 +220,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
     /// Proposes `BeginTenure` until it is applied. The future is dropped when leadership is lost.
     fn begin(&self) -> TenureStart {
         let (me, env, clock_sync) = (self.me, self.env.clone(), self.clock_sync.clone());
-        let writer = RaftWriter(self.raft.clone());
+        let writer = RaftWriter(self.raft.clone(), self.timeouts.clone());
         Box::pin(async move {
             loop {
                 clock_sync.catch_up().await;
@@ -237,7 +239,18 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
                 {
                     return *tenure;
                 }
-                env.sleep(RETRY_PAUSE).await;
+                // openraft takes no entry until a majority has answered this leader.
+                let mut metrics = writer.0.metrics();
+                let first_answer = async {
+                    let before = metrics.borrow_and_update().last_quorum_acked.is_some();
+                    while !before && metrics.changed().await.is_ok() {
+                        if metrics.borrow_and_update().last_quorum_acked.is_some() {
+                            return;
+                        }
+                    }
+                    std::future::pending().await
+                };
+                tokio::select! { biased; () = first_answer => {}, () = env.sleep(RETRY_PAUSE) => {} }
             }
         })
     }
@@ -248,13 +261,13 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         let now = self.env.monotonic();
         let serves = self.publisher.get().tenure.is_some();
         if !serves || !view.joint {
-            *joint_until = if serves { now + self.timing.patience() } else { now };
+            *joint_until = if serves { now + self.patience() } else { now };
             return;
         }
         if now < *joint_until {
             return;
         }
-        *joint_until = now + self.timing.patience();
+        *joint_until = now + self.patience();
         let raft = self.raft.clone();
         self.env.spawn(async move {
             let nothing = openraft::ChangeMembers::AddVoterIds(Default::default());

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use crate::core::consensus::raft::config::{RaftLogId, RaftVote};
 use crate::core::consensus::raft::entry::entry_id;
+use crate::core::consensus::raft::log_store::saved_vote;
 use crate::core::storage::LogStore;
 
 /// The last entry that each peer confirmed to this leader, and under which vote. Clones share it.
@@ -54,9 +55,8 @@ pub(crate) fn check_confirmed(
     if end > held.index {
         return Ok(());
     }
-    let saved = log.vote().and_then(|bytes| postcard::from_bytes::<RaftVote>(&bytes).ok());
     // Only a later leader may have truncated it.
-    if saved.as_ref() > Some(vote) {
+    if saved_vote(log) > *vote {
         return Ok(());
     }
     // Record the loss first, so that the reason is known by the time the node stops.

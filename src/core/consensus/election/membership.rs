@@ -29,7 +29,7 @@ type ChangeGuard = OwnedMutexGuard<()>;
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// How long a promotion waits for its learner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(120);
-/// Longest wait for a leadership transfer.
+/// Longest wait for a leadership transfer, besides the time of its election.
 pub(in crate::core::consensus) const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 impl<E: RaftRuntime> Replica<E> {
@@ -211,6 +211,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.check_leading()?;
         let started = self.raft().trigger().transfer_leader(target.0).await;
         started.map_err(|error| MembershipError::Failed(error.to_string()))?;
+        let time_max = TRANSFER_MAX + 2 * self.times().election(0);
         let mut leadership = self.leadership();
         let gone =
             leadership.wait_for(|seen| seen.leader.as_ref().is_some_and(|leader| leader.id != me));
@@ -218,8 +219,8 @@ impl<E: RaftRuntime> Replica<E> {
             seen = gone => {
                 Ok(seen.and_then(|seen| seen.leader).map_or(target, |leader| leader.id))
             }
-            () = self.env().sleep(TRANSFER_MAX) => {
-                Err(MembershipError::Behind { node: target, seconds: TRANSFER_MAX.as_secs() })
+            () = self.env().sleep(time_max) => {
+                Err(MembershipError::Behind { node: target, seconds: time_max.as_secs() })
             }
         }
     }

@@ -1,12 +1,13 @@
 //! Whether this node takes part in consensus: a leader reaches it, and it has a vote.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 
 use crate::core::consensus::member::Member;
-use crate::core::consensus::raft::config::RaftRuntime;
+use crate::core::consensus::raft::config::{RaftRuntime, RaftVote};
 use crate::core::consensus::replica::Replica;
 
 /// This node's part in consensus at one moment.
@@ -19,20 +20,36 @@ pub(crate) struct Participation {
     pub voters: Vec<Member>,
 }
 
-/// When a leader last reached this node, and the commit index after the last long silence.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderContact(Mutex<Option<(Duration, u64)>>);
+/// The latest request of a leader. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LeaderContact(Arc<Mutex<Option<Contact>>>);
+
+#[derive(Debug, Clone, Copy)]
+struct Contact {
+    leader: RaftVote,
+    at: Duration,
+    /// The commit index after the last long silence.
+    missed_until: u64,
+}
+
+impl LeaderContact {
+    /// The vote of the leader that was heard last, and when.
+    pub fn latest(&self) -> Option<(RaftVote, Duration)> {
+        self.0.lock().map(|contact| (contact.leader, contact.at))
+    }
+}
 
 impl<E: RaftRuntime> Replica<E> {
-    /// Records an append that this node has taken as its leader's.
-    pub(in crate::core::consensus) fn note_contact(&self, commit: u64) {
+    /// Records an append that this node takes as its leader's.
+    pub(in crate::core::consensus) fn note_contact(&self, leader: RaftVote, commit: u64) {
         let missed_until = self.missed_until().unwrap_or(commit);
-        *self.contact().0.lock() = Some((self.env().monotonic(), missed_until));
+        let at = self.env().monotonic();
+        *self.contact().0.lock() = Some(Contact { leader, at, missed_until });
     }
 
     fn missed_until(&self) -> Option<u64> {
-        let (at, index) = (*self.contact().0.lock())?;
-        (self.env().monotonic() < at + 2 * self.patience()).then_some(index)
+        let Contact { at, missed_until, .. } = (*self.contact().0.lock())?;
+        (self.env().monotonic() < at + 2 * self.patience()).then_some(missed_until)
     }
 
     /// This node's part in consensus now.

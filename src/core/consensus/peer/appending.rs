@@ -1,34 +1,43 @@
 //! The stream of AppendEntries requests to one peer.
 //!
-//! One request is in flight at a time, and the next one fills meanwhile. A request that carries
-//! only a newer commit index waits briefly for entries to travel with. Under load this halves the
-//! messages between members. The delay is harmless: followers serve no clients, and heartbeats
-//! carry the commit index too.
+//! One request is in flight, and one more for each millisecond of the round trip. So on a short link
+//! the next request fills while the peer syncs, and on a long one no entry waits for an earlier
+//! answer. The link's [window](super::window) limits the bytes.
+//!
+//! A request that carries only a newer commit index waits briefly for entries to travel with. Under
+//! load this halves the messages between members. The delay is harmless: followers serve no clients,
+//! and heartbeats carry the commit index too.
 //!
 //! A follower whose last answer was not needed for the quorum also waits briefly, then receives
 //! everything new in one request and syncs once. The fastest majority thus sets the pace, and the
 //! other followers cost little. This is decided anew with each answer, so a slow or dead member of
 //! the majority is replaced within one pause.
-//!
-//! A peer before protocol 14 gets every request whole. So a large one (over 64 KiB) may take twice
-//! as long as the previous one: at least a second, and at most what a fifth of 1 Mbit/s needs. A
-//! slow follower's dead connection may therefore be noticed only after minutes.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use openraft::RaftNetworkV2;
+use openraft::LogIdOptionExt;
 use openraft::errors::RPCError;
-use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 
-use super::network::Peer;
+use super::network::{Peer, entry_bytes};
 use crate::core::consensus::raft::config::{RaftLogId, RaftRuntime, Types};
+use crate::core::consensus::raft::entry::is_unread;
+use crate::support::env::Watch;
 
 /// How long a request with only a commit index waits for entries.
 const COMMIT_PAUSE: Duration = Duration::from_millis(10);
 /// Pause before the next request to a follower that was not needed for the last commit.
 const SPARE_PAUSE: Duration = Duration::from_millis(10);
+/// The most requests in flight.
+pub(super) const IN_FLIGHT_MAX: usize = 256;
+/// No further request is sent while this many bytes of entries are in flight.
+pub(super) const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
+
+type Request<E> = AppendEntriesRequest<Types<E>>;
+pub(super) type Response<E> = Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>>;
 
 /// The result of one request.
 type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;
@@ -38,77 +47,122 @@ type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;
 pub(crate) type Answers<'s, E> = BoxStream<'s, Answer<E>>;
 
 /// Sends the requests of `input` to `peer`.
-pub(crate) fn answers<'s, E, S>(
-    peer: &'s mut Peer<E>,
-    input: S,
-    option: RPCOption,
-) -> Answers<'s, E>
+pub(crate) fn answers<'s, E, S>(peer: &'s Peer<E>, input: S) -> Answers<'s, E>
 where
     E: RaftRuntime,
-    S: Stream<Item = AppendEntriesRequest<Types<E>>> + Send + Unpin + 'static,
+    S: Stream<Item = Request<E>> + Send + Unpin + 'static,
 {
     let session = AppendStream {
         peer,
-        input,
-        option,
+        input: input.fuse().boxed(),
+        log_end: peer.log_end(),
+        in_flight: VecDeque::new(),
         matched: None,
         spare: false,
-        drained: false,
         ended: false,
     };
     stream::unfold(session, async |mut session| Some((session.step().await?, session))).boxed()
 }
 
-struct AppendStream<'s, E, S> {
-    peer: &'s mut Peer<E>,
-    input: S,
-    option: RPCOption,
+struct AppendStream<'s, E: RaftRuntime> {
+    peer: &'s Peer<E>,
+    input: BoxStream<'s, Request<E>>,
+    log_end: Watch<u64>,
+    in_flight: VecDeque<InFlight<'s, E>>,
     /// How far the peer's log agrees with ours, once it has said so.
     matched: Option<RaftLogId>,
     /// The entries that the peer confirmed last were already committed and applied without it.
     spare: bool,
-    /// `input` has ended.
-    drained: bool,
     ended: bool,
 }
 
-impl<E: RaftRuntime, S> AppendStream<'_, E, S>
-where
-    S: Stream<Item = AppendEntriesRequest<Types<E>>> + Unpin,
-{
-    /// The answer to the next request; `None` at the end.
+struct InFlight<'s, E: RaftRuntime> {
+    prev: Option<RaftLogId>,
+    last: Option<RaftLogId>,
+    bytes: usize,
+    /// Whether no request may follow before its answer.
+    is_final: bool,
+    response: BoxFuture<'s, Response<E>>,
+}
+
+impl<E: RaftRuntime> AppendStream<'_, E> {
+    /// The next answer; `None` at the end.
     async fn step(&mut self) -> Option<Answer<E>> {
-        if self.ended {
-            return None;
+        while !self.ended {
+            if self.in_flight.is_empty() {
+                let request = self.next_on_idle_link().await?;
+                self.send(request);
+            }
+            let room_after = self.room_after();
+            let oldest = self.in_flight.front_mut()?;
+            // Only new entries are worth a further request, not a new commit index.
+            let further = async {
+                let end = room_after?;
+                self.log_end.wait_for(|log_end| *log_end > end).await?;
+                self.input.next().await
+            };
+            let response = tokio::select! { biased;
+                response = &mut oldest.response => response,
+                Some(request) = further => {
+                    self.send(request);
+                    continue;
+                }
+            };
+            if let Some(answer) = self.answered(response) {
+                return Some(answer);
+            }
         }
-        if std::mem::take(&mut self.spare) {
-            self.peer.env.sleep(SPARE_PAUSE).await;
-        }
-        let request = self.next().await?;
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map_or(prev, |entry| Some(entry.log_id));
-        self.ended = true;
-        let answer = match self.peer.append_entries(request, self.option.clone()).await {
-            Ok(answer) => answer,
-            Err(error) => return Some(Err(error)),
-        };
-        let whole = match &answer {
-            AppendEntriesResponse::PartialSuccess(upto) => *upto == last,
-            answer => answer.is_success(),
-        };
-        let result = answer.into_stream_result(prev, last);
-        if let Ok(matched) = &result {
-            // A stream's first request may be a new leader's probe, which must not be delayed.
-            let streams = std::mem::replace(&mut self.matched, *matched).is_some();
-            self.ended = !whole;
-            self.spare = streams && whole && last != prev && self.peer.is_applied(last);
-        }
-        Some(Ok(result))
+        None
     }
 
-    async fn next(&mut self) -> Option<AppendEntriesRequest<Types<E>>> {
-        if self.drained {
-            return None;
+    /// If a further request may be sent, the index at which its entries begin.
+    fn room_after(&self) -> Option<u64> {
+        let newest = self.in_flight.back().filter(|newest| !newest.is_final)?;
+        let depth = (1 + self.peer.round_trip().as_millis() as usize).min(IN_FLIGHT_MAX);
+        let bytes = || self.in_flight.iter().map(|request| request.bytes).sum::<usize>();
+        let has_room = self.in_flight.len() < depth && bytes() < IN_FLIGHT_BYTES_MAX;
+        has_room.then(|| newest.last.next_index())
+    }
+
+    fn send(&mut self, request: Request<E>) {
+        let prev = request.prev_log_id;
+        self.in_flight.push_back(InFlight {
+            prev,
+            last: request.entries.last().map_or(prev, |entry| Some(entry.log_id)),
+            bytes: request.entries.iter().map(entry_bytes).sum(),
+            is_final: request.entries.first().is_some_and(is_unread),
+            response: self.peer.send_append(request),
+        });
+    }
+
+    /// Handles the response to the oldest request, and returns what openraft is told.
+    fn answered(&mut self, response: Response<E>) -> Option<Answer<E>> {
+        let InFlight { prev, last, .. } = self.in_flight.pop_front()?;
+        self.ended = true;
+        let response = match response {
+            Ok(response) => response,
+            Err(error) => return Some(Err(error)),
+        };
+        let whole = match &response {
+            AppendEntriesResponse::PartialSuccess(upto) => *upto == last,
+            response => response.is_success(),
+        };
+        let result = response.into_stream_result(prev, last);
+        let Ok(matched) = &result else { return Some(Ok(result)) };
+        // A stream's first request may be a new leader's probe, which must not be delayed.
+        let streams = std::mem::replace(&mut self.matched, *matched).is_some();
+        self.ended = !whole;
+        let is_last = self.in_flight.is_empty();
+        self.spare = streams && whole && is_last && last != prev && self.peer.is_applied(last);
+        // openraft takes a success for the answer to every request that ends there. It would confirm
+        // a read by a request without entries that the peer has not seen yet.
+        let covers_next = whole && self.in_flight.front().is_some_and(|next| next.last == last);
+        (!covers_next).then_some(Ok(result))
+    }
+
+    async fn next_on_idle_link(&mut self) -> Option<Request<E>> {
+        if std::mem::take(&mut self.spare) {
+            self.peer.env.sleep(SPARE_PAUSE).await;
         }
         let request = self.input.next().await?;
         let probes = self.matched.is_none() || request.prev_log_id != self.matched;
@@ -116,11 +170,7 @@ where
             return Some(request);
         }
         tokio::select! { biased;
-            next = self.input.next() => {
-                // A stream must not be polled after its end.
-                self.drained = next.is_none();
-                next.or(Some(request))
-            }
+            next = self.input.next() => next.or(Some(request)),
             () = self.peer.env.sleep(COMMIT_PAUSE) => Some(request),
         }
     }

@@ -14,7 +14,11 @@ use aqueduct_client::unstable::debug_without_token;
 use super::addresses::Addresses;
 use super::token::SharedToken;
 use super::versions::Versions;
+use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
+
+/// The round trips of a request on a new connection: TCP, TLS, the handshake, and two for itself.
+pub(crate) const ASK_ROUND_TRIPS: u32 = 5;
 
 /// The identity that a node presents to its peers.
 #[derive(Clone)]
@@ -75,6 +79,7 @@ pub(crate) struct Dialer<N> {
     pub identity: PeerIdentity,
     pub addresses: Addresses,
     pub versions: Versions,
+    pub timeouts: Timeouts,
     pub net: N,
 }
 

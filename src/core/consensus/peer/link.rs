@@ -5,44 +5,52 @@
 //! link finds that the peer has restarted ([`PeerRun`]). The link then fails all pending requests and
 //! redials for the next one.
 //!
-//! A request that would occupy the network for long goes in [parts](super::parts). An older peer
-//! gets it whole, which can take longer than any sensible timeout for a dead peer. The timeout of a
-//! large request is therefore twice the time that the previous one took, answered or not, so that
-//! retries eventually succeed.
+//! Requests are written in the order of the calls, within a [window](super::window), and a large one
+//! in [parts](super::parts). A time limit counts from the latest answer on the link, so a request
+//! waits as long as the link makes progress.
+//!
+//! A peer before protocol 14 gets every request whole, which can take longer than any sensible
+//! timeout for a dead peer. The timeout of a large request is therefore twice the time that the
+//! previous one took, answered or not, so that retries eventually succeed.
 
-use std::collections::{BTreeMap, VecDeque};
+mod writing;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join;
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
-use crate::transport::{FrameError, FrameOut, Net, Reader, Writer};
+use crate::transport::{Net, Reader, Writer};
 use crate::types::limits::{SLOWEST_SHARE_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::wire::Welcome;
 
+use self::writing::CallWriter;
+use super::appending::IN_FLIGHT_MAX;
 use super::dial::Dialer;
-use super::parts::{PART_BYTES_MIN, PartSize, take_front};
 use super::restarts::PeerRun;
-use super::rpc::{self, PartHead, Request, Response};
+use super::rpc::{self, Request, Response};
+use super::window::Window;
+use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
-use crate::core::consensus::raft::config::Timing;
 
 /// Frame kinds of the peer protocol.
 pub(crate) const REQUEST: u8 = 0x40;
 pub(crate) const RESPONSE: u8 = 0x41;
 
-/// Longest time to connect and shake hands.
+/// Longest time to connect and shake hands, unless timing is stretched.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// A connection on which nothing was heard for this long while requests wait is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// A timer and the clock may differ by this much.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 /// Requests waiting to be written to one peer.
-const QUEUE_MAX: usize = 64;
+const QUEUE_MAX: usize = 2 * IN_FLIGHT_MAX;
 
 /// Why a request has no answer.
 #[derive(Debug, Clone, Error)]
@@ -66,22 +74,30 @@ struct Call {
     id: u64,
     /// The lowest protocol version that has this request.
     since: u16,
-    frame: FrameOut,
+    head: Bytes,
+    bulk: Vec<Bytes>,
 }
 
 type Answer = Result<(Response, Bytes), CallError>;
 
 struct Shared {
+    peer: u64,
+    peer_run: PeerRun,
+    timeouts: Timeouts,
     inner: Mutex<Inner>,
-    part_size: Mutex<PartSize>,
     /// Notified by a caller that timed out on a silent connection.
     silent: Notify,
+    /// Notified when the window may have room again.
+    room: Notify,
 }
 
-#[derive(Default)]
 struct Inner {
     next_id: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
+    window: Window,
+    connected_at: Duration,
+    /// When the latest response arrived.
+    answered_at: Duration,
     /// When the wait for the next response began, if requests are pending.
     asked_at: Option<Duration>,
     /// How long the last large request was waited for.
@@ -109,13 +125,14 @@ impl Shared {
 
     /// Whether requests wait and nothing was heard for too long.
     fn is_silent(&self, now: Duration) -> bool {
-        self.lock().asked_at.is_some_and(|at| now >= at + SILENCE_MAX)
+        self.lock().asked_at.is_some_and(|at| now + TIMER_RESOLUTION >= at + SILENCE_MAX)
     }
 
     fn fail_all(&self, error: &CallError) {
         let waiting = {
             let mut inner = self.lock();
             inner.asked_at = None;
+            inner.window.disconnected();
             std::mem::take(&mut inner.waiting)
         };
         for tell in waiting.into_values() {
@@ -125,9 +142,9 @@ impl Shared {
 }
 
 /// Forgets a request whose caller gave up.
-struct CallGuard<'a>(&'a Shared, u64);
+struct CallGuard(Arc<Shared>, u64);
 
-impl Drop for CallGuard<'_> {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         self.0.lock().waiting.remove(&self.1);
     }
@@ -136,147 +153,142 @@ impl Drop for CallGuard<'_> {
 impl<E: Runtime> Link<E> {
     /// A link to `target`; nothing is dialled before the first request.
     pub fn new<N: Net>(target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
-        Link::sharing(PeerRun::new(), target, dialer, Timing::default(), env)
+        Link::sharing(PeerRun::new(), target, dialer, env)
     }
 
-    /// Like [`Link::new`], but shares `peer_run` with other links to the peer to learn of its restarts,
-    /// and sizes its parts for the heartbeats of `timing`.
+    /// Like [`Link::new`], but shares `peer_run` with other links to the peer.
     pub fn sharing<N: Net>(
         peer_run: PeerRun,
         target: Member,
         dialer: Dialer<N>,
-        timing: Timing,
         env: E,
     ) -> Link<E> {
         let (calls, queue) = mpsc::channel(QUEUE_MAX);
-        let part_size = Mutex::new(PartSize::new(Duration::from_millis(timing.heartbeat_ms)));
-        let shared = Arc::new(Shared { inner: Mutex::default(), part_size, silent: Notify::new() });
-        let task =
-            Task { target, peer_run, dialer, env: env.clone(), shared: shared.clone(), queue };
-        env.spawn(task.run());
+        let inner = Inner {
+            next_id: 0,
+            waiting: BTreeMap::new(),
+            window: Window::new(dialer.timeouts.current().heartbeat()),
+            connected_at: Duration::ZERO,
+            answered_at: Duration::ZERO,
+            asked_at: None,
+            large_took: Duration::ZERO,
+        };
+        let shared = Arc::new(Shared {
+            peer: target.id.0,
+            peer_run,
+            timeouts: dialer.timeouts.clone(),
+            inner: Mutex::new(inner),
+            silent: Notify::new(),
+            room: Notify::new(),
+        });
+        env.spawn(Task { target, dialer, env: env.clone(), shared: shared.clone(), queue }.run());
         Link { calls, shared, env }
     }
 
-    /// Sends a request and waits up to `ttl` for the response, or as long for each of its parts. A
-    /// large `bulk` may extend the wait by its transfer time on the slowest supported link. The bulk
-    /// follows the head in the frame and is not copied.
-    pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
-        let bytes = length(&bulk);
-        if bytes <= PART_BYTES_MIN || planted(Bug::PatienceIsFlat) {
-            return self.call_within(request, bulk, ttl).await;
-        }
-        let is_large = bytes > SMALL_MESSAGE_BYTES;
-        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
-        let ttl = match is_large {
-            true => (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest),
-            false => ttl,
-        };
-        let mut began = self.env.monotonic();
-        let answer = if bytes <= self.next_part_bytes() {
-            self.call_measured(request, bulk, ttl).await
-        } else {
-            match self.send_all_but_last_part(request, &bulk, ttl).await {
-                Ok((last, part)) => {
-                    began = self.env.monotonic();
-                    self.call_measured(&last, part, ttl).await
-                }
-                Err(CallError::Unspoken) => self.call_measured(request, bulk, ttl).await,
-                Err(error) => Err(error),
-            }
-        };
-        if is_large && !matches!(answer, Err(CallError::Unreachable(_))) {
-            self.shared.lock().large_took = self.env.monotonic().saturating_sub(began).min(ttl);
-        }
-        answer
-    }
-
-    /// Sends parts of a request, one at a time, until the rest fits in one. Returns that last part.
-    async fn send_all_but_last_part(
+    /// Queues a request at once. The future gives the response, unless the link has no answer for
+    /// `ttl`. The bulk follows the head in the frame and is not copied.
+    pub fn call(
         &self,
         request: &Request,
-        bulk: &[Bytes],
+        bulk: Vec<Bytes>,
         ttl: Duration,
-    ) -> Result<(Request, Vec<Bytes>), CallError> {
-        let id = self.shared.lock().take_id();
-        let head = rpc::encode(id, request).map_err(|e| CallError::Unreachable(e.to_string()))?;
-        let total = u32::try_from(head.len() + length(bulk))
-            .map_err(|_| CallError::Unreachable("the request is too large".into()))?;
-        let mut rest: VecDeque<_> = std::iter::once(head).chain(bulk.iter().cloned()).collect();
-        let mut offset = 0;
-        loop {
-            let part = Request::Part(PartHead { request: id, offset, total });
-            let bytes = self.next_part_bytes();
-            if (total - offset) as usize <= bytes {
-                return Ok((part, rest.into()));
-            }
-            let began = self.env.monotonic();
-            let probe = async {
-                self.call_within(&part, Vec::new(), ttl).await?;
-                self.shared.part_size.lock().probed(self.env.monotonic().saturating_sub(began));
-                Ok(())
+    ) -> impl Future<Output = Answer> + Send + use<E> {
+        let link = self.clone();
+        let began = self.env.monotonic();
+        let bytes = length(&bulk);
+        let is_flat = planted(Bug::PatienceIsFlat);
+        let is_large = bytes > SMALL_MESSAGE_BYTES && !is_flat;
+        let needs_disk = matches!(request, Request::Append(_)) && !is_flat;
+        let mut ttl = ttl;
+        if is_large {
+            let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
+            ttl = (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest);
+        }
+        let queued = self.queue(request, bulk, began);
+        async move {
+            let (_forget, told) = queued?;
+            let answer = tokio::select! { biased;
+                answer = told => answer.unwrap_or_else(|_| Err(closed())),
+                () = link.time_out(began, ttl, needs_disk) => Err(CallError::Timeout(ttl)),
             };
-            let sent = self.call_measured(&part, take_front(&mut rest, bytes), ttl);
-            // `join` polls in order, so the probe is sent first.
-            let (probed, sent): (Result<(), CallError>, _) = join(probe, sent).await;
-            match probed.and(sent)?.0 {
-                Response::Stored => offset += bytes as u32,
-                other => return Err(CallError::Unreachable(format!("a part got {other:?}"))),
+            if is_large && !matches!(answer, Err(CallError::Unreachable(_))) {
+                link.shared.lock().large_took = link.env.monotonic().saturating_sub(began).min(ttl);
             }
+            answer
         }
     }
 
-    fn next_part_bytes(&self) -> usize {
-        self.shared.part_size.lock().next(self.env.monotonic())
-    }
-
-    /// Sends one message, and adjusts the size of parts to the time that it takes.
-    async fn call_measured(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
-        let (bytes, began) = (length(&bulk), self.env.monotonic());
-        let answer = self.call_within(request, bulk, ttl).await;
-        let (now, mut size) = (self.env.monotonic(), self.shared.part_size.lock());
-        match answer {
-            // The time of a few bytes is that of the peer's disk, not of the link.
-            Ok(_) if bytes >= PART_BYTES_MIN => {
-                size.answered(bytes, now.saturating_sub(began), now)
+    /// Makes a call that the peer answers without its disk, and records the round trip.
+    pub fn ping(&self, request: &Request) -> impl Future<Output = Answer> + Send + use<E> {
+        let link = self.clone();
+        let began = self.env.monotonic();
+        let asked = self.call(request, Vec::new(), self.shared.timeouts.current().patience());
+        async move {
+            let answer = asked.await;
+            let Shared { peer, timeouts, .. } = &*link.shared;
+            let sent_at = began.max(link.shared.lock().connected_at);
+            let took = link.env.monotonic().saturating_sub(sent_at);
+            match answer {
+                // More than the time limit is a pause of this process.
+                Ok(_) => timeouts.answered(*peer, took.min(timeouts.current().patience())),
+                Err(_) => timeouts.unanswered(*peer),
             }
-            Err(CallError::Timeout(_)) => size.timed_out(),
-            _ => {}
+            answer
         }
-        answer
     }
 
-    async fn call_within(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
+    /// Whether the peer has answered on any of its links within `time`.
+    pub fn has_answered_within(&self, time: Duration) -> bool {
+        self.shared.peer_run.answered_at().is_some_and(|at| self.env.monotonic() < at + time)
+    }
+
+    fn queue(
+        &self,
+        request: &Request,
+        bulk: Vec<Bytes>,
+        now: Duration,
+    ) -> Result<(CallGuard, oneshot::Receiver<Answer>), CallError> {
         let (tell, told) = oneshot::channel();
-        let id = {
-            let mut inner = self.shared.lock();
-            let id = inner.take_id();
-            inner.waiting.insert(id, tell);
-            inner.asked_at.get_or_insert(self.env.monotonic());
-            id
-        };
-        let _forget = CallGuard(&self.shared, id);
+        let mut inner = self.shared.lock();
+        let id = inner.take_id();
+        inner.waiting.insert(id, tell);
+        inner.asked_at.get_or_insert(now);
+        drop(inner);
+        let guard = CallGuard(self.shared.clone(), id);
         let head = rpc::encode(id, request).map_err(|e| CallError::Unreachable(e.to_string()))?;
-        let parts = std::iter::once(head).chain(bulk).collect();
-        let asked = async {
-            let call = Call { id, since: request.since(), frame: FrameOut::new(REQUEST, parts) };
-            let gone = || CallError::Unreachable("the link is closed".into());
-            self.calls.send(call).await.map_err(|_| gone())?;
-            told.await.unwrap_or_else(|_| Err(gone()))
-        };
-        tokio::select! { biased;
-            answer = asked => answer,
-            () = self.env.sleep(ttl) => {
-                self.suspect();
-                Err(CallError::Timeout(ttl))
-            }
+        match self.calls.try_send(Call { id, since: request.since(), head, bulk }) {
+            Ok(()) => Ok((guard, told)),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(closed()),
+            Err(_) => Err(CallError::Unreachable(format!("{QUEUE_MAX} requests wait already"))),
         }
     }
 
-    fn suspect(&self) {
+    /// Completes when the link has had no answer for `ttl`. A request that `needs_disk` waits longer
+    /// while the peer answers on another link, because its disk may be slow.
+    async fn time_out(&self, began: Duration, ttl: Duration, needs_disk: bool) {
+        let mut pause = (began + ttl).saturating_sub(self.env.monotonic());
+        loop {
+            self.env.sleep(pause).await;
+            let progress_at = began.max(self.shared.lock().answered_at);
+            let mut deadline = progress_at + ttl;
+            if let Some(alive_at) = self.shared.peer_run.answered_at().filter(|_| needs_disk) {
+                let hung_at = progress_at + self.shared.timeouts.current().disk_stall();
+                deadline = deadline.max(hung_at.min(alive_at + ttl));
+            }
+            pause = deadline.saturating_sub(self.env.monotonic());
+            if pause < TIMER_RESOLUTION {
+                break;
+            }
+        }
+        self.shared.lock().window.timed_out();
         if self.shared.is_silent(self.env.monotonic()) {
             self.shared.silent.notify_one();
         }
     }
+}
+
+fn closed() -> CallError {
+    CallError::Unreachable("the link is closed".into())
 }
 
 fn length(bulk: &[Bytes]) -> usize {
@@ -291,7 +303,6 @@ impl<E: Clone> Clone for Link<E> {
 
 struct Task<N, E> {
     target: Member,
-    peer_run: PeerRun,
     dialer: Dialer<N>,
     env: E,
     shared: Arc<Shared>,
@@ -302,9 +313,10 @@ impl<N: Net, E: Runtime> Task<N, E> {
     async fn run(mut self) {
         while let Some(first) = self.queue.recv().await {
             let addr = self.dialer.addresses.of(&self.target);
-            let end = match self.dialer.dial(&self.target, &self.env, CONNECT_MAX).await {
+            let within = self.shared.timeouts.current().scale(CONNECT_MAX);
+            let end = match self.dialer.dial(&self.target, &self.env, within).await {
                 Ok((welcome, reader, writer)) => {
-                    self.peer_run.observe(welcome.incarnation);
+                    self.shared.peer_run.observe(welcome.incarnation);
                     self.exchange_frames(first, (&addr, &welcome), reader, writer).await
                 }
                 Err(error) => error.to_string(),
@@ -325,15 +337,29 @@ impl<N: Net, E: Runtime> Task<N, E> {
     ) -> String {
         let shared = &self.shared;
         // The time it took to connect does not count.
-        shared.lock().asked_at = Some(self.env.monotonic());
-        let calls = (first, &mut self.queue);
-        // A connection that outlived its address would hide that nobody else can reach the peer.
-        let has_moved = || self.dialer.addresses.has_left(self.target.id, addr);
-        let writing = write_calls(calls, welcome.version, &has_moved, shared, &mut writer);
+        let now = self.env.monotonic();
+        shared.lock().asked_at = Some(now);
+        shared.lock().connected_at = now;
+        let env = &self.env;
+        let mut writer = CallWriter { writer: &mut writer, version: welcome.version, shared, env };
+        let writing = async {
+            let mut next = Some(first);
+            while let Some(call) = next {
+                // A connection that outlived its address would hide that nobody else can reach the peer.
+                if self.dialer.addresses.has_left(self.target.id, addr) {
+                    return "the peer has a new address".to_string();
+                }
+                if let Err(reason) = writer.write(call).await {
+                    return reason;
+                }
+                next = self.queue.recv().await;
+            }
+            "the link is no longer used".to_string()
+        };
         tokio::select! { biased;
             end = read_answers(shared, &self.env, &mut reader) => end,
             end = writing => end,
-            () = self.peer_run.ended(welcome.incarnation) => "the peer has restarted".to_string(),
+            () = shared.peer_run.ended(welcome.incarnation) => "the peer has restarted".to_string(),
             () = silence(shared, &self.env) => "the peer has stopped answering".to_string(),
         }
     }
@@ -347,36 +373,6 @@ async fn silence(shared: &Shared, env: &impl Runtime) {
             return;
         }
     }
-}
-
-async fn write_calls<S: crate::transport::ByteStream>(
-    (first, queue): (Call, &mut mpsc::Receiver<Call>),
-    version: u16,
-    has_moved: &(dyn Fn() -> bool + Sync),
-    shared: &Shared,
-    writer: &mut Writer<S>,
-) -> String {
-    let mut next = Some(first);
-    while let Some(Call { id, since, frame }) = next {
-        if has_moved() {
-            return "the peer has a new address".to_string();
-        }
-        if since > version {
-            shared.answer(id, Err(CallError::Unspoken));
-            next = queue.recv().await;
-            continue;
-        }
-        match writer.write([frame]).await {
-            Ok(()) => {}
-            // The caller's fault, not the connection's.
-            Err(error @ FrameError::Oversized { .. }) => {
-                shared.answer(id, Err(CallError::Unreachable(error.to_string())));
-            }
-            Err(error) => return error.to_string(),
-        }
-        next = queue.recv().await;
-    }
-    "the link is no longer used".to_string()
 }
 
 async fn read_answers<S: crate::transport::ByteStream>(
@@ -393,11 +389,16 @@ async fn read_answers<S: crate::transport::ByteStream>(
         };
         match rpc::decode::<Response>(frame.body) {
             Ok((id, response, bulk)) => {
+                let now = env.monotonic();
                 {
                     let mut inner = shared.lock();
                     let more = inner.waiting.keys().any(|other| *other != id);
-                    inner.asked_at = more.then(|| env.monotonic());
+                    inner.asked_at = more.then_some(now);
+                    inner.answered_at = now;
+                    inner.window.answered(id, now);
                 }
+                shared.peer_run.answered(now);
+                shared.room.notify_one();
                 shared.answer(id, Ok((response, bulk)));
             }
             Err(error) => return error.to_string(),

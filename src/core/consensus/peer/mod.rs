@@ -3,7 +3,9 @@
 pub mod addresses;
 pub mod appending;
 pub mod dial;
+mod inbound_appends;
 pub mod link;
+pub mod links;
 pub mod network;
 mod parts;
 pub mod restarts;
@@ -11,3 +13,4 @@ pub mod rpc;
 pub mod serve;
 pub mod token;
 pub mod versions;
+mod window;

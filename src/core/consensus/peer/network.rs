@@ -1,20 +1,16 @@
 //! openraft's network: sends its requests to other members.
 //!
-//! Each peer has three connections, so that small messages never wait behind large ones: one for
-//! log entries and votes, one for heartbeats and handovers, and one for snapshots. They outlive
-//! elections. Every transport failure is reported as `Unreachable`, because openraft backs off
-//! after that error and retries any other at once.
+//! Every transport failure is reported as `Unreachable`, because openraft backs off after that error
+//! and retries any other at once. The time limits are our own, which stretch, and not openraft's.
 //!
 //! A new leader finds where a peer's log matches its own by binary search, and openraft attaches
 //! entries to each probe. Entries that would have to be read from disk are omitted until the peer
 //! is known to lack them.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory};
@@ -24,77 +20,50 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkV2};
 
+use crate::support::env::Watch;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Net;
 use crate::types::NodeId;
 
 use super::appending::{self, Answers};
-use super::dial::Dialer;
 use super::link::{CallError, Link};
-use super::restarts::PeerRun;
+use super::links::{LinkKind, Links};
 use super::rpc::{AppendHead, Appended, EntryHead, Request, Response};
 use crate::core::consensus::election::log_regression::Confirmed;
+use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
 use crate::core::consensus::raft::config::{
-    RaftEntry, RaftLogId, RaftRuntime, RaftVote, Timing, Types,
+    Proposal, RaftEntry, RaftLogId, RaftPayload, RaftRuntime, RaftVote, Types,
 };
 use crate::core::consensus::raft::entry::{is_unread, pack};
+use crate::core::consensus::raft::log_activity::LogActivity;
 use crate::core::consensus::raft::log_store::RaftLog;
 use crate::core::consensus::snapshot::build::{RaftSnapshot, SnapshotData};
 use crate::core::consensus::snapshot::send::SnapshotSender;
 
 /// Bytes of entry bodies in one append; a single entry may exceed it.
 const APPEND_BYTES_MAX: usize = 4 << 20;
-/// A follower whose disk stalls is waited for this long before its entries are sent again.
-const APPEND_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// Which of a peer's connections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum LinkKind {
-    Log,
-    Heartbeat,
-    Snapshot,
+/// Creates a [`Peer`] for each of openraft's clients.
+#[derive(Clone)]
+pub(crate) struct Peers<E> {
+    pub links: Links<E>,
+    pub timeouts: Timeouts,
+    pub log_activity: LogActivity,
+    pub confirmed: Confirmed,
+    pub sender: SnapshotSender,
+    pub env: E,
 }
 
-/// Creates a [`Peer`] for each of openraft's clients, and caches the connections.
-pub(crate) struct Peers<N, E> {
-    dialer: Dialer<N>,
-    env: E,
-    links: BTreeMap<(u64, LinkKind), (Member, Link<E>)>,
-    peer_runs: BTreeMap<u64, PeerRun>,
-    confirmed: Confirmed,
-    sender: SnapshotSender,
-    timing: Timing,
-}
-
-impl<N: Net, E: RaftRuntime> Peers<N, E> {
-    pub fn new(dialer: Dialer<N>, env: E, sender: SnapshotSender, timing: Timing) -> Peers<N, E> {
-        let (links, peer_runs, confirmed) = Default::default();
-        Peers { dialer, env, links, peer_runs, confirmed, sender, timing }
-    }
-
-    fn link(&mut self, target: u64, member: &Member, link_kind: LinkKind) -> Link<E> {
-        match self.links.get(&(target, link_kind)) {
-            Some((known, link)) if known == member => link.clone(),
-            _ => {
-                let peer_run = self.peer_runs.entry(target).or_insert_with(PeerRun::new).clone();
-                let (dialer, env) = (self.dialer.clone(), self.env.clone());
-                let link = Link::sharing(peer_run, member.clone(), dialer, self.timing, env);
-                self.links.insert((target, link_kind), (member.clone(), link.clone()));
-                link
-            }
-        }
-    }
-
-    fn peer(&mut self, target: u64, member: &Member, link_kind: LinkKind) -> Peer<E> {
-        let [link, heartbeats] =
-            [link_kind, LinkKind::Heartbeat].map(|link_kind| self.link(target, member, link_kind));
-        let (env, confirmed) = (self.env.clone(), self.confirmed.clone());
-        Peer { target, link, heartbeats, env, link_kind, confirmed, sender: self.sender.clone() }
+impl<E: RaftRuntime> Peers<E> {
+    fn peer(&self, target: u64, member: &Member, link_kind: LinkKind) -> Peer<E> {
+        let Peers { links, timeouts, log_activity, confirmed, sender, env } = self.clone();
+        let link = links.get(member, link_kind);
+        let heartbeats = links.get(member, LinkKind::Heartbeat);
+        Peer { target, link, heartbeats, link_kind, timeouts, log_activity, confirmed, sender, env }
     }
 }
 
-impl<N: Net, E: RaftRuntime> RaftNetworkFactory<Types<E>> for Peers<N, E> {
+impl<E: RaftRuntime> RaftNetworkFactory<Types<E>> for Peers<E> {
     type Network = Peer<E>;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer<E> {
@@ -115,26 +84,15 @@ pub(crate) struct Peer<E> {
     target: u64,
     link: Link<E>,
     heartbeats: Link<E>,
-    pub(crate) env: E,
     link_kind: LinkKind,
+    timeouts: Timeouts,
+    log_activity: LogActivity,
     confirmed: Confirmed,
     sender: SnapshotSender,
+    pub(crate) env: E,
 }
 
 impl<E: RaftRuntime> Peer<E> {
-    async fn ask(
-        &self,
-        request: Request,
-        bulk: Vec<Bytes>,
-        ttl: Duration,
-    ) -> Result<Response, RPCError<Types<E>>> {
-        match self.link.call(&request, bulk, ttl).await {
-            Ok((Response::Failed(reason), _)) => Err(unreachable_peer(reason).into()),
-            Ok((response, _)) => Ok(response),
-            Err(error) => Err(unreachable_peer(error).into()),
-        }
-    }
-
     /// Refuses to send entries to a follower that should get a snapshot instead. This goes by what
     /// the follower has confirmed, because a leader's probes may reach further back.
     fn check_reach(&self, vote: &RaftVote) -> Result<(), RPCError<Types<E>>> {
@@ -153,11 +111,35 @@ impl<E: RaftRuntime> Peer<E> {
         entry.is_some_and(|entry| self.sender.has_applied(entry.index))
     }
 
-    fn append_ttl(&self, option: &RPCOption) -> Duration {
-        match self.link_kind {
-            LinkKind::Heartbeat => option.soft_ttl(),
-            _ => option.hard_ttl().max(APPEND_WAIT_MIN),
+    /// The latency of the link to this peer.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.timeouts.round_trip_to(self.target)
+    }
+
+    /// Watches the index after this node's last entry.
+    pub(super) fn log_end(&self) -> Watch<u64> {
+        self.log_activity.end()
+    }
+
+    /// Queues a request behind the earlier ones, and returns the future of its response. One with
+    /// [unread](is_unread) entries is queued only when the future is polled.
+    pub(super) fn send_append(
+        &self,
+        rpc: AppendEntriesRequest<Types<E>>,
+    ) -> BoxFuture<'_, appending::Response<E>> {
+        let Some(first) = rpc.entries.first() else { return self.append(rpc).boxed() };
+        if let Err(error) = self.check_reach(&rpc.vote) {
+            return std::future::ready(Err(error)).boxed();
         }
+        if is_unread(first) { self.append_unread(rpc).boxed() } else { self.append(rpc).boxed() }
+    }
+}
+
+/// The bytes of an entry's commands.
+pub(super) fn entry_bytes(entry: &RaftEntry) -> usize {
+    match &entry.payload {
+        RaftPayload::Normal(Proposal(bytes)) => bytes.len(),
+        _ => 0,
     }
 }
 
@@ -166,6 +148,9 @@ pub(crate) fn unreachable_peer<E: RaftRuntime>(reason: impl ToString) -> Unreach
 }
 
 fn unexpected<E: RaftRuntime>(response: &Response) -> RPCError<Types<E>> {
+    if let Response::Failed(reason) = response {
+        return unreachable_peer(reason).into();
+    }
     unreachable_peer(format!("unexpected response from the peer: {response:?}")).into()
 }
 
@@ -175,43 +160,43 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types<E>>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>> {
-        if !rpc.entries.is_empty() {
-            self.check_reach(&rpc.vote)?;
-        }
-        match rpc.entries.first().is_some_and(is_unread) {
-            true => self.append_unread(rpc, &option).await,
-            false => self.append(rpc, &option).await,
-        }
+        _: RPCOption,
+    ) -> appending::Response<E> {
+        self.send_append(rpc).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _: RPCOption,
     ) -> BoxFuture<'s, Result<Answers<'s, E>, RPCError<Types<E>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<E>>> + OptionalSend + Unpin + 'static,
     {
-        let answers = appending::answers(self, input, option);
+        let answers = appending::answers(self, input);
         Box::pin(std::future::ready(Ok(answers)))
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types<E>>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types<E>>, RPCError<Types<E>>> {
-        self.ask_vote(rpc, false, option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<Types<E>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<E>>, RPCError<Types<E>>> {
-        self.ask_vote(rpc, true, option).await
+        let times = self.timeouts.current();
+        // Connects for the entries that follow a victory, or finds that the connection is dead.
+        let connected = self.link.call(&Request::Room, Vec::new(), times.patience());
+        self.env.spawn(connected.map(drop));
+        let request = Request::Vote {
+            pre: false,
+            vote: rpc.vote,
+            last: rpc.last_log_id,
+            leadership_transfer: rpc.leadership_transfer,
+        };
+        let answer = self.heartbeats.call(&request, Vec::new(), times.disk_stall()).await;
+        match answer.map_err(unreachable_peer::<E>)?.0 {
+            Response::Voted { vote, last, granted } => Ok(VoteResponse::new(vote, last, granted)),
+            other => Err(unexpected(&other)),
+        }
     }
 
     async fn full_snapshot(
@@ -233,7 +218,7 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<Types<E>>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<E>>, RPCError<Types<E>>> {
         if planted(Bug::SuccessorUntold) {
             return Ok(Ok(()));
@@ -242,7 +227,8 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         let request = Request::Transfer { from, to: *rpc.to_node_id(), last };
         // The peer answers once it has the last entry, so this request must not block the log's
         // link.
-        let answer = self.heartbeats.call(&request, Vec::new(), option.soft_ttl()).await;
+        let ttl = self.timeouts.current().disk_stall();
+        let answer = self.heartbeats.call(&request, Vec::new(), ttl).await;
         match answer.map_err(unreachable_peer::<E>)?.0 {
             Response::Transferred(Ok(())) => Ok(Ok(())),
             Response::Transferred(Err(reason)) => {
@@ -255,12 +241,11 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
 }
 
 impl<E: RaftRuntime> Peer<E> {
-    /// Sends as many of the entries as go in a frame.
-    async fn append(
+    /// Queues as many of the entries as go in a frame, and returns the future of the response.
+    fn append(
         &self,
         rpc: AppendEntriesRequest<Types<E>>,
-        option: &RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>> {
+    ) -> impl Future<Output = appending::Response<E>> + Send + '_ {
         let total = rpc.entries.len();
         let (mut heads, mut bulk, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut last = None;
@@ -284,29 +269,36 @@ impl<E: RaftRuntime> Peer<E> {
             held: self.confirmed.by(self.target, &vote),
             entries: heads,
         };
-        let ttl = self.append_ttl(option);
-        let answer = self.ask(Request::Append(head), bulk, ttl).await;
-        if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
-            return Ok(AppendEntriesResponse::Success);
-        }
-        match answer? {
-            Response::Appended(Appended::Success) => {
-                self.confirm(vote, last.or(prev));
-                Ok(match partial {
-                    true => AppendEntriesResponse::PartialSuccess(last),
-                    false => AppendEntriesResponse::Success,
-                })
+        let request = Request::Append(head);
+        let asked = if self.link_kind == LinkKind::Heartbeat {
+            self.link.ping(&request).left_future()
+        } else {
+            self.link.call(&request, bulk, self.timeouts.current().patience()).right_future()
+        };
+        asked.map(move |answer| {
+            if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
+                return Ok(AppendEntriesResponse::Success);
             }
-            Response::Appended(Appended::Partial(upto)) => {
-                self.confirm(vote, upto);
-                Ok(AppendEntriesResponse::PartialSuccess(upto))
+            match answer.map_err(unreachable_peer::<E>)?.0 {
+                Response::Appended(Appended::Success) if partial => {
+                    self.confirm(vote, last);
+                    Ok(AppendEntriesResponse::PartialSuccess(last))
+                }
+                Response::Appended(Appended::Success) => {
+                    self.confirm(vote, last.or(prev));
+                    Ok(AppendEntriesResponse::Success)
+                }
+                Response::Appended(Appended::Partial(upto)) => {
+                    self.confirm(vote, upto);
+                    Ok(AppendEntriesResponse::PartialSuccess(upto))
+                }
+                Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
+                Response::Appended(Appended::HigherVote(vote)) => {
+                    Ok(AppendEntriesResponse::HigherVote(vote))
+                }
+                other => Err(unexpected(&other)),
             }
-            Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
-            Response::Appended(Appended::HigherVote(vote)) => {
-                Ok(AppendEntriesResponse::HigherVote(vote))
-            }
-            other => Err(unexpected(&other)),
-        }
+        })
     }
 
     /// Records that the peer has everything up to `upto`. Heartbeat responses may arrive out of
@@ -318,24 +310,22 @@ impl<E: RaftRuntime> Peer<E> {
         }
     }
 
-    /// Sends the request without its entries first. They are read from disk only if the peer
-    /// answers and had already confirmed everything before them.
-    async fn append_unread(
-        &self,
-        rpc: AppendEntriesRequest<Types<E>>,
-        option: &RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>> {
+    /// Reads the entries from disk only for a peer that answers and has confirmed everything before
+    /// them. Until both are known, the request goes without them.
+    async fn append_unread(&self, rpc: AppendEntriesRequest<Types<E>>) -> appending::Response<E> {
         let is_guess = rpc.prev_log_id > self.confirmed.by(self.target, &rpc.vote);
-        match self.append(AppendEntriesRequest { entries: Vec::new(), ..rpc }, option).await? {
-            AppendEntriesResponse::Success if is_guess => {
-                return Ok(AppendEntriesResponse::PartialSuccess(rpc.prev_log_id));
+        if is_guess || !self.link.has_answered_within(self.timeouts.current().lease()) {
+            match self.append(AppendEntriesRequest { entries: Vec::new(), ..rpc }).await? {
+                AppendEntriesResponse::Success if is_guess => {
+                    return Ok(AppendEntriesResponse::PartialSuccess(rpc.prev_log_id));
+                }
+                AppendEntriesResponse::Success => {}
+                refused => return Ok(refused),
             }
-            AppendEntriesResponse::Success => {}
-            refused => return Ok(refused),
         }
         let entries = self.read(&rpc.entries).await?;
         let last = entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        Ok(match self.append(AppendEntriesRequest { entries, ..rpc }, option).await? {
+        Ok(match self.append(AppendEntriesRequest { entries, ..rpc }).await? {
             AppendEntriesResponse::Success => AppendEntriesResponse::PartialSuccess(last),
             other => other,
         })
@@ -352,24 +342,6 @@ impl<E: RaftRuntime> Peer<E> {
             log.read_append(start, start + unread.len() as u64).await.map_err(unreachable_peer)?;
         let meant = read.into_iter().zip(unread).take_while(|(is, was)| is.log_id == was.log_id);
         Ok(meant.map(|(entry, _)| entry).collect())
-    }
-
-    async fn ask_vote(
-        &self,
-        rpc: VoteRequest<Types<E>>,
-        pre: bool,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<E>>, RPCError<Types<E>>> {
-        let request = Request::Vote {
-            pre,
-            vote: rpc.vote,
-            last: rpc.last_log_id,
-            leadership_transfer: rpc.leadership_transfer,
-        };
-        match self.ask(request, Vec::new(), option.soft_ttl()).await? {
-            Response::Voted { vote, last, granted } => Ok(VoteResponse::new(vote, last, granted)),
-            other => Err(unexpected(&other)),
-        }
     }
 }
 

@@ -1,78 +1,12 @@
-//! Sends a large request in parts, so that it does not hold up heartbeats on a narrow link.
-//!
-//! Heartbeats have their own connection, but share the network's queues with it. TCP fills those
-//! queues, and openraft discards an answer that takes longer than a heartbeat interval. So only one
-//! part is under way at a time, and its size is what the link carries in half of that interval.
-//!
-//! Each part but the last follows an empty one. The time between their answers is the part's
-//! transfer time, without the latency of the network or of a busy peer, which smaller parts would
-//! not reduce. On a fast link the size soon exceeds every request, and requests go whole.
+//! Cuts a request that is too large for the [window](super::window) into parts, and joins them.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::types::limits::{PEER_FRAME_BYTES_MAX, SMALL_MESSAGE_BYTES};
+use crate::types::limits::PEER_FRAME_BYTES_MAX;
 
 use super::rpc::PartHead;
-
-/// The smallest part. A request of up to this size always goes whole. It takes about 130 ms on the
-/// slowest supported link; smaller parts would starve a link with long round trips.
-pub(super) const PART_BYTES_MIN: usize = 16 << 10;
-
-/// The size of the parts on one link. It follows the measured transfer times.
-#[derive(Debug)]
-pub(super) struct PartSize {
-    heartbeat: Duration,
-    bytes: usize,
-    /// The latest round trip of an empty part.
-    round_trip: Duration,
-    /// When a large message was last answered.
-    large_at: Duration,
-}
-
-impl PartSize {
-    /// For a link that heartbeats cross at this interval.
-    pub fn new(heartbeat: Duration) -> PartSize {
-        let (round_trip, large_at) = Default::default();
-        PartSize { heartbeat, bytes: SMALL_MESSAGE_BYTES, round_trip, large_at }
-    }
-
-    /// The size of the next part. After a pause it starts small, because the link may have changed.
-    pub fn next(&mut self, now: Duration) -> usize {
-        if now > self.large_at + self.heartbeat {
-            self.bytes = self.bytes.min(SMALL_MESSAGE_BYTES);
-        }
-        self.bytes
-    }
-
-    /// Records the round trip of an empty part.
-    pub fn probed(&mut self, round_trip: Duration) {
-        self.round_trip = round_trip;
-    }
-
-    /// Records that a message of `bytes` was answered after `took`.
-    pub fn answered(&mut self, bytes: usize, took: Duration, now: Duration) {
-        let transfer = took.saturating_sub(self.round_trip);
-        let allowed = self.heartbeat / 2;
-        let fits = bytes as u128 * allowed.as_nanos() / transfer.as_nanos().max(1);
-        // One measurement may be off: a packet was lost, or a rate limiter let a burst through.
-        let fits = fits.clamp(bytes as u128 / 4, bytes as u128 * 2) as usize;
-        self.bytes = match transfer <= allowed {
-            true => self.bytes.max(fits),
-            false => self.bytes.min(fits).max(PART_BYTES_MIN),
-        };
-        if bytes >= SMALL_MESSAGE_BYTES {
-            self.large_at = now;
-        }
-    }
-
-    /// Records that a message got no answer in time.
-    pub fn timed_out(&mut self) {
-        self.bytes = PART_BYTES_MIN;
-    }
-}
 
 /// Removes the first `bytes` bytes from `buffers` and returns them, without copying.
 pub(super) fn take_front(buffers: &mut VecDeque<Bytes>, mut bytes: usize) -> Vec<Bytes> {
@@ -124,62 +58,6 @@ impl Assembler {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const HEARTBEAT: Duration = Duration::from_millis(80);
-
-    /// A sender on a link with virtual time.
-    struct Sender {
-        size: PartSize,
-        now: Duration,
-    }
-
-    impl Sender {
-        fn new() -> Sender {
-            Sender { size: PartSize::new(HEARTBEAT), now: Duration::ZERO }
-        }
-
-        /// Sends `count` parts, and returns the size of the next.
-        fn send(&mut self, count: usize, bytes_per_s: u64, round_trip_ms: u64) -> usize {
-            let round_trip = Duration::from_millis(round_trip_ms);
-            for _ in 0..count {
-                let bytes = self.size.next(self.now);
-                let took = round_trip + Duration::from_secs(bytes as u64) / bytes_per_s as u32;
-                self.now += took;
-                self.size.probed(round_trip);
-                self.size.answered(bytes, took, self.now);
-            }
-            self.size.next(self.now)
-        }
-    }
-
-    #[test]
-    fn a_part_takes_half_a_heartbeat_interval_whatever_the_rate() {
-        let mut sender = Sender::new();
-        for bytes_per_s in [500_000, 125_000_000, 1_000_000, 10_000_000] {
-            assert_eq!(sender.send(12, bytes_per_s, 0) as u64, bytes_per_s * 40 / 1000);
-        }
-        assert_eq!(sender.send(12, 1_000, 0), PART_BYTES_MIN);
-    }
-
-    #[test]
-    fn latency_makes_no_part_smaller() {
-        let after = |round_trip_ms| Sender::new().send(12, 100_000_000, round_trip_ms);
-        assert_eq!([10, 30, 500].map(after), [4_000_000; 3]);
-    }
-
-    #[test]
-    fn a_pause_or_a_timeout_makes_parts_small_but_never_larger() {
-        for (bytes_per_s, paused) in [(100_000_000, SMALL_MESSAGE_BYTES), (500_000, 20_000)] {
-            let mut sender = Sender::new();
-            sender.send(12, bytes_per_s, 0);
-            let later = sender.now + 2 * HEARTBEAT;
-            // A small request says nothing about large ones.
-            sender.size.answered(2_000, Duration::from_millis(20), later);
-            assert_eq!(sender.size.next(later), paused);
-            sender.size.timed_out();
-            assert_eq!(sender.size.next(later), PART_BYTES_MIN);
-        }
-    }
 
     #[test]
     fn parts_of_any_size_add_up_to_the_request() {

@@ -1,6 +1,9 @@
-//! Detects a peer's restart across all connections to that peer.
+//! What all connections to a peer know together: its incarnation, and its latest answer.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::support::env::{Watch, WatchSender, watch};
 
@@ -12,12 +15,23 @@ pub(crate) struct PeerRun {
     /// The incarnation met last; 0: none so far.
     met: Arc<WatchSender<u64>>,
     seen: Watch<u64>,
+    answered_at: Arc<Mutex<Option<Duration>>>,
 }
 
 impl PeerRun {
     pub fn new() -> PeerRun {
         let (met, seen) = watch(0);
-        PeerRun { met: Arc::new(met), seen }
+        PeerRun { met: Arc::new(met), seen, answered_at: Arc::default() }
+    }
+
+    /// Records an answer on any link.
+    pub fn answered(&self, now: Duration) {
+        *self.answered_at.lock() = Some(now);
+    }
+
+    /// When the peer last answered on any link.
+    pub fn answered_at(&self) -> Option<Duration> {
+        *self.answered_at.lock()
     }
 
     /// Records the incarnation that a handshake reported.

@@ -133,6 +133,11 @@ pub(crate) struct PartHead {
     pub total: u32,
 }
 
+impl PartHead {
+    /// The head of a part that belongs to no request, and only asks for an answer.
+    pub const EMPTY: PartHead = PartHead { request: 0, offset: 0, total: 0 };
+}
+
 /// A peer's answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Response {

@@ -1,10 +1,11 @@
 //! The inbound half of the peer protocol.
 //!
-//! The requests of one connection are answered in order, one at a time. A peer uses several
-//! connections to keep small requests from waiting behind large ones.
+//! Appends, votes and handovers are answered when they are done, and the connection is read
+//! meanwhile. The other requests are answered one at a time.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use thiserror::Error;
 
@@ -14,17 +15,20 @@ use crate::transport::{ByteStream, FrameError, FrameOut, Reader, Writer};
 use crate::types::{PayloadKey, limits};
 use crate::wire::Hello;
 
+use super::inbound_appends::Appends;
 use super::link::{REQUEST, RESPONSE};
 use super::parts::Assembler;
-use super::rpc::{self, AppendHead, Appended, Request, Response, RpcError};
+use super::rpc::{self, Request, Response, RpcError};
 use crate::core::consensus::election::failure_detector::{
     LeaderDisconnect, vote_and_rank, voter_report,
 };
-use crate::core::consensus::election::log_regression::check_confirmed;
-use crate::core::consensus::raft::config::{RaftEntry, RaftRuntime, RaftVote};
+use crate::core::consensus::raft::config::{RaftEntry, RaftRuntime, RaftVote, Types};
 use crate::core::consensus::raft::entry::unpack;
 use crate::core::consensus::replica::Replica;
 use crate::core::consensus::snapshot::receive::SnapshotReceiver;
+
+/// The most votes and handovers that one connection has in progress.
+const ELECTION_REQUESTS_MAX: usize = 16;
 
 /// Why an inbound peer connection was closed.
 #[derive(Debug, Error)]
@@ -56,7 +60,10 @@ pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     }
     let mut led = None;
     let mut receiver = SnapshotReceiver::new(&replica);
-    let done = exchange_frames(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
+    let done = tokio::select! { biased;
+        () = replica.stopped() => Ok(()),
+        done = exchange_frames(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)) => done,
+    };
     receiver.close().await;
     if let Some(vote) = led {
         replica.detector().lost(LeaderDisconnect { vote, incarnation: Some(hello.incarnation) });
@@ -73,10 +80,21 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
     reader.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
     writer.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
     let mut parts = Assembler::default();
+    let mut appends = Appends::new(replica);
+    let mut elections = FuturesUnordered::<BoxFuture<(u64, Response)>>::new();
     loop {
+        writer.flush().await?;
+        let has_room = appends.has_room() && elections.len() < ELECTION_REQUESTS_MAX;
         let frame = tokio::select! { biased;
-            () = replica.stopped() => return Ok(()),
-            frame = reader.read() => frame?,
+            answers = appends.next() => {
+                answers.iter().try_for_each(|(id, answer)| feed(writer, *id, answer, Bytes::new()))?;
+                continue;
+            }
+            Some((id, answer)) = elections.next() => {
+                feed(writer, id, &answer, Bytes::new())?;
+                continue;
+            }
+            frame = reader.read(), if has_room => frame?,
         };
         let Some(frame) = frame else { return Ok(()) };
         if frame.kind != REQUEST {
@@ -88,23 +106,61 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
                 Ok(Some(whole)) => (_, request, bulk) = rpc::decode(whole)?,
                 unfinished => {
                     let response = unfinished.map_or_else(Response::Failed, |_| Response::Stored);
-                    let head = rpc::encode(id, &response)?;
-                    writer.write([FrameOut::new(RESPONSE, vec![head])]).await?;
+                    feed(writer, id, &response, Bytes::new())?;
                     continue;
                 }
             }
         }
-        if let Request::Append(head) = &request
-            && Some(head.vote) > *led
-        {
-            *led = Some(head.vote);
+        let with_id = move |response| (id, response);
+        match request {
+            Request::Append(head) => {
+                if Some(head.vote) > *led {
+                    *led = Some(head.vote);
+                }
+                if let Some(response) = appends.take(id, &head, bodies(&head.entries, bulk)?) {
+                    feed(writer, id, &response, Bytes::new())?;
+                }
+            }
+            Request::Vote { pre: false, vote, last, leadership_transfer } => {
+                let request = VoteRequest { leadership_transfer, ..VoteRequest::new(vote, last) };
+                elections.push(replica.answer_vote(request).map(with_id).boxed());
+            }
+            Request::Transfer { from, to, last } => {
+                let request = TransferLeaderRequest::new(from, to, last);
+                elections.push(answer_transfer(replica, request).map(with_id).boxed());
+            }
+            request => {
+                let (response, bulk) = answer(replica, request, bulk, receiver).await;
+                feed(writer, id, &response, bulk)?;
+            }
         }
-        let (response, bulk) = tokio::select! { biased;
-            () = replica.stopped() => return Ok(()),
-            response = answer(replica, request, bulk, receiver) => response?,
-        };
-        let head = rpc::encode(id, &response)?;
-        writer.write([FrameOut::new(RESPONSE, vec![head, bulk])]).await?;
+    }
+}
+
+fn feed<S: ByteStream>(
+    writer: &mut Writer<S>,
+    id: u64,
+    response: &Response,
+    bulk: Bytes,
+) -> Result<(), PeerError> {
+    Ok(writer.feed(FrameOut::new(RESPONSE, vec![rpc::encode(id, response)?, bulk]))?)
+}
+
+/// Takes over as soon as this node has the leader's last entry. A late handover is dropped, because
+/// the others have begun to elect by then.
+async fn answer_transfer<E: RaftRuntime>(
+    replica: &Replica<E>,
+    request: TransferLeaderRequest<Types<E>>,
+) -> Response {
+    replica.handover().asked(*request.from_leader());
+    tokio::select! { biased;
+        taken = replica.raft().handle_transfer_leader(request) => match taken {
+            Ok(taken) => Response::Transferred(taken.map_err(|error| error.to_string())),
+            Err(error) => Response::Failed(error.to_string()),
+        },
+        () = replica.env().sleep(replica.times().election(0)) => {
+            Response::Transferred(Err("its log lacks the leader's last entries".into()))
+        }
     }
 }
 
@@ -113,55 +169,14 @@ async fn answer<E: RaftRuntime>(
     request: Request,
     bulk: Bytes,
     receiver: &mut SnapshotReceiver<'_, E>,
-) -> Result<(Response, Bytes), PeerError> {
+) -> (Response, Bytes) {
     let raft = replica.raft();
     let failed = |error: String| Response::Failed(error);
     let response = match request {
-        Request::Fetch { keys } => return Ok(answer_fetch(replica, keys).await),
-        Request::Append(head) => {
-            let AppendHead { vote, prev, commit, held, entries } = head;
-            replica.detector().withdraw(&vote);
-            let stopping = replica.clone();
-            if let Err(reason) =
-                check_confirmed(replica.log(), &vote, held, move || stopping.stop_now())
-            {
-                return Ok((failed(reason), Bytes::new()));
-            }
-            let rpc = AppendEntriesRequest {
-                vote,
-                prev_log_id: prev,
-                entries: bodies(&entries, bulk)?,
-                leader_commit: commit,
-            };
-            match raft.append_entries(rpc).await {
-                Ok(response) => {
-                    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                        replica.note_contact(commit.map_or(0, |id| id.index));
-                    }
-                    Response::Appended(appended::<E>(response))
-                }
-                Err(error) => failed(error.to_string()),
-            }
-        }
-        Request::Vote { pre, vote, last, leadership_transfer } => {
-            let rpc = VoteRequest { leadership_transfer, ..VoteRequest::new(vote, last) };
-            let voted = if pre { raft.pre_vote(rpc).await } else { raft.vote(rpc).await };
-            match voted {
-                Ok(response) => Response::Voted {
-                    vote: response.vote,
-                    last: response.last_log_id,
-                    granted: response.vote_granted,
-                },
-                Err(error) => failed(error.to_string()),
-            }
-        }
-        Request::Transfer { from, to, last } => {
-            let request = TransferLeaderRequest::new(from, to, last);
-            replica.handover().asked(from);
-            match raft.handle_transfer_leader(request).await {
-                Ok(taken) => Response::Transferred(taken.map_err(|error| error.to_string())),
-                Err(error) => failed(error.to_string()),
-            }
+        Request::Fetch { keys } => return answer_fetch(replica, keys).await,
+        Request::Vote { pre: true, vote, last, .. } => replica.answer_poll(vote, last),
+        Request::Append(_) | Request::Vote { .. } | Request::Transfer { .. } => {
+            failed("this request is answered out of order".to_string())
         }
         Request::Inquiry { vote, standing } => match vote_and_rank(raft, replica.me()).await {
             Some((following, mine)) => {
@@ -184,23 +199,12 @@ async fn answer<E: RaftRuntime>(
         Request::Events => receiver.events(bulk).await.unwrap_or_else(failed),
         Request::Install => receiver.install().await.unwrap_or_else(failed),
     };
-    Ok((response, Bytes::new()))
+    (response, Bytes::new())
 }
 
 fn bodies(heads: &[rpc::EntryHead], bulk: Bytes) -> Result<Vec<RaftEntry>, PeerError> {
     let entries = rpc::entries(heads, bulk)?.into_iter().map(unpack);
     entries.collect::<Result<_, _>>().map_err(|error| PeerError::Message(error.to_string()))
-}
-
-fn appended<E: RaftRuntime>(
-    response: AppendEntriesResponse<crate::core::consensus::raft::config::Types<E>>,
-) -> Appended {
-    match response {
-        AppendEntriesResponse::Success => Appended::Success,
-        AppendEntriesResponse::PartialSuccess(upto) => Appended::Partial(upto),
-        AppendEntriesResponse::Conflict => Appended::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => Appended::HigherVote(vote),
-    }
 }
 
 /// Serves the events that a peer needs for a repair, as far as this node has applied them.

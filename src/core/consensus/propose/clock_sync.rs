@@ -12,32 +12,31 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::transport::Net;
 use crate::types::Timestamp;
 
 use super::clock::LogClock;
+use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
-use crate::core::consensus::peer::dial::Dialer;
-use crate::core::consensus::peer::link::Link;
+use crate::core::consensus::peer::links::{LinkKind, Links};
 use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::Raft;
 
 /// A difference up to this is left to slewing.
 const LAG_MAX: Duration = Duration::from_secs(1);
-/// Longest wait for a voter's time.
+/// Longest wait for a voter's time, beyond a round trip.
 const ASK_MAX: Duration = Duration::from_millis(300);
 
 /// Corrects the log clock of a new leader.
 #[derive(Clone)]
-pub(crate) struct ClockSync<N, E: RaftRuntime> {
+pub(crate) struct ClockSync<E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub dialer: Dialer<N>,
+    pub links: Links<E>,
+    pub timeouts: Timeouts,
     pub clock: LogClock<E>,
-    pub env: E,
 }
 
-impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
+impl<E: RaftRuntime> ClockSync<E> {
     /// Continues from the log's time, or jumps to the voters' median time if that is later. Sends
     /// nothing if the log's time is known and close to the local wall clock.
     pub async fn catch_up(&self) {
@@ -61,11 +60,12 @@ impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
         let voters = membership.voter_ids().count();
-        let me = self.dialer.identity.node.0;
-        let others = membership.voter_ids().filter(|id| *id != me);
+        let times = self.timeouts.current();
+        let ttl = times.scale(ASK_MAX) + times.round_trip;
+        let others = membership.voter_ids().filter(|id| *id != server.id);
         let ask = async |member: &Member| {
-            let link = Link::new(member.clone(), self.dialer.clone(), self.env.clone());
-            match link.call(&Request::Time, Vec::new(), ASK_MAX).await {
+            let link = self.links.get(member, LinkKind::Heartbeat);
+            match link.call(&Request::Time, Vec::new(), ttl).await {
                 Ok((Response::Time(said), _)) => Some(said),
                 _ => None,
             }

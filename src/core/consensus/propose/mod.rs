@@ -2,5 +2,6 @@
 
 pub mod clock;
 pub mod clock_sync;
+mod depth;
 pub mod order;
 pub mod proposer;

@@ -2,8 +2,8 @@
 //!
 //! Commands wait in an [`Intake`], which is fair between submitters and bounded in bytes. If
 //! several lanes of a channel wait, the channel's current policy orders them. A new entry is formed
-//! whenever commands wait and fewer than [`limits::ENTRIES_IN_FLIGHT_MAX`] entries are in flight,
-//! so batches grow with the load and need no timer. Settlements are the exception: while events are
+//! whenever commands wait and few entries are in flight ([`Depth`]), so batches grow with the load.
+//! Settlements are the exception: while events are
 //! being published, they wait briefly to share the next entry of events.
 //!
 //! Invariants:
@@ -31,6 +31,7 @@ use crate::support::env::Runtime;
 use crate::types::{ChannelId, LaneId, Tenure, Timestamp, limits};
 
 use super::clock::LogClock;
+use super::depth::Depth;
 use super::order::{SchedulingRules, WaitingLane};
 use crate::core::consensus::error::ProposeError;
 use crate::core::consensus::member::Member;
@@ -69,6 +70,9 @@ pub(crate) trait EntryWriter: Send + Sync + 'static {
         entry: Bytes,
         answer: impl FnOnce(EntryOutcome) + Send + 'static,
     ) -> impl Future<Output = ()> + Send;
+
+    /// The latency of the links to a majority.
+    fn round_trip(&self) -> Duration;
 }
 
 /// A handle to the proposer's task. Cheap to clone.
@@ -104,7 +108,7 @@ struct Submission {
 }
 
 enum ProposerEvent {
-    /// At most [`limits::ENTRIES_IN_FLIGHT_MAX`] of these are under way.
+    /// One for each entry in flight, which [`Depth`] bounds.
     Answered(u64, EntryOutcome),
     /// The tenure ended: the outcome of the entries in flight is unknown.
     Lost,
@@ -135,6 +139,7 @@ impl Proposer {
             next_ticket: 0,
             piggyback_until: Duration::ZERO,
             applied: None,
+            depth: Depth::new(),
             flights: BTreeMap::new(),
             held: BTreeMap::new(),
             retry_at: Duration::ZERO,
@@ -238,6 +243,7 @@ impl Inner {
 struct EntryInFlight {
     entry: Bytes,
     dones: Vec<Done>,
+    formed_at: Duration,
     tries: u32,
 }
 
@@ -253,6 +259,7 @@ struct Task<E, W, R> {
     piggyback_until: Duration,
     /// The ticket of the newest entry known to be applied.
     applied: Option<u64>,
+    depth: Depth,
     flights: BTreeMap<u64, EntryInFlight>,
     /// Entries refused for an expired lease, to be retried in order.
     held: BTreeMap<u64, EntryInFlight>,
@@ -270,7 +277,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
             {
                 self.send(ticket, flight).await;
             }
-            while self.held.is_empty() && self.flights.len() < limits::ENTRIES_IN_FLIGHT_MAX {
+            while self.next_entry_at().is_some_and(|at| at <= self.env.monotonic()) {
                 let Some(flight) = self.form() else { break };
                 let ticket = self.next_ticket;
                 self.next_ticket += 1;
@@ -280,7 +287,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
                 event = inbox.recv() => event,
                 () = self.lease_pause() => continue,
                 () = self.shared.wake.notified() => continue,
-                () = self.piggyback_timeout() => continue,
+                () = self.entry_due() => continue,
             };
             match event {
                 Some(ProposerEvent::Answered(ticket, outcome)) => self.answered(ticket, outcome),
@@ -303,19 +310,25 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
     }
 
-    /// Completes when a queue of only settlements has waited long enough.
-    fn piggyback_timeout(&self) -> impl Future<Output = ()> + use<E, W, R> {
-        let waits = {
+    /// From when an entry may be formed. `None` while others must finish first.
+    fn next_entry_at(&self) -> Option<Duration> {
+        let in_flight = self.flights.values().map(|flight| flight.entry.len());
+        let at = self.depth.next_at(in_flight, || self.writer.round_trip());
+        at.filter(|_| self.held.is_empty())
+    }
+
+    /// Completes when the queued commands have waited long enough for an entry.
+    fn entry_due(&self) -> impl Future<Output = ()> + use<E, W, R> {
+        let due = self.next_entry_at().and_then(|at| {
             let inner = self.shared.lock();
-            inner.urgent == 0 && !inner.intake.is_empty()
-        };
-        let ready = self.held.is_empty() && self.flights.len() < limits::ENTRIES_IN_FLIGHT_MAX;
-        let pause = self.piggyback_until.saturating_sub(self.env.monotonic());
+            let at = if inner.urgent == 0 { at.max(self.piggyback_until) } else { at };
+            (!inner.intake.is_empty()).then_some(at)
+        });
         let env = self.env.clone();
         async move {
-            match waits && ready {
-                true => env.sleep(pause).await,
-                false => std::future::pending().await,
+            match due {
+                Some(at) => env.sleep(at.saturating_sub(env.monotonic())).await,
+                None => std::future::pending().await,
             }
         }
     }
@@ -337,7 +350,8 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         drop(inner);
         let (commands, dones) = asked.into_iter().map(|a| (a.command, a.done)).unzip();
         let entry = Batch { tenure, stamp, commands }.encode();
-        Some(EntryInFlight { entry, dones, tries: 0 })
+        self.depth.formed(now);
+        Some(EntryInFlight { entry, dones, formed_at: now, tries: 0 })
     }
 
     /// Applies the current policy of each channel on which several lanes wait. The machine is read
@@ -376,6 +390,8 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         let Some(mut flight) = self.flights.remove(&ticket) else { return };
         match outcome {
             EntryOutcome::Applied(replies) if replies.len() == flight.dones.len() => {
+                let took = self.env.monotonic().saturating_sub(flight.formed_at);
+                self.depth.applied(flight.entry.len(), took, self.writer.round_trip());
                 self.applied = self.applied.max(Some(ticket));
                 self.refuse_overtaken();
                 flight.dones.into_iter().zip(replies).for_each(|(done, reply)| done(Ok(reply)));

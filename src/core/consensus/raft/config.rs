@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::machine::Reply;
 use crate::support::env;
-use crate::support::planted::{Bug, planted};
 
 use super::responder::Callback;
+use crate::core::consensus::election::timeouts::STRETCH_MAX;
 use crate::core::consensus::member::Member;
 
 /// A runtime that can also run openraft: [`env::TokioRuntime`], or a simulated one.
@@ -116,15 +116,15 @@ impl<E> Ord for Types<E> {
     }
 }
 
-/// Timing of the consensus, in milliseconds.
+/// Timing of the consensus, in milliseconds. Slow disks, links and processors stretch it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Interval between a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// Lower bound of the election timeout.
+    /// The shortest time that an election gets. A follower campaigns when its leader's lease and
+    /// such a time have passed.
     pub election_min_ms: u64,
-    /// Upper bound of the election timeout. After a crash a follower may wait twice as long, so
-    /// keep it at or below 500.
+    /// The longest time that an election gets, and the length of a leader's lease.
     pub election_max_ms: u64,
 }
 
@@ -145,13 +145,23 @@ impl Timing {
         Duration::from_millis(2 * self.election_max_ms)
     }
 
-    /// openraft's configuration for this timing.
-    pub(crate) fn raft_config(self) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
-        let mut config = openraft::Config {
+    /// openraft's configuration. Its timers are off, and its own time limits are longer than ours
+    /// can become: see [`crate::core::consensus::election::timer`].
+    pub(crate) fn raft_config(self) -> Result<Arc<openraft::Config>, String> {
+        let Timing { heartbeat_ms, election_min_ms, election_max_ms } = self;
+        if !(1..election_min_ms).contains(&heartbeat_ms) || election_min_ms >= election_max_ms {
+            return Err(format!("these times must rise from one to the next: {self:?}"));
+        }
+        let patience = self.patience().max(Timing::default().patience());
+        let longest_ms = (2 * STRETCH_MAX * patience).as_millis() as u64;
+        let config = openraft::Config {
             cluster_name: "aqueduct".to_string(),
-            heartbeat_interval: self.heartbeat_ms,
-            election_timeout_min: self.election_min_ms,
-            election_timeout_max: self.election_max_ms,
+            enable_heartbeat: false,
+            enable_elect: false,
+            heartbeat_interval: longest_ms,
+            election_timeout_min: 2 * longest_ms,
+            election_timeout_max: 4 * longest_ms,
+            broadcast_submitted_on_append: Some(true),
             install_snapshot_timeout: SNAPSHOT_STEP_MS,
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),
@@ -160,19 +170,12 @@ impl Timing {
             // Both are decided by bytes, in `compaction`.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX >> 1,
-            enable_pre_vote: Some(true),
             // Several tenures in one term would otherwise begin without an election.
             enable_leader_restore: Some(false),
-            // Lets a connected quorum elect although an old leader's heartbeats reach half of it.
-            quorum_loss_probe_interval: Some(4 * self.election_max_ms),
             backoff: "20ms 40ms 80ms ..500ms".to_string(),
             ..openraft::Config::default()
         };
-        if planted(Bug::SilenceWaitedOut) {
-            config.election_timeout_min += self.election_max_ms;
-            config.election_timeout_max += self.election_max_ms;
-        }
-        Ok(Arc::new(config.validate()?))
+        config.validate().map(Arc::new).map_err(|error| error.to_string())
     }
 }
 
@@ -181,9 +184,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_timing_is_accepted() {
+    fn only_times_that_rise_are_accepted() {
         let config = Timing::default().raft_config().unwrap();
-        assert_eq!(config.heartbeat_interval, 80);
         assert_eq!(config.enable_leader_restore, Some(false));
+        for heartbeat_ms in [0, 250] {
+            assert!(Timing { heartbeat_ms, ..Timing::default() }.raft_config().is_err());
+        }
+        assert!(Timing { election_max_ms: 250, ..Timing::default() }.raft_config().is_err());
     }
 }

@@ -18,6 +18,7 @@ use crate::support::planted::{Bug, planted};
 
 use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
 use super::entry::{entry_id, log_id, pack, unpack, unread};
+use super::log_activity::LogActivity;
 
 /// Bytes of entries handed out by one limited read, so that a lagging follower does not pull the
 /// whole log into memory.
@@ -27,12 +28,18 @@ const READ_BYTES_MAX: usize = 4 << 20;
 #[derive(Clone)]
 pub(crate) struct RaftLog<E> {
     log: LogStore,
+    activity: Option<LogActivity>,
     env: E,
 }
 
 impl<E: RaftRuntime> RaftLog<E> {
     pub fn new(log: LogStore, env: E) -> RaftLog<E> {
-        RaftLog { log, env }
+        RaftLog { log, activity: None, env }
+    }
+
+    /// Reports its writes to `activity`.
+    pub fn reporting_to(self, activity: LogActivity) -> RaftLog<E> {
+        RaftLog { activity: Some(activity), ..self }
     }
 
     /// Consecutive entries from `start`, at least one unless there is none before `end`.
@@ -186,7 +193,19 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
         let bytes = postcard::to_stdvec(vote).map_err(io::Error::other)?;
-        finished(|done| self.log.save_vote(bytes.into(), done)).await
+        self.activity.iter().for_each(|activity| activity.vote_began(self.env.monotonic()));
+        // A vote that has won differs only by that flag, which is no loss if its slot is damaged.
+        let before = self.log.vote().map(|_| saved_vote(&self.log).leader_id);
+        let has_won = vote.committed && before == Some(vote.leader_id);
+        let (saved, syncs) = if has_won {
+            (finished(|done| self.log.amend_vote(bytes.into(), done)).await, 1)
+        } else {
+            (finished(|done| self.log.save_vote(bytes.into(), done)).await, 2)
+        };
+        self.activity
+            .iter()
+            .for_each(|activity| activity.vote_finished(syncs, self.env.monotonic()));
+        saved
     }
 
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types<E>>) -> io::Result<()>
@@ -194,10 +213,19 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let entries: Vec<Entry> = entries.into_iter().map(pack).collect();
+        let end = entries.last().map(|entry| entry.id.index + 1);
+        let activity = self.activity.clone();
+        let env = self.env.clone();
+        activity.iter().for_each(|activity| activity.began(env.monotonic()));
         let done = move |result: Result<(), StorageError>| {
-            flushed.io_completed(result.map_err(io::Error::other))
+            flushed.io_completed(result.map_err(io::Error::other));
+            activity.iter().for_each(|activity| activity.finished(1, env.monotonic()));
         };
-        self.log.append(entries.into_iter().map(pack).collect(), Box::new(done));
+        self.log.append(entries, Box::new(done));
+        if let Some((activity, end)) = self.activity.as_ref().zip(end) {
+            activity.appended(end);
+        }
         Ok(())
     }
 
@@ -214,6 +242,13 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
         self.log.purge(entry_id(&upto), Box::new(done));
         Ok(())
     }
+}
+
+/// The vote that was last given to the log, synced or not. No higher one has left this node.
+pub(crate) fn saved_vote(log: &LogStore) -> RaftVote {
+    // A vote that does not parse has kept openraft from starting.
+    let saved = log.vote().and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    saved.unwrap_or_else(|| RaftVote::new(0, 0))
 }
 
 fn is_absent(error: &io::Error) -> bool {

@@ -3,6 +3,7 @@
 pub mod config;
 pub mod entry;
 pub mod instance;
+pub mod log_activity;
 pub mod log_store;
 pub mod responder;
 pub mod state_machine;

@@ -108,6 +108,7 @@ function render() {
       ],
     ),
     status.clocks?.warnings.map((warning) => note("warn", errorText(warning))),
+    status.stretched_timing?.map(({ node, message }) => note("warn", `Node ${node}: ${message}.`)),
     card(
       {},
       table({

@@ -1,12 +1,14 @@
 use crate::support::env::TokioRuntime;
-use crate::transport::{Listener, MemListener, MemNet, MemStream, split};
+use crate::transport::{FrameOut, Listener, MemListener, MemNet, MemStream, split};
 use crate::types::{ClusterId, NodeId, limits};
 use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
 use super::super::addresses::Addresses;
 use super::super::dial::PeerIdentity;
 use super::super::parts::Assembler;
+use super::super::rpc::{AppendHead, PartHead};
 use super::*;
+use crate::core::consensus::raft::config::Timing;
 use crate::core::consensus::raft::entry::vote;
 
 const CLUSTER: ClusterId = ClusterId(5);
@@ -28,17 +30,16 @@ async fn peer() -> Peer {
     let target = Member { id: NodeId(2), peer_addr: "peer:1".into(), ..Member::default() };
     let identity =
         PeerIdentity { node: NodeId(1), cluster: CLUSTER, token: "secret".into(), incarnation: 3 };
+    let env = TokioRuntime::new();
     let dialer = Dialer {
         identity,
         addresses: Addresses::default(),
         versions: Default::default(),
+        timeouts: Timeouts::new(Timing::default(), env.clone()),
         net: net.clone(),
     };
     let peer_run = PeerRun::new();
-    let link = || {
-        let (timing, env) = (Timing::default(), TokioRuntime::new());
-        Link::sharing(peer_run.clone(), target.clone(), dialer.clone(), timing, env)
-    };
+    let link = || Link::sharing(peer_run.clone(), target.clone(), dialer.clone(), env.clone());
     Peer { net, listener, version: PROTOCOL_VERSION, link: link(), other: link() }
 }
 
@@ -80,11 +81,16 @@ impl Peer {
     }
 }
 
+/// The id of the next request, passing over the empty parts that measure the link.
 async fn next_request(reader: &mut Reader<MemStream>) -> u64 {
-    let frame = reader.read().await.unwrap().unwrap();
-    let (id, request, bulk) = rpc::decode::<Request>(frame.body).unwrap();
-    assert_eq!((frame.kind, request, &bulk[..]), (REQUEST, Request::Install, &b"bulk"[..]));
-    id
+    loop {
+        let frame = reader.read().await.unwrap().unwrap();
+        let (id, request, bulk) = rpc::decode::<Request>(frame.body).unwrap();
+        if request != Request::Part(PartHead::EMPTY) {
+            assert_eq!((frame.kind, request, &bulk[..]), (REQUEST, Request::Install, &b"bulk"[..]));
+            return id;
+        }
+    }
 }
 
 async fn respond(writer: &mut Writer<MemStream>, id: u64, term: u64) {
@@ -143,6 +149,29 @@ async fn a_silent_connection_is_given_up() {
     let id = next_request(&mut reader).await;
     respond(&mut writer, id, 6).await;
     assert_eq!(term(again.await.unwrap()), 6);
+}
+
+#[tokio::test]
+async fn an_append_outlasts_its_time_limit_only_while_the_peer_answers_on_another_link() {
+    let mut peer = peer().await;
+    let ttl = Duration::from_millis(500);
+    let vote = vote(1, NodeId(1), true);
+    let head = AppendHead { vote, prev: None, commit: None, held: None, entries: Vec::new() };
+    let began = std::time::Instant::now();
+    let append = tokio::spawn(peer.link.call(&Request::Append(head), Vec::new(), ttl));
+    let _unanswered = peer.accept(2).await;
+    let other = peer.other.clone();
+    let ask = || other.call(&Request::Install, vec![Bytes::from_static(b"bulk")], PATIENT);
+    let mut asked = ask();
+    let (mut reader, mut writer) = peer.accept(2).await;
+    while began.elapsed() < 3 * ttl {
+        let id = next_request(&mut reader).await;
+        respond(&mut writer, id, 1).await;
+        asked.await.unwrap();
+        asked = ask();
+    }
+    assert!(!append.is_finished());
+    assert!(matches!(append.await.unwrap(), Err(CallError::Timeout(_))));
 }
 
 #[tokio::test]

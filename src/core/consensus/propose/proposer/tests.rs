@@ -23,6 +23,10 @@ impl EntryWriter for Fake {
         let batch = Batch::decode(entry).unwrap();
         let _ = self.0.send(Written { batch, answer: Box::new(answer) });
     }
+
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Lanes of even channels take turns by weight, those of odd ones one after the other.

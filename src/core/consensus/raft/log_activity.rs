@@ -1,0 +1,90 @@
+//! What the log is doing, as elections and replication need to know it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::core::consensus::election::timeouts::Timeouts;
+use crate::support::env::{Watch, WatchSender, watch};
+
+/// Follows the writes that openraft gives to the log, and times them. Clones share the state.
+#[derive(Clone)]
+pub(crate) struct LogActivity(Arc<Shared>);
+
+struct Shared {
+    timeouts: Timeouts,
+    state: Mutex<State>,
+    end: (WatchSender<u64>, Watch<u64>),
+}
+
+#[derive(Default)]
+struct State {
+    unfinished: usize,
+    /// When the oldest unfinished write began to be worked on.
+    working_since: Duration,
+    is_saving_vote: bool,
+    vote_saved_at: Option<Duration>,
+}
+
+impl LogActivity {
+    pub fn new(timeouts: Timeouts) -> LogActivity {
+        LogActivity(Arc::new(Shared { timeouts, state: Mutex::default(), end: watch(0) }))
+    }
+
+    /// Records that a write was queued.
+    pub fn began(&self, now: Duration) {
+        let mut state = self.0.state.lock();
+        if state.unfinished == 0 {
+            state.working_since = now;
+        }
+        state.unfinished += 1;
+    }
+
+    /// Records that the oldest write has finished, after this many `syncs`.
+    pub fn finished(&self, syncs: u32, now: Duration) {
+        let mut state = self.0.state.lock();
+        let took = now.saturating_sub(state.working_since);
+        state.working_since = now;
+        state.unfinished = state.unfinished.saturating_sub(1);
+        drop(state);
+        self.0.timeouts.synced(took / syncs);
+    }
+
+    /// Records that the saving of a vote has begun.
+    pub fn vote_began(&self, now: Duration) {
+        self.began(now);
+        self.0.state.lock().is_saving_vote = true;
+    }
+
+    /// Records that the vote is saved, after this many `syncs`.
+    pub fn vote_finished(&self, syncs: u32, now: Duration) {
+        self.finished(syncs, now);
+        let mut state = self.0.state.lock();
+        state.is_saving_vote = false;
+        state.vote_saved_at = Some(now);
+    }
+
+    /// When this run of the node last saved a vote. While it is saving one, that is `now`.
+    pub fn voted_at(&self, now: Duration) -> Option<Duration> {
+        let state = self.0.state.lock();
+        if state.is_saving_vote { Some(now) } else { state.vote_saved_at }
+    }
+
+    /// Whether the disk has work and has finished none for so long that it counts as hung.
+    pub fn is_hung(&self, now: Duration) -> bool {
+        let stall_max = self.0.timeouts.current().disk_stall();
+        let state = self.0.state.lock();
+        state.unfinished > 0 && now >= state.working_since + stall_max
+    }
+
+    /// Records that the log now ends before the index `end`.
+    pub fn appended(&self, end: u64) {
+        self.0.end.0.set(end);
+    }
+
+    /// Watches the index after the entry that was appended last.
+    pub fn end(&self) -> Watch<u64> {
+        self.0.end.1.clone()
+    }
+}
