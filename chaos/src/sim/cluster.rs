@@ -16,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::env::{SharedRng, SimEnv};
 use super::net::Fabric;
 use super::node::{self, Process, Started};
+use super::placement::Placement;
 use super::plan::{Founding, Left, Sizes};
 use super::recorder::SimRecorder;
 use super::site::Site;
@@ -37,6 +38,7 @@ struct Inner {
     chance: SharedRng,
     scribe: SimRecorder,
     sizes: Sizes,
+    placement: Placement,
     founders: u64,
     hosts: Mutex<BTreeMap<u64, Host>>,
     /// The committed indexes inspected on any node. Not only the highest: one node may purge an
@@ -95,12 +97,16 @@ impl Cluster {
         chance: SharedRng,
         scribe: SimRecorder,
     ) -> Cluster {
+        let placement = founding.placement;
+        fabric.set_round_trip(Duration::from_millis(placement.round_trip_ms));
+        let pump_us = founding.sizes.pump_us + 1_000 * placement.sync_ms;
         let cluster = Cluster(Arc::new(Inner {
             site,
             fabric,
             chance,
             scribe,
-            sizes: founding.sizes,
+            sizes: Sizes { pump_us, ..founding.sizes },
+            placement,
             founders: founding.nodes,
             hosts: Mutex::default(),
             inspected: Mutex::default(),
@@ -116,6 +122,11 @@ impl Cluster {
 
     pub fn site(&self) -> &Site {
         &self.0.site
+    }
+
+    /// A time `limit` for work that takes this many `commits` in a row, at this cluster's placement.
+    pub fn allow(&self, limit: Duration, commits: u32) -> Duration {
+        limit + self.0.placement.commits(commits)
     }
 
     /// The hosts of the founding members.

@@ -83,6 +83,8 @@ const MUST_HAPPEN: &[&str] = &[
     "fault:full-disk",
     "waited_for_room",
     "fault:clock-jump",
+    "slow_disks",
+    "long_links",
     "bits_flipped",
     "logs_lost",
     "quarantined",

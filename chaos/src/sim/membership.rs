@@ -21,11 +21,11 @@ impl Cluster {
             return false;
         }
         let lead = || self.leader().is_some();
-        if !until(Duration::from_secs(5), lead).await {
+        if !until(self.allow(Duration::from_secs(5), 5), lead).await {
             return false;
         }
         for slot in self.founders().skip(1) {
-            if !self.join(slot, Duration::from_secs(10)).await {
+            if !self.join(slot, self.allow(Duration::from_secs(10), 10)).await {
                 return false;
             }
         }

@@ -28,6 +28,7 @@ mod net;
 mod node;
 mod observer;
 mod pipe;
+mod placement;
 pub mod plan;
 mod plan_file;
 mod probe;

@@ -108,7 +108,7 @@ impl Cluster {
             }
             Step::Transfer => self.transfer().await,
             Step::Grow => {
-                let joined = self.join(self.new_host(), CHANGE_MAX).await;
+                let joined = self.join(self.new_host(), self.allow(CHANGE_MAX, 10)).await;
                 self.note(if joined { "joined" } else { "joins_given_up" }, "");
             }
             Step::Shrink { .. } => self.shrink(&slots).await,
@@ -224,7 +224,7 @@ impl Cluster {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return };
         let moved = tokio::select! { biased;
             moved = leader.transfer(None) => moved.is_ok(),
-            () = SimRuntime::sleep(CHANGE_MAX) => false,
+            () = SimRuntime::sleep(self.allow(CHANGE_MAX, 10)) => false,
         };
         self.note(if moved { "transferred" } else { "transfers_given_up" }, "");
     }
@@ -234,7 +234,7 @@ impl Cluster {
         if self.slots().len() <= VOTERS_MIN {
             return self.note("removals_left_out", "");
         }
-        let left = self.leave(slot, CHANGE_MAX).await;
+        let left = self.leave(slot, self.allow(CHANGE_MAX, 10)).await;
         self.note(if left { "removed" } else { "removals_given_up" }, "");
     }
 }

@@ -50,6 +50,8 @@ pub(super) struct State {
     /// The profile without faults.
     baseline: LinkProfile,
     weather: LinkProfile,
+    /// Added to the delay between two nodes, one way.
+    distance: Duration,
     /// Links that differ from the rest.
     local: BTreeMap<Link, LinkProfile>,
     /// Blocked links, and the number of blocks on each.
@@ -83,6 +85,7 @@ impl Fabric {
             chance,
             baseline: weather,
             weather,
+            distance: Duration::ZERO,
             local: BTreeMap::new(),
             blocked: BTreeMap::new(),
             dark: BTreeSet::new(),
@@ -100,6 +103,12 @@ impl Fabric {
         SimNet { host: host.into(), fabric: self.clone(), aliases: BTreeMap::new() }
     }
 
+    /// The same for a host that runs clients.
+    pub fn client_host(&self, host: String) -> SimNet {
+        self.lock().clients.insert(host.clone());
+        self.host(host)
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock()
     }
@@ -112,6 +121,11 @@ impl Fabric {
     /// Sets the profile of all links that have none of their own.
     pub fn set_profile(&self, weather: LinkProfile) {
         self.lock().weather = weather;
+    }
+
+    /// Adds this round trip to the links between nodes, whatever their profile.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.lock().distance = round_trip / 2;
     }
 
     /// Restores the baseline profile.
@@ -158,7 +172,7 @@ impl Fabric {
         held.for_each(|pipe| pipe.hold_up(until));
     }
 
-    /// Hosts that have dialled somebody and never listened.
+    /// The hosts that run clients.
     pub fn clients(&self) -> BTreeSet<String> {
         self.lock().clients.clone()
     }
@@ -215,7 +229,9 @@ impl State {
     /// When a segment sent now over the link arrives, if the link is open.
     pub fn arrival(&self, link: &Link) -> Duration {
         let weather = self.local.get(link).copied().unwrap_or(self.weather);
-        now() + self.chance.draw(|chance| weather.delay(chance))
+        let has_client = self.clients.contains(&link.0) || self.clients.contains(&link.1);
+        let distance = if has_client { Duration::ZERO } else { self.distance };
+        now() + distance + self.chance.draw(|chance| weather.delay(chance))
     }
 
     /// Forgets streams that nobody holds any more.

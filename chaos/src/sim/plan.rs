@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::filters::add_filters;
 use super::link_profile::LinkProfile;
+use super::placement::{Placement, place};
 use crate::history::Definition;
 use crate::workloads::{
     Behaviour, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span,
@@ -42,6 +43,8 @@ pub struct Founding {
     pub drift_ppm: Vec<i64>,
     /// Of each node's wall clock, in milliseconds.
     pub ahead_ms: Vec<i64>,
+    #[serde(default)]
+    pub placement: Placement,
 }
 
 /// Storage settings, small enough that rotation, snapshots and purging happen within seconds.
@@ -245,13 +248,13 @@ pub fn draw(seed: u64) -> Plan {
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
     };
-    add_filters(Plan {
+    place(add_filters(Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
         load: with_jobs(exclusive(qualified(load(rng), seed), seed), seed),
         steps: steps(rng),
-    })
+    }))
 }
 
 /// A cluster of so many nodes.
@@ -267,6 +270,7 @@ pub fn founding(rng: &mut fastrand::Rng, nodes: u64) -> Founding {
         },
         drift_ppm: (0..nodes).map(|_| rng.i64(-200..=200)).collect(),
         ahead_ms: (0..nodes).map(|_| *pick(rng, &[0, 0, 40, -300, 5_000])).collect(),
+        placement: Placement::default(),
     }
 }
 

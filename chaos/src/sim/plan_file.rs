@@ -22,6 +22,8 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("snapshot_log_bytes", 4_096.0, 1e9),
     ("payload_cache_bytes", 0.0, 1e9),
     ("pump_us", 1.0, 100_000.0),
+    ("round_trip_ms", 0.0, 1_000.0),
+    ("sync_ms", 0.0, 2_000.0),
     ("drift_ppm", -100_000.0, 100_000.0),
     ("ahead_ms", -86_400_000.0, 86_400_000.0),
     ("storm.weather.latency_us", 0.0, 1e6),

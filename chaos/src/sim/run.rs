@@ -35,6 +35,11 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 const LAST_ASK: u64 = 1 << 32;
 /// A healed cluster has a leader, all its members and all their entries after this long.
 const CONVERGE_MAX: Duration = Duration::from_secs(20);
+/// What a slow placement adds to the time limits, in commits: for an election and the catching up
+/// after it, for a consumer's next delivery, and for the draining of a backlog.
+const CONVERGE_COMMITS: u32 = 20;
+const DELIVERY_COMMITS: u32 = 5;
+const DRAIN_COMMITS: u32 = 100;
 
 /// The outcome of a run.
 pub struct RunOutcome {
@@ -73,6 +78,11 @@ pub trait Simulation: Clone + Serialize + DeserializeOwned + Sync {
     /// The same plan with these steps.
     fn with_steps(&self, steps: Vec<Self::Step>) -> Self;
 
+    /// The thresholds of its invariants.
+    fn rules(&self) -> Rules {
+        rules()
+    }
+
     /// Runs the plan to its end.
     fn play(&self, scribe: SimRecorder) -> impl Future<Output = Ended>;
 }
@@ -80,7 +90,7 @@ pub trait Simulation: Clone + Serialize + DeserializeOwned + Sync {
 /// Runs a plan. With a trace, every record is written there.
 pub fn run<P: Simulation>(plan: &P, trace: Option<File>) -> RunOutcome {
     PANICS.set(Some(Vec::new()));
-    let scribe = SimRecorder::new(rules(), trace);
+    let scribe = SimRecorder::new(plan.rules(), trace);
     let played = {
         let scribe = scribe.clone();
         // The executor panics when everything is stuck, or spins.
@@ -141,6 +151,11 @@ impl Simulation for Plan {
         Plan { steps, ..self.clone() }
     }
 
+    fn rules(&self) -> Rules {
+        let stuck_after = rules().stuck_after + self.cluster.placement.commits(DELIVERY_COMMITS);
+        Rules { stuck_after, ..rules() }
+    }
+
     async fn play(&self, scribe: SimRecorder) -> Ended {
         play(self, scribe).await
     }
@@ -152,6 +167,12 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     let cluster = Cluster::new(Site::alone(), &plan.cluster, fabric, chance, scribe.clone());
     let phase = |phase| cluster.record("nemesis", What::Phase { phase });
     phase(Phase::Setup);
+    let placement = plan.cluster.placement;
+    for (path, ms) in [("slow_disks", placement.sync_ms), ("long_links", placement.round_trip_ms)] {
+        if ms > 0 {
+            cluster.note(path, &format!("{ms} ms"));
+        }
+    }
     if !cluster.found().await {
         return Ended::Stuck("the cluster was not founded".into());
     }
@@ -174,7 +195,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
         return if scribe.has_violation() { Ended::Alarmed } else { Ended::Stuck(what) };
     }
     phase(Phase::Heal);
-    if violation_within(&scribe, HEAL_FOR).await {
+    if violation_within(&scribe, cluster.allow(HEAL_FOR, 2 * DELIVERY_COMMITS)).await {
         return Ended::Alarmed;
     }
     phase(Phase::Drain);
@@ -199,7 +220,9 @@ type Loaded = Running<super::net::SimNet, SimEnv>;
 async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::Result<Loaded> {
     let own = cluster.clone();
     let load = workloads::World {
-        net: Arc::new(move |by: &str| own.fabric().host(format!("c-{by}")).aliased(own.aliases())),
+        net: Arc::new(move |by: &str| {
+            own.fabric().client_host(format!("c-{by}")).aliased(own.aliases())
+        }),
         env: SimEnv::new(cluster.chance().clone(), 0, 0),
         servers: cluster.servers(),
         token: String::new(),
@@ -220,13 +243,17 @@ async fn violation_within(scribe: &SimRecorder, time: Duration) -> bool {
     until(time, || scribe.has_violation()).await
 }
 
+fn converge_max(cluster: &Cluster) -> Duration {
+    cluster.allow(CONVERGE_MAX, CONVERGE_COMMITS)
+}
+
 /// Waits until all nodes that are not damaged are there, and one leads.
 pub async fn recover(cluster: &Cluster) -> Result<(), String> {
     let over = || cluster.quarantined().len() + cluster.up() == cluster.slots().len();
-    if !until(CONVERGE_MAX, over).await {
+    if !until(converge_max(cluster), over).await {
         return Err(format!("nodes do not come back: {}", cluster.describe()));
     }
-    if !until(CONVERGE_MAX, || cluster.leader().is_some()).await {
+    if !until(converge_max(cluster), || cluster.leader().is_some()).await {
         return Err(format!("no leader after healing: {}", cluster.describe()));
     }
     Ok(())
@@ -241,23 +268,24 @@ async fn heal(cluster: &Cluster, reads_damage: bool) -> Result<(), String> {
     } else {
         cluster.rot();
     }
-    if !cluster.wait_for_repairs(CONVERGE_MAX).await {
+    if !cluster.wait_for_repairs(converge_max(cluster)).await {
         return Err(format!("a damaged node does not mend itself: {}", cluster.describe()));
     }
-    if !cluster.replace_damaged(CONVERGE_MAX).await {
+    if !cluster.replace_damaged(converge_max(cluster)).await {
         return Err(format!("a damaged node cannot be replaced: {}", cluster.describe()));
     }
     Ok(())
 }
 
 async fn settle(cluster: &Cluster, running: &mut Loaded) -> Result<(), String> {
-    if !running.quiet(DRAIN_MAX).await {
+    let drain_max = cluster.allow(DRAIN_MAX, DRAIN_COMMITS);
+    if !running.quiet(drain_max).await {
         return Err("suppliers do not end".into());
     }
-    if !running.drain(DRAIN_MAX, cluster).await {
+    if !running.drain(drain_max, cluster).await {
         return Err(format!("events stay pending: {}", cluster.describe()));
     }
-    if !until(CONVERGE_MAX, || cluster.agrees()).await {
+    if !until(converge_max(cluster), || cluster.agrees()).await {
         return Err(format!("members do not agree: {}", cluster.describe()));
     }
     Ok(())

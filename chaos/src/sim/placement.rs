@@ -1,0 +1,54 @@
+//! Slow disks and long links that last for a whole run, from the founding of its cluster on.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::plan::{Plan, pick};
+
+/// One seed in this many has slow disks, long links or both.
+const ONE_IN: u8 = 5;
+/// The suppliers' rates are divided by one more for each this much of a commit.
+const RATE_STEP: Duration = Duration::from_millis(50);
+
+/// The delays that all nodes of a cluster have. Its clients are near every node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Placement {
+    /// Added to the round trip between nodes.
+    pub round_trip_ms: u64,
+    /// Added to each round of a log's writer.
+    pub sync_ms: u64,
+}
+
+impl Placement {
+    /// What the delays add to `count` commits in a row. A time limit grows by that.
+    pub fn commits(self, count: u32) -> Duration {
+        count * Duration::from_millis(self.round_trip_ms + self.sync_ms)
+    }
+}
+
+/// Gives some seeds a placement, and a load that it can carry. Uses separate random numbers, so the
+/// rest of the plan is unaffected.
+pub fn place(mut plan: Plan) -> Plan {
+    let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0x51_0d_15_c5);
+    if rng.u8(..ONE_IN) > 0 {
+        return plan;
+    }
+    let round_trip_ms = *pick(rng, &[10, 70, 150, 300]);
+    let sync_ms = *pick(rng, &[50, 150, 400, 1_000]);
+    let placement = *pick(
+        rng,
+        &[
+            Placement { round_trip_ms, sync_ms: 0 },
+            Placement { round_trip_ms: 0, sync_ms },
+            Placement { round_trip_ms, sync_ms },
+        ],
+    );
+    let divisor = 1 + placement.commits(1).div_duration_f64(RATE_STEP) as u64;
+    for supplier in &mut plan.load.suppliers {
+        supplier.rate = supplier.rate.div_ceil(divisor);
+    }
+    plan.cluster.placement = placement;
+    plan
+}
