@@ -13,7 +13,7 @@ use crate::types::limits;
 /// Below this range ordinary scheduling delays cause elections. Above it, a silent leader would stop
 /// the cluster for minutes.
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
-    Duration::from_millis(50)..=Duration::from_secs(60);
+    Duration::from_millis(150)..=Duration::from_secs(60);
 /// The lowest rate of a transfer or of the scrub, at which a gigabyte takes over four hours.
 const RATE_MIN: ByteSize = ByteSize(64 << 10);
 
@@ -34,7 +34,7 @@ pub struct ConsensusSettings {
 impl Default for ConsensusSettings {
     fn default() -> ConsensusSettings {
         ConsensusSettings {
-            election_timeout: Duration::from_millis(Timing::default().election_min_ms),
+            election_timeout: Duration::from_millis(3 * Timing::default().election_min_ms),
             snapshot_bytes_per_s: ByteSize(limits::SNAPSHOT_BYTES_PER_S),
             scrub_bytes_per_s: ByteSize(limits::SCRUB_BYTES_PER_S),
         }
@@ -42,14 +42,11 @@ impl Default for ConsensusSettings {
 }
 
 impl ConsensusSettings {
-    /// The times that follow from `election_timeout`.
+    /// The times that follow from `election_timeout`. It is a lease and the shortest election.
     pub(crate) fn timing(&self) -> Timing {
         let millis = self.election_timeout.min(*ELECTION_TIMEOUTS.end()).as_millis() as u64;
-        Timing {
-            heartbeat_ms: millis * 8 / 25,
-            election_min_ms: millis,
-            election_max_ms: millis * 2,
-        }
+        let third = millis.div_ceil(3);
+        Timing { heartbeat_ms: third * 8 / 25, election_min_ms: third, election_max_ms: third * 2 }
     }
 
     pub(super) fn check(&self, findings: &mut Findings) {
@@ -113,7 +110,7 @@ mod tests {
     #[test]
     fn the_timing_follows_from_the_election_timeout() {
         assert_eq!(ConsensusSettings::default().timing(), Timing::default());
-        let slow = Timing { heartbeat_ms: 480, election_min_ms: 1500, election_max_ms: 3000 };
+        let slow = Timing { heartbeat_ms: 160, election_min_ms: 500, election_max_ms: 1000 };
         for value in ["1500", "\"1500\"", "\"1.5s\"", "\"1s 500ms\""] {
             let settings = load(&format!("election_timeout = {value}")).unwrap();
             assert_eq!(settings.consensus.timing(), slow, "{value}");
@@ -132,10 +129,10 @@ mod tests {
     #[test]
     fn values_out_of_range_are_errors() {
         for (key, value, wanted) in [
-            ("election_timeout", "49ms", Some("must lie between 50ms and 1m, and is 49ms")),
-            ("election_timeout", "50ms", None),
+            ("election_timeout", "149ms", Some("must lie between 150ms and 1m, and is 149ms")),
+            ("election_timeout", "150ms", None),
             ("election_timeout", "60s", None),
-            ("election_timeout", "2h", Some("must lie between 50ms and 1m, and is 2h")),
+            ("election_timeout", "2h", Some("must lie between 150ms and 1m, and is 2h")),
             ("snapshot_bytes_per_s", "0", Some("0B is too little: 64KiB at least")),
             ("snapshot_bytes_per_s", "1GiB", None),
             ("scrub_bytes_per_s", "32", Some("32B is too little: 64KiB at least")),
