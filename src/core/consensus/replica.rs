@@ -372,8 +372,12 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Like [`Replica::propose`], with a callback that must be quick and may run before this
-    /// returns.
+    /// returns. A command that a member cannot read is rejected, and does not enter the log.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
+        let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
+        if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
+            return done(Ok(Reply::Rejected(rejection)));
+        }
         let mut needs_space = matches!(command, Command::Publish(_));
         if planted(Bug::GateShutsAll) {
             needs_space = true;
@@ -428,7 +432,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
-    /// protocol version `since`.
+    /// protocol version `since`. [`Replica::submit`] does this for commands.
     pub(crate) fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
         let membership = self.membership();
         let members = membership.nodes().map(|(id, _)| NodeId(*id));

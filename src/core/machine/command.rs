@@ -396,7 +396,8 @@ impl Command {
         }
     }
 
-    /// The protocol version that a node must speak to read it; 0 if version 12 will do.
+    /// The protocol version that a node must speak to read it; 0 if every release can. The match has no
+    /// wildcard arm, so that a new command cannot count as an old one.
     pub(crate) fn since(&self) -> u16 {
         match self {
             Command::CreateChannel { qos, .. } => qos.since(),
@@ -409,7 +410,12 @@ impl Command {
             Command::ChangeQos { settings, .. } => {
                 settings.iter().map(|(key, _)| key.since()).fold(13, u16::max)
             }
-            Command::CreateWebhookProxy { qos, .. } => qos.since().max(13),
+            Command::CreateWebhookProxy { qos, types, .. } => {
+                qos.since().max(types.since()).max(13)
+            }
+            Command::SetDeadLetterChannel { settings, .. } => {
+                settings.iter().map(|(key, _)| key.since()).fold(14, u16::max)
+            }
             Command::SetFilter { .. }
             | Command::SettleFiltered(_)
             | Command::Purge { .. }
@@ -433,11 +439,40 @@ impl Command {
             | Command::RecordLearnedServers { .. }
             | Command::SettleUnwanted(_)
             | Command::BeginProtocol14
-            | Command::SetDeadLetterChannel { .. }
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => 14,
-            _ => 0,
+            Command::BeginTenure { .. }
+            | Command::DeleteChannel { .. }
+            | Command::DeleteProxy { .. }
+            | Command::DeleteAdmin { .. }
+            | Command::SetQos { .. }
+            | Command::Suspend { .. }
+            | Command::OpenLane { .. }
+            | Command::ExpireLanes { .. }
+            | Command::Publish(_)
+            | Command::SkipSequences { .. }
+            | Command::Settle(_)
+            | Command::CountAttempts { .. }
+            | Command::Checkpoint
+            | Command::ReplayLetters { .. }
+            | Command::DropLetters { .. }
+            | Command::TrimHistory { .. }
+            | Command::Hold { .. }
+            | Command::Subscribe { .. }
+            | Command::MarkActive { .. }
+            | Command::ExpireProxies { .. }
+            | Command::AddCluster(_)
+            | Command::RemoveCluster { .. }
+            | Command::BindCluster { .. }
+            | Command::DeleteBridge { .. }
+            | Command::PauseBridge { .. }
+            | Command::BindBridge { .. }
+            | Command::SeeCluster { .. }
+            | Command::PermitCluster { .. }
+            | Command::Delay { .. }
+            | Command::OpenSeatedLane { .. }
+            | Command::MoorImport { .. } => 0,
         }
     }
 }

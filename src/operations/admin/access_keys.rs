@@ -17,7 +17,6 @@ impl<N: Net> AdminContext<N> {
         let (id, created) = (key.access_key_id.clone(), self.replica().now());
         let (token, _) = TokenDigest::of_new_user(random_bytes()?);
         let command = Command::AddAccessKey(Box::new(KeyRecord { user, key, token, created }));
-        self.replica().check_version(command.since(), "access keys")?;
         self.propose(command).await?;
         self.access_key(&id).map_err(after_change)
     }

@@ -16,11 +16,11 @@ use crate::transport::Net;
 use crate::types::{
     BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, Name, Rejection, Timestamp,
 };
+use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{
     BridgeChange, BridgeLag, BridgeList, BridgeRemoved, BridgeReport, ClusterNode, ClusterReport,
     LegReport,
 };
-use crate::wire::{FILTERS_SINCE, ROUTES_SINCE};
 
 /// The first protocol version whose nodes dial addresses such as `tls://` and `quic://`.
 const SCHEMES_SINCE: u16 = 13;
@@ -41,9 +41,6 @@ impl<N: Net> AdminContext<N> {
             ));
         }
         spec.legs.iter().try_for_each(|leg| self.check_filter_of(&leg.types))?;
-        if spec.legs.iter().any(|leg| spec.qos.since().max(leg.types.since()) > 0) {
-            self.replica().check_version(FILTERS_SINCE, "filters")?;
-        }
         // An older leader would take the scheme for a part of the host's name.
         if spec.servers.iter().any(|server| server.contains("://")) {
             self.replica().check_version(SCHEMES_SINCE, "bridge addresses with a scheme")?;

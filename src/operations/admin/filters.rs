@@ -6,7 +6,6 @@ use super::rejections::find_proxy;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
 use crate::transport::Net;
 use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
-use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
     AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter, Target,
 };
@@ -23,7 +22,6 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<FilterChanged, Rejection> {
         let subscription = Subscription::default().with_filter(expression);
         self.check_filter_of(&subscription)?;
-        self.replica().check_version(FILTERS_SINCE, "filters")?;
         let of = self.machine_target(target)?;
         let old = self.replica().read(|machine| {
             let found = ResolvedTarget::new(machine, target)?;

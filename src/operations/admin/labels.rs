@@ -32,9 +32,7 @@ impl<N: Net> AdminContext<N> {
         }
         let channel =
             self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
-        let command = Command::ChangeLabels { channel, changes };
-        self.replica().check_version(command.since(), "labels")?;
-        self.propose(command).await?;
+        self.propose(Command::ChangeLabels { channel, changes }).await?;
         self.labels(name).map_err(after_change)
     }
 }

@@ -22,6 +22,7 @@ impl<N: Net> AdminContext<N> {
         cursor: Option<PurgeCursor>,
     ) -> Result<Purged, Rejection> {
         let criteria = Criteria::of_filter(filter)?;
+        // Before the scan, which can take long and may find nothing to propose.
         self.replica().check_version(FILTERS_SINCE, "purges")?;
         // A page that purges nothing proposes nothing, and would not notice a newer leader.
         self.linearize().await?;
@@ -76,7 +77,6 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         start: Start,
     ) -> Result<ProxyMoved, Rejection> {
-        self.replica().check_version(FILTERS_SINCE, "seeks")?;
         let now = self.replica().now();
         let (before, warning) = self.read_proxy(channel, name, |machine, channel, proxy| {
             start.check(channel.name(), channel.next_seq(), now)?;

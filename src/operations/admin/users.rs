@@ -4,7 +4,6 @@ use super::context::AdminContext;
 use crate::core::machine::{Command, RightsChange, unknown_user};
 use crate::transport::Net;
 use crate::types::{Name, Rejection, Rights, TokenDigest};
-use crate::wire::USERS_SINCE;
 use crate::wire::admin::{UserChange, UserList, UserReport};
 
 impl<N: Net> AdminContext<N> {
@@ -71,7 +70,6 @@ impl<N: Net> AdminContext<N> {
     }
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
-        self.replica().check_version(USERS_SINCE, "users")?;
         self.propose(command).await?;
         // A webhook runs only while its owner may consume.
         self.webhook_handle().notify_changed();

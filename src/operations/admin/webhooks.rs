@@ -10,7 +10,6 @@ use crate::core::access::Principal;
 use crate::core::machine::{Command, Machine, Proxy, WebhookUpdate, no_webhook};
 use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl};
-use crate::wire::WEBHOOKS_SINCE;
 use crate::wire::admin::{
     ProxySpec, WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport,
     WebhookSpec,
@@ -134,9 +133,8 @@ impl<N: Net> AdminContext<N> {
         self.webhook_handle().last_failure_of(first_id, seq).map(answer)
     }
 
-    /// Checks that every member can store a webhook, and that this node would call `url`.
+    /// Checks that this node would call `url`.
     async fn check_webhook(&self, url: Option<&WebhookUrl>) -> Result<(), Rejection> {
-        self.replica().check_version(WEBHOOKS_SINCE, "webhooks")?;
         let Some(url) = url else { return Ok(()) };
         self.webhook_handle().check(url).await
     }

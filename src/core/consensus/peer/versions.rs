@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::core::machine::Command;
 use crate::types::{Code, NodeId, Rejection};
 use crate::wire::PROTOCOL_VERSION;
 
@@ -64,6 +65,63 @@ impl Versions {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a command that this node, `me`, or a member cannot read. Every command passes here, so
+    /// `members` is called only if the command is newer than some peer.
+    ///
+    /// Members never contacted are ignored: one that is down must not stop an operator's change. So
+    /// for a command that nobody asked for, a leader first asks `Replica::may_log_version_14`.
+    pub fn check_command(
+        &self,
+        command: &Command,
+        me: NodeId,
+        members: impl FnOnce() -> Vec<NodeId>,
+    ) -> Result<(), Rejection> {
+        let since = command.since();
+        if since == 0 || serves_existing_state(command) || self.all_peers_speak(since) {
+            return Ok(());
+        }
+        self.check((me, members().into_iter()), since, feature(command))
+    }
+
+    fn all_peers_speak(&self, version: u16) -> bool {
+        self.own >= version && self.peers.lock().values().all(|newest| *newest >= version)
+    }
+}
+
+/// Whether the command is proposed only for something that an earlier command of its version made. A
+/// member that was rolled back too late has stopped at that one. Refusing these would not help it, and
+/// would stop users' publishes, filters and revocations.
+fn serves_existing_state(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::SettleFiltered(_)
+            | Command::OpenOwnedLane { .. }
+            | Command::RemoveWebhook { .. }
+            | Command::SilenceHosts { .. }
+            | Command::ExpireHosts { .. }
+            | Command::RemoveAccessKey { .. }
+            // Before the first one, which creates `@system`, the leader asks every member.
+            | Command::Announce(_)
+    )
+}
+
+/// What a refusal calls the command.
+fn feature(command: &Command) -> &'static str {
+    match command {
+        Command::SetFilter { .. } => "filters",
+        Command::Seek { .. } => "seeks",
+        Command::AddUser { .. }
+        | Command::ChangeUser { .. }
+        | Command::ChangeUserWithHosts { .. }
+        | Command::RotateUser { .. }
+        | Command::RemoveUser { .. } => "users",
+        Command::CreateWebhookProxy { .. } | Command::SetWebhook { .. } => "webhooks",
+        Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
+        Command::ChangeLabels { .. } => "labels",
+        Command::AddAccessKey(_) => "access keys",
+        _ => "this operation",
     }
 }
 

@@ -7,3 +7,4 @@ pub mod rig;
 mod slow_disks;
 mod snapshots;
 mod suite;
+mod versions;
