@@ -33,6 +33,15 @@ pub mod intake {
     pub use crate::core::intake::SourceId;
 }
 
+pub mod local {
+    use crate::cli::local::LocalCluster;
+
+    /// Sets the number of worker threads of the nodes that are added from now on.
+    pub fn set_worker_threads(cluster: &mut LocalCluster, count: usize) {
+        cluster.program.worker_threads = Some(count);
+    }
+}
+
 pub mod machine {
     pub use crate::core::machine::{
         Batch, Bridge, Channel, Command, Machine, Proxy, Reply, Target,

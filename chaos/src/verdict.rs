@@ -67,6 +67,8 @@ pub struct Verdict {
     pub scenario: String,
     pub seed: u64,
     pub nodes: usize,
+    /// The worker threads of each node. A history of release 0.2.0 does not say.
+    pub worker_threads: Option<u64>,
     /// How long the faults were to go on.
     pub seconds: u64,
     pub verdict: RunResult,
@@ -104,6 +106,17 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// The nodes, their threads, the duration and the seed, in words.
+    pub fn setup(&self) -> String {
+        let Verdict { nodes, seconds, seed, .. } = self;
+        let threads = match self.worker_threads {
+            None => String::new(),
+            Some(1) => " with 1 worker thread each".into(),
+            Some(count) => format!(" with {count} worker threads each"),
+        };
+        format!("{nodes} nodes{threads}, {seconds} s, seed {seed}")
+    }
+
     /// The reasons why the run is inconclusive. Missed coverage is not listed for an aborted run.
     pub fn doubts(&self) -> Vec<String> {
         let mut doubts: Vec<String> = self.error.clone().into_iter().collect();

@@ -45,6 +45,7 @@ async fn leaders_die_and_nothing_acknowledged_is_lost() {
     assert_eq!(verdict.lost, 0);
     assert!(verdict.acked > 200, "{verdict:#?}");
     assert!(verdict.coverage["fault:kill(leader)"] >= 2, "{verdict:#?}");
+    assert_eq!(verdict.worker_threads, Some(8));
     assert!(!verdict.failover_ms.is_empty(), "{verdict:#?}");
 
     // The history alone is enough for the same verdict, and a lost event would be seen.

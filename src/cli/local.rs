@@ -58,9 +58,17 @@ fn pinned(addresses: &Optional, arguments: &[String]) -> Vec<String> {
     arguments
 }
 
+/// The program that the nodes run.
+#[derive(Clone)]
+pub(crate) struct Program {
+    binary: PathBuf,
+    /// `None` leaves the number to the environment and the machine.
+    pub worker_threads: Option<usize>,
+}
+
 /// One node of a local cluster. Killed when dropped.
 pub struct LocalNode {
-    binary: PathBuf,
+    program: Program,
     pub data_dir: PathBuf,
     /// The node's latest ready line.
     pub ready: Ready,
@@ -76,7 +84,7 @@ pub struct LocalNode {
 pub struct LocalCluster {
     pub dir: PathBuf,
     pub nodes: Vec<LocalNode>,
-    binary: PathBuf,
+    pub(crate) program: Program,
     extra: Vec<String>,
     remove: bool,
 }
@@ -101,7 +109,7 @@ impl LocalCluster {
         let mut cluster = LocalCluster {
             dir: dir.to_path_buf(),
             nodes: Vec::new(),
-            binary: binary.to_path_buf(),
+            program: Program { binary: binary.to_path_buf(), worker_threads: None },
             extra: extra.iter().map(|s| s.to_string()).collect(),
             remove: true,
         };
@@ -155,9 +163,9 @@ impl LocalCluster {
         }
         let (addresses, reservations) = reserve_ports().context("reserve ports on 127.0.0.1")?;
         let (child, ready, adapters) =
-            launch(&self.binary, &data_dir, &addresses, &arguments).await?;
+            launch(&self.program, &data_dir, &addresses, &arguments).await?;
         let node = LocalNode {
-            binary: self.binary.clone(),
+            program: self.program.clone(),
             data_dir,
             ready,
             adapters,
@@ -271,7 +279,7 @@ impl LocalNode {
             .map(String::clone);
         let arguments = pinned(&self.adapters, &self.extra);
         let (child, ready, adapters) =
-            launch(&self.binary, &self.data_dir, &addresses, &arguments).await?;
+            launch(&self.program, &self.data_dir, &addresses, &arguments).await?;
         (self.child, self.ready, self.adapters) = (Some(child), ready, adapters);
         Ok(())
     }
@@ -303,7 +311,7 @@ fn is_disk_full_line(line: &str) -> bool {
 
 /// Starts a node process and waits for its ready line. Its log goes to `DATA_DIR.log`.
 async fn launch(
-    binary: &Path,
+    Program { binary, worker_threads }: &Program,
     data_dir: &Path,
     addresses: &[String; 4],
     arguments: &[String],
@@ -316,6 +324,7 @@ async fn launch(
         .open(&log_path)
         .with_context(|| format!("open {}", log_path.display()))?;
     let mut command = Command::new(binary);
+    command.envs(worker_threads.map(|count| ("TOKIO_WORKER_THREADS", count.to_string())));
     // The environment may hold settings that are meant for another node.
     for foreign in config::variables().iter().filter(|name| *name != LOG_FILTER) {
         command.env_remove(foreign);

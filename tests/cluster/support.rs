@@ -5,6 +5,7 @@ use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use aqueduct::cli::local::LocalCluster;
+use aqueduct::unstable::local::set_worker_threads;
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -24,6 +25,12 @@ pub const CLUSTER_TOKEN: &str = "the-cluster-token-of-the-tests";
 /// The program under test.
 pub fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_aqueduct"))
+}
+
+/// The worker threads of a node: `TOKIO_WORKER_THREADS`, or as many as it has on eight processors. On
+/// a small machine it would have one, and no two of its tasks would ever run at once.
+pub fn worker_threads() -> usize {
+    std::env::var("TOKIO_WORKER_THREADS").map_or(4, |count| count.parse().expect("a number"))
 }
 
 /// A program running in the background; killed when dropped.
@@ -317,8 +324,12 @@ async fn start_in(
     extra: &[&str],
     slot: Option<SemaphorePermit<'static>>,
 ) -> Cluster {
-    let local = LocalCluster::start(binary(), &dir.path().join("cluster"), nodes, extra)
+    let mut local = LocalCluster::start(binary(), &dir.path().join("cluster"), 0, extra)
         .await
-        .expect("start the cluster");
+        .expect("make an empty cluster");
+    set_worker_threads(&mut local, worker_threads());
+    for _ in 0..nodes {
+        local.grow().await.expect("start the cluster");
+    }
     Cluster { local, environment: Vec::new(), dir, _slot: slot }
 }

@@ -25,7 +25,8 @@ pub struct CommonArgs {
     /// once; setup, healing and draining take extra time
     #[arg(long, value_name = "S")]
     pub seconds: Option<u64>,
-    /// Seed for the targets and timing of faults [default: different for each run]
+    /// Seed for the targets and timing of faults, and for the nodes' worker threads
+    /// [default: different for each run]
     #[arg(long, value_name = "SEED")]
     pub seed: Option<u64>,
     /// The aqueduct binary to test

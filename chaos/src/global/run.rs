@@ -15,7 +15,7 @@ use super::traffic::{Pace, Published, Reader, supply};
 use super::world::{CHANNEL, NAMES, READER, World};
 use super::{GlobalFault, NODES, Scenario};
 use crate::scenarios::{Interruption, Options};
-use crate::testbed::{Testbed, binary};
+use crate::testbed::{Testbed, binary, worker_threads};
 use crate::verdict::{Coverage, RunResult, Verdict, word};
 
 /// Pause between faults.
@@ -49,6 +49,7 @@ pub async fn run(
         scenario: scenario.name.into(),
         seed: options.seed,
         nodes: options.nodes.unwrap_or(NODES),
+        worker_threads: Some(worker_threads(options.seed)),
         seconds,
         verdict: RunResult::Unknown,
         acked: 0,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use crate::testbed::network::Gateway;
-use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions};
+use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions, worker_threads};
 
 /// The channel's name in every cluster.
 pub const CHANNEL: &str = "news";
@@ -37,6 +37,7 @@ impl World {
                 network: NetworkKind::Namespaces,
                 disks: DiskKind::Plain,
                 seed: seed.wrapping_add(u64::from(site)),
+                worker_threads: worker_threads(seed),
                 ..TestbedOptions::new(nodes, out.join(name), binary)
             };
             let testbed =

@@ -35,12 +35,13 @@ fn put(page: &mut String, text: std::fmt::Arguments<'_>) {
 }
 
 fn head(page: &mut String, run: &Verdict, gathered: &Gathered) {
-    let Verdict { verdict: word, nodes, seconds, seed, .. } = run;
+    let word = run.verdict;
+    let setup = run.setup();
     put(
         page,
         format_args!(
-            "<header><p class=\"verdict {word}\">{word}</p><div><h1>{}</h1><p class=\"quiet\">{nodes} \
-             nodes, {seconds} s, seed {seed}</p></div></header>",
+            "<header><p class=\"verdict {word}\">{word}</p><div><h1>{}</h1><p class=\"quiet\">\
+             {setup}</p></div></header>",
             escape(&run.scenario)
         ),
     );

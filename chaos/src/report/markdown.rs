@@ -29,8 +29,7 @@ fn cell(text: &str) -> String {
 /// The whole text. Writing to a string does not fail.
 pub fn render(run: &Verdict, gathered: &Gathered) -> String {
     let mut text = format!("# {}: {}\n\n", run.scenario, run.verdict);
-    let Verdict { nodes, seconds, seed, .. } = run;
-    let _ = writeln!(text, "{nodes} nodes, {seconds} s, seed {seed}.\n");
+    let _ = writeln!(text, "{}.\n", run.setup());
     for doubt in run.doubts() {
         let _ = writeln!(text, "In doubt: {doubt}\n");
     }

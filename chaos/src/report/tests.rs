@@ -193,6 +193,7 @@ fn summary(verdict: RunResult) -> Judged {
         nothing_to_judge: vec!["stored-whole".into()],
         seconds: 120,
         nodes: 3,
+        worker_threads: Some(8),
     }
 }
 
@@ -232,6 +233,7 @@ fn a_report_says_what_happened() {
     for text in [
         "# everything-at-once",
         ": fail",
+        "3 nodes with 8 worker threads each, 120 s, seed 42.",
         "| lost | 1 |",
         "3 kills: median",
         "drawn \\| from",

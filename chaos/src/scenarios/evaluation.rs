@@ -14,6 +14,7 @@ pub mod note {
     /// Count: the seed.
     pub const SEED: &str = "seed";
     pub const NODES: &str = "nodes";
+    pub const WORKER_THREADS: &str = "worker_threads";
     pub const SECONDS: &str = "seconds";
     /// Text: something the run could not do.
     pub const LEFT_OUT: &str = "left_out";
@@ -120,7 +121,7 @@ impl Evaluation {
         self.failovers.observe(record);
         match &record.what {
             What::Note { key, count, text } => match key.as_str() {
-                note::SEED | note::NODES | note::SECONDS => {
+                note::SEED | note::NODES | note::WORKER_THREADS | note::SECONDS => {
                     self.figures.insert(key.clone(), *count);
                 }
                 note::LEFT_OUT => self.left_out.push(text.clone()),
@@ -208,6 +209,7 @@ impl Evaluation {
             scenario: name.into(),
             seed,
             nodes: nodes as usize,
+            worker_threads: self.figures.get(note::WORKER_THREADS).copied(),
             seconds,
             verdict: word,
             acked,

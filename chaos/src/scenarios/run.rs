@@ -236,6 +236,7 @@ impl Run<'_> {
         self.note(note::SCENARIO, 1, self.scenario.name);
         self.note(note::SEED, self.seed, "");
         self.note(note::NODES, self.nodes as u64, "");
+        self.note(note::WORKER_THREADS, testbed::worker_threads(self.seed), "");
         self.note(note::SECONDS, self.seconds, "");
     }
 
@@ -308,6 +309,7 @@ impl Run<'_> {
             tls: needs.tls,
             orchestrated: needs.orchestrated,
             seed: self.seed,
+            worker_threads: testbed::worker_threads(self.seed),
             next_binary: self.next_binary.clone(),
             ..TestbedOptions::new(self.nodes, dir, binary)
         };

@@ -35,7 +35,7 @@ pub use cleanup::sweep;
 pub use delays::Delays;
 pub use disk::Disk;
 pub use network::{Host, Links, Network, Shape};
-pub use options::{DiskKind, NetworkKind, TestbedOptions};
+pub use options::{DiskKind, NetworkKind, TestbedOptions, worker_threads};
 pub use registry::{Admin, NodeInfo, NodeRegistry, State};
 pub use shim::{ShimControl, ShimCounts};
 pub use sockets::Socket;

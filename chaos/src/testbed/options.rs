@@ -64,6 +64,14 @@ pub struct TestbedOptions {
     pub orchestrated: bool,
     /// The seed for packet loss, jitter and duplication.
     pub seed: u64,
+    /// The worker threads of each node.
+    pub worker_threads: u64,
+}
+
+/// The worker threads that nodes have in a run of this seed. Left to itself, a node has one for two
+/// processors, so a small machine would never run two of its tasks at once.
+pub fn worker_threads(seed: u64) -> u64 {
+    [8, 2, 1][(seed % 3) as usize]
 }
 
 impl TestbedOptions {
@@ -89,6 +97,7 @@ impl TestbedOptions {
             shim: false,
             orchestrated: false,
             seed: 1,
+            worker_threads: 2,
         }
     }
 }

@@ -404,6 +404,7 @@ impl Testbed {
         command.arg("node").arg("--config").arg(config);
         command.args(slot.entry.iter().filter(|word| !word.is_empty()));
         command.args(&self.options.node_flags);
+        command.env("TOKIO_WORKER_THREADS", self.options.worker_threads.to_string());
         command.envs(self.options.node_env.iter().map(|(name, value)| (name, value)));
         if let (Some(shim), Some(library)) = (&slot.shim, &self.library) {
             command.envs(shim.environment(library, &slot.disk.data_dir()));

@@ -10,7 +10,7 @@ use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 use tokio::sync::SemaphorePermit;
 
-use crate::support::{SOON, binary, both, command, json_lines, slot};
+use crate::support::{SOON, binary, both, command, json_lines, slot, worker_threads};
 
 /// A machine with four reserved ports and a volume.
 pub struct Host {
@@ -61,6 +61,7 @@ impl Host {
         let log = std::fs::File::create(self.dir.path().join("log")).expect("make a log");
         let mut node = Command::new(binary());
         node.arg("node").arg("--data-dir").arg(self.volume()).env("AQUEDUCT_BALLAST", "0");
+        node.env("TOKIO_WORKER_THREADS", worker_threads().to_string());
         for (port, key) in ["LISTEN", "PEER", "ADMIN", "HTTP"].iter().enumerate() {
             node.env(format!("AQUEDUCT_{key}"), self.address(port));
         }
