@@ -1,5 +1,6 @@
-//! The two promises of releases 11c9717 and 92f3b9c7: programs written against them keep working, and
-//! what they stored keeps opening. `scripts/exports` checks `exports.txt`.
+//! The two promises of releases 11c9717, 92f3b9c7 and 37c257e8: programs written against them keep
+//! working, and what they stored keeps opening. `scripts/exports` checks `exports.txt`, and
+//! `tests/cluster/real_clients/sdk.rs` the programs in `sdk`.
 //!
 //! These files stand for programs and data that are out of our hands. When one of them fails, mend the
 //! product (keep the old name as an alias) and leave the file as it is.

@@ -1,11 +1,12 @@
-//! One node of the build under test, started and asked only through the released command line.
+//! One node of the build under test, started and asked only through the released command line and SQS.
 
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 /// A deadline, not an expectation.
@@ -15,6 +16,8 @@ pub const SOON: Duration = Duration::from_secs(60);
 pub struct Node {
     /// Its client address.
     pub addr: String,
+    /// Its HTTP address.
+    pub http: String,
     _process: Child,
 }
 
@@ -47,6 +50,23 @@ impl Node {
         let line = tokio::time::timeout(SOON, lines.next_line()).await.unwrap().unwrap();
         let ready: Value = serde_json::from_str(&line.expect("the node has ended")).unwrap();
         assert_eq!(ready["event"], "ready", "{ready}");
-        Node { addr: ready["client_addr"].as_str().unwrap().into(), _process: process }
+        let address = |key: &str| ready[key].as_str().unwrap().to_string();
+        Node { addr: address("client_addr"), http: address("http_addr"), _process: process }
+    }
+
+    /// Sends a request of Amazon SQS that must succeed, and returns its answer.
+    pub async fn sqs(&self, action: &str, json: &str) -> Value {
+        let request = format!(
+            "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+             Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}\r\n\
+             Content-Length: {}\r\n\r\n{json}",
+            json.len()
+        );
+        let mut stream = TcpStream::connect(&self.http).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        tokio::time::timeout(SOON, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{action} {json}: {answer}");
+        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
     }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
 
-const RELEASES: [&str; 2] = ["11c9717", "92f3b9c7"];
+const RELEASES: [&str; 3] = ["11c9717", "92f3b9c7", "37c257e8"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
@@ -20,6 +20,7 @@ const NOT_STORED: &[&str] = &[
     "applied",
     "tenure",
     "token",
+    "ReceiptHandle",
     "age_ms",
     "idle_ms",
     "lag_s",
@@ -72,18 +73,28 @@ enum ProxyIds {
 async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
     let node = Node::start(data_dir, &[]).await;
     let ask = async |words: &str| {
+        if let ["sqs", action, json] = words.split(' ').collect::<Vec<_>>()[..] {
+            return vec![node.sqs(action, json).await];
+        }
         let mut command = aqueduct();
         command.args(words.split(' ')).args(["--servers", &node.addr]).current_dir(sample);
         json_lines(&mut command).await
     };
 
-    let transcript = std::fs::read_to_string(sample.join("transcript")).unwrap();
+    // A sample with leases has a second transcript, because they end with the proxies' ids.
+    let restored = sample.join("transcript-restored");
+    let is_restored = ids == ProxyIds::New && restored.exists();
+    let transcript = if is_restored { restored } else { sample.join("transcript") };
+    let transcript = std::fs::read_to_string(transcript).unwrap();
     let exchanges: Vec<&str> = transcript.split("$ ").skip(1).collect();
     assert!(exchanges.len() >= 20, "the transcript has only {} commands", exchanges.len());
     for exchange in exchanges {
         let (words, answers) = exchange.split_once('\n').unwrap();
         let released = answers.lines().map(|line| {
             let mut answer: Value = serde_json::from_str(line).unwrap();
+            if ids == ProxyIds::New && words.starts_with("proxy show") {
+                answer.as_object_mut().unwrap().remove("id");
+            }
             let proxies = answer.get_mut("proxies").and_then(Value::as_array_mut);
             for proxy in proxies.into_iter().flatten().filter(|_| ids == ProxyIds::New) {
                 proxy.as_object_mut().unwrap().remove("id");
@@ -111,6 +122,19 @@ async fn a_released_data_directory_opens_whole() {
     for sample in RELEASES.map(unpack) {
         assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::Kept).await;
     }
+}
+
+/// The hash covers what no command shows, such as the secrets of access keys. Nodes of two releases
+/// compare it in an audit.
+#[tokio::test]
+async fn a_released_snapshot_has_the_state_hash_that_the_release_computed() {
+    let sample = unpack("37c257e8");
+    let released = std::fs::read_to_string(sample.path().join("snapshots")).unwrap();
+    let released: Value = serde_json::from_str(&released).unwrap();
+    assert!(released["snapshots"][0]["state"]["hash"].is_string(), "{released}");
+    let mut dump = aqueduct();
+    dump.args(["snapshot", "dump", "data"]).current_dir(sample.path());
+    assert_contains(&json_lines(&mut dump).await[0], &released, "snapshot dump");
 }
 
 #[tokio::test]

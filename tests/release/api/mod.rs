@@ -44,6 +44,29 @@ macro_rules! enums {
     )*};
 }
 
+/// For each struct that may grow: the type of each field.
+macro_rules! fields {
+    ($($name:ident { $($field:tt: $type:ty),* $(,)? })*) => {$(
+        const _: fn(&$name) = |value| {
+            $(let _: std::marker::PhantomData<$type> = super::type_of(&value.$field);)*
+        };
+    )*};
+}
+
+/// For each enum that may grow: its variants, and the type of each field.
+macro_rules! variants {
+    ($($name:ident { $($variant:ident $({ $($field:tt: $type:ty),* })?),* $(,)? })*) => {$(
+        const _: fn(&$name) = |value| {$(
+            let _ = matches!(value, $name::$variant { .. });
+            $($(
+                if let $name::$variant { $field: field, .. } = value {
+                    let _: std::marker::PhantomData<$type> = super::type_of(field);
+                }
+            )*)?
+        )*};
+    )*};
+}
+
 /// For each type: the traits that it implements.
 macro_rules! traits {
     ($($type:ty { $($bound:path),* $(,)? })*) => {$(
@@ -64,6 +87,7 @@ macro_rules! constants {
 mod admin;
 mod client;
 mod conversation;
+mod since_37c257e8;
 mod since_92f3b9c7;
 mod types;
 mod wire;
