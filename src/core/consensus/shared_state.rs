@@ -1,7 +1,7 @@
 //! State shared by openraft's state machine and the rest of the replica: the machine, payloads,
 //! checkpoint results, and the counters that schedule snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,13 +9,14 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 
-use crate::core::machine::{Channel, Machine, Reply};
+use crate::core::machine::{Machine, Reply};
 use crate::core::storage::StorageError;
 use crate::support::env::Runtime;
-use crate::types::{ChannelId, limits};
+use crate::types::limits;
 
 use super::changes::ChangeHub;
 use super::payload::lookup::Payloads;
+use super::payload::spilling::channels_to_spill;
 use super::snapshot::marks::Marks;
 use super::snapshot::transfers::Transfers;
 
@@ -178,14 +179,12 @@ impl SharedState {
         }
     }
 
-    /// Evicts a batch from the payload cache. Events of channels whose backlog exceeds the cache
-    /// are spilled to segments, which are faster to read than the log.
+    /// Evicts a batch from the payload cache. Events that will be read again are spilled to
+    /// segments, which are faster to read than the log.
     pub fn evict_payloads(self: &Arc<Self>, env: &impl Runtime) {
         let Some(evicted) = self.payloads.cache.start_eviction() else { return };
         let most = self.payloads.cache.bytes_max();
-        let waits = |channel: &&Channel| channel.pending().bytes > most;
-        let waiting: BTreeSet<ChannelId> =
-            self.read().channels().filter(waits).map(Channel::id).collect();
+        let waiting = channels_to_spill(&self.read(), &evicted, most, self.growth_max);
         if waiting.is_empty() || self.is_disk_short() {
             return self.payloads.cache.finish_eviction(&evicted);
         }

@@ -4,3 +4,4 @@ pub mod cache;
 pub mod lookup;
 pub mod repair;
 pub mod scrub;
+pub mod spilling;

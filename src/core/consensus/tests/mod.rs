@@ -1,3 +1,4 @@
+mod bursts;
 mod cluster;
 mod damage;
 mod elections;

@@ -1,0 +1,41 @@
+//! Chooses the events that go to spill segments when they leave the payload cache.
+//!
+//! A snapshot reads all other retained events back from the log, which is slower than the log can
+//! grow. Snapshots would fall behind a burst, and a restart would read all of it.
+
+use std::collections::BTreeSet;
+
+use super::cache::Evicted;
+use crate::core::machine::{Channel, Command, Machine};
+use crate::types::ChannelId;
+
+/// The channels whose evicted events will be read again: by a consumer, because the backlog exceeds
+/// the cache, or by a snapshot.
+///
+/// Channels that retain no more than `snapshot_bytes` together are left to the snapshot. It has
+/// little to read for them, and many of their events are gone by then.
+pub(crate) fn channels_to_spill(
+    machine: &Machine,
+    evicted: &Evicted,
+    cache_bytes: u64,
+    snapshot_bytes: u64,
+) -> BTreeSet<ChannelId> {
+    let commands = evicted.iter().flat_map(|(_, entry)| &entry.batch.commands);
+    let ids: BTreeSet<ChannelId> =
+        commands.filter_map(Command::events).map(|publish| publish.channel).collect();
+    let channels = ids.iter().filter_map(|id| machine.channel(*id));
+    let last = evicted.last().map_or(0, |(index, _)| *index);
+    let mut retaining: Vec<&Channel> = channels.clone().filter(|c| reaches_back(c, last)).collect();
+    if retaining.iter().map(|channel| channel.retained().bytes).sum::<u64>() <= snapshot_bytes {
+        retaining.clear();
+    }
+    let backlogs = channels.filter(|channel| channel.pending().bytes > cache_bytes);
+    backlogs.chain(retaining).map(Channel::id).collect()
+}
+
+/// Whether the channel retains its events back to entry `index`. They are counted from the newest,
+/// so a few old ones that nobody settles do not decide.
+fn reaches_back(channel: &Channel, index: u64) -> bool {
+    let first = channel.next_seq().saturating_sub(channel.retained().events);
+    channel.slots_from(first).next().is_some_and(|(_, slot)| slot.key().index <= index)
+}

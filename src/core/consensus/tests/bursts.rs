@@ -1,0 +1,42 @@
+//! Snapshots keep up with a burst, because they do not read it back from the log.
+
+use super::rig::{Node, Rig, Supplier, check_payloads, until};
+
+const SNAPSHOT_BYTES: u64 = 256 << 10;
+/// Entries of 2 KiB each, enough for four snapshots.
+const ENTRIES: u64 = 512;
+
+/// One node that keeps few entries in memory.
+async fn with_little_memory() -> (Rig, Node) {
+    let mut rig = Rig::new(1, SNAPSHOT_BYTES).await;
+    rig.payload_cache_bytes = 32 << 10;
+    rig.tail_bytes = 32 << 10;
+    // Until somebody leads, the power may take the founding with it.
+    rig.leader().await;
+    rig.kill(1).await;
+    rig.start(1).await;
+    let leader = rig.leader().await;
+    (rig, leader)
+}
+
+/// Publishes, and waits for the snapshots that this makes due.
+async fn burst(supplier: &mut Supplier, leader: &Node) {
+    for _ in 0..ENTRIES {
+        supplier.send(leader, 8, 256).await.unwrap();
+    }
+    let due = leader.status().applied - ENTRIES / 4;
+    until("a snapshot", || (leader.status().snapshot_index >= due).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn snapshots_do_not_read_a_large_history_from_the_log() {
+    let (rig, leader) = with_little_memory().await;
+    let mut supplier = Supplier::open(&leader).await;
+    burst(&mut supplier, &leader).await;
+    let before = rig.disks[&1].reads();
+    burst(&mut supplier, &leader).await;
+    let reads = rig.disks[&1].reads() - before;
+    assert!(reads < ENTRIES / 2, "{reads} reads for {ENTRIES} entries");
+    assert_eq!(check_payloads(&leader, supplier.channel).await, supplier.acked);
+    rig.stop().await;
+}
