@@ -250,6 +250,9 @@ impl<N: Net> Services<N> {
         let refused = self.replica.lacks_room().is_some();
         let help = "Whether this leader refuses publishes for want of disk space.";
         sample.gauge("publishes_refused", help, refused.into());
+        let slowed = self.replica.suppliers_slowed().as_secs_f64();
+        let help = "Time in which this leader slowed the suppliers, so that a node caught up.";
+        sample.counter("suppliers_slowed_seconds", help, slowed);
         for (name, help, value) in [
             ("scrubbed_bytes", "Bytes read again to find damage.", status.scrubbed_bytes),
             ("snapshots_sent", "Snapshots sent to other members.", snapshots.sent),

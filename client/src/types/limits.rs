@@ -374,8 +374,8 @@ pub const SNAPSHOT_KEYS_MAX: u32 = 4096;
 /// The size of one piece of a snapshot. The receiver stores it before requesting the next.
 pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
 /// The size to which pieces of events grow for a receiver that is slow to answer.
-pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1 << 20;
-/// The rate limit for sending a snapshot, chosen to leave publishers mostly unaffected.
+pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 4 << 20;
+/// The default rate limit for sending a snapshot, chosen to leave publishers mostly unaffected.
 pub const SNAPSHOT_BYTES_PER_S: u64 = 32 << 20;
 /// The free space required to receive a snapshot's events or to rewrite segments, which leaves some
 /// for the log. The sender of a refused snapshot retries.
@@ -392,7 +392,7 @@ pub const FETCH_KEYS_MAX: usize = 1024;
 pub const FETCH_BYTES_MAX: usize = 4 << 20;
 /// A failed repair of a file is retried after this time.
 pub const REPAIR_RETRY_MS: u64 = 5_000;
-/// The read rate of the background scrub.
+/// The default read rate of the background scrub.
 pub const SCRUB_BYTES_PER_S: u64 = 1 << 20;
 /// The pause between two passes of the scrub.
 pub const SCRUB_PAUSE_MS: u64 = 3_600_000;

@@ -287,7 +287,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     };
     let compaction = SnapshotScheduler {
         raft: raft.clone(),
-        shared,
+        shared: shared.clone(),
         waste_max: options.snapshot_log_bytes,
         env: env.clone(),
     };
@@ -308,6 +308,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
     replica.run_until_stopped(detector_task.run(alarms));
     replica.run_until_stopped(compaction.run());
+    replica.run_until_stopped(super::catch_up::run(shared, replica.env().clone()));
     replica.run_until_stopped(repairer.run());
     replica.run_until_stopped(disk_monitor.run());
     replica.run_until_stopped(scrubber.run());
@@ -575,6 +576,11 @@ impl<E: RaftRuntime> Replica<E> {
     /// The reason why publishes are blocked for lack of disk space, if they are.
     pub fn lacks_room(&self) -> Option<String> {
         self.0.write_block.peek()
+    }
+
+    /// For how long this node has slowed the suppliers, so that followers caught up.
+    pub(crate) fn suppliers_slowed(&self) -> Duration {
+        self.0.shared.throttle.slowed()
     }
 
     /// Where this node's scheduling delay is recorded.

@@ -14,6 +14,8 @@ use crate::core::storage::StorageError;
 use crate::support::env::Runtime;
 use crate::types::limits;
 
+use super::catch_up::progress::Progress;
+use super::catch_up::throttle::Throttle;
 use super::changes::ChangeHub;
 use super::payload::lookup::Payloads;
 use super::payload::spilling::channels_to_spill;
@@ -69,6 +71,8 @@ pub(super) struct SharedState {
     /// Bytes read by the scrub.
     pub scrubbed: AtomicU64,
     pub transfers: Transfers,
+    pub progress: Progress,
+    pub throttle: Throttle,
     /// For each [`LogPin`], by number: the snapshot's last index, and `applied_bytes` when it
     /// began.
     sending: Mutex<BTreeMap<u64, (u64, u64)>>,
@@ -112,6 +116,8 @@ impl SharedState {
             log_kept_max,
             scrubbed: AtomicU64::new(0),
             transfers: Transfers::default(),
+            progress: Progress::default(),
+            throttle: Throttle::default(),
             sending: Mutex::default(),
             snapshot_due: Notify::new(),
             snapshot_done: Notify::new(),

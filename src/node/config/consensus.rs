@@ -25,7 +25,7 @@ pub struct ConsensusSettings {
     /// The shortest silence after which a follower campaigns; the other times follow from it.
     #[serde(with = "duration")]
     pub election_timeout: Duration,
-    /// The rate limit for sending a snapshot to one member.
+    /// The rate limit for sending a snapshot to one member, or twice the log's growth if that is more.
     pub snapshot_bytes_per_s: ByteSize,
     /// The rate at which the scrub reads.
     pub scrub_bytes_per_s: ByteSize,

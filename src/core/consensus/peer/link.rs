@@ -242,6 +242,11 @@ impl<E: Runtime> Link<E> {
         self.shared.peer_run.answered_at().is_some_and(|at| self.env.monotonic() < at + time)
     }
 
+    /// The peer's incarnation, as the latest handshake on any link reported it.
+    pub fn incarnation(&self) -> u64 {
+        self.shared.peer_run.incarnation()
+    }
+
     fn queue(
         &self,
         request: &Request,

@@ -28,6 +28,7 @@ use super::appending::{self, Answers};
 use super::link::{CallError, Link};
 use super::links::{LinkKind, Links};
 use super::rpc::{AppendHead, Appended, EntryHead, Request, Response};
+use crate::core::consensus::catch_up::read_ahead::ReadAhead;
 use crate::core::consensus::election::log_regression::Confirmed;
 use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
@@ -36,7 +37,6 @@ use crate::core::consensus::raft::config::{
 };
 use crate::core::consensus::raft::entry::{is_unread, pack};
 use crate::core::consensus::raft::log_activity::LogActivity;
-use crate::core::consensus::raft::log_store::RaftLog;
 use crate::core::consensus::snapshot::build::{RaftSnapshot, SnapshotData};
 use crate::core::consensus::snapshot::send::SnapshotSender;
 
@@ -59,7 +59,18 @@ impl<E: RaftRuntime> Peers<E> {
         let Peers { links, timeouts, log_activity, confirmed, sender, env } = self.clone();
         let link = links.get(member, link_kind);
         let heartbeats = links.get(member, LinkKind::Heartbeat);
-        Peer { target, link, heartbeats, link_kind, timeouts, log_activity, confirmed, sender, env }
+        Peer {
+            target,
+            link,
+            heartbeats,
+            link_kind,
+            timeouts,
+            log_activity,
+            confirmed,
+            sender,
+            ahead: ReadAhead::default(),
+            env,
+        }
     }
 }
 
@@ -89,6 +100,7 @@ pub(crate) struct Peer<E> {
     log_activity: LogActivity,
     confirmed: Confirmed,
     sender: SnapshotSender,
+    ahead: ReadAhead,
     pub(crate) env: E,
 }
 
@@ -207,7 +219,7 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<E>>, StreamingError<Types<E>>> {
         let (link, env, ttl) = (&self.link, &self.env, option.hard_ttl());
-        let sent = self.sender.send(link, env, vote, snapshot, ttl);
+        let sent = self.sender.send(NodeId(self.target), link, env, vote, snapshot, ttl);
         let sent = tokio::select! { biased;
             closed = cancel => return Err(closed.into()),
             sent = sent => sent,
@@ -261,6 +273,7 @@ impl<E: RaftRuntime> Peer<E> {
             last = Some(log_id);
         }
         let partial = heads.len() < total;
+        let bytes: u64 = heads.iter().map(|head| u64::from(head.len)).sum();
         let (vote, prev) = (rpc.vote, rpc.prev_log_id);
         let head = AppendHead {
             vote: rpc.vote,
@@ -279,7 +292,11 @@ impl<E: RaftRuntime> Peer<E> {
             if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
                 return Ok(AppendEntriesResponse::Success);
             }
-            match answer.map_err(unreachable_peer::<E>)?.0 {
+            let (response, _) = answer.map_err(unreachable_peer::<E>)?;
+            if matches!(response, Response::Appended(Appended::Success)) {
+                self.sender.note_stored(NodeId(self.target), bytes, self.env.monotonic());
+            }
+            match response {
                 Response::Appended(Appended::Success) if partial => {
                     self.confirm(vote, last);
                     Ok(AppendEntriesResponse::PartialSuccess(last))
@@ -306,7 +323,7 @@ impl<E: RaftRuntime> Peer<E> {
     fn confirm(&self, vote: RaftVote, upto: Option<RaftLogId>) {
         self.confirmed.note(self.target, vote, upto);
         if let Some(last) = self.confirmed.by(self.target, &vote) {
-            self.sender.keep_for(NodeId(self.target), last.index);
+            self.sender.note_confirmed(NodeId(self.target), self.link.incarnation(), last.index);
         }
     }
 
@@ -337,9 +354,8 @@ impl<E: RaftRuntime> Peer<E> {
         let log = self.sender.shared.upgrade().map(|shared| shared.payloads.log.clone());
         let log = log.ok_or_else(|| unreachable_peer("this node has stopped"))?;
         let start = unread.first().map_or(0, |entry| entry.log_id.index);
-        let log = RaftLog::new(log, self.env.clone());
-        let read =
-            log.read_append(start, start + unread.len() as u64).await.map_err(unreachable_peer)?;
+        let read = self.ahead.read(&log, start..start + unread.len() as u64, &self.env).await;
+        let read = read.map_err(unreachable_peer)?;
         let meant = read.into_iter().zip(unread).take_while(|(is, was)| is.log_id == was.log_id);
         Ok(meant.map(|(entry, _)| entry).collect())
     }

@@ -39,6 +39,11 @@ impl PeerRun {
         self.met.set(incarnation);
     }
 
+    /// The incarnation met last.
+    pub fn incarnation(&self) -> u64 {
+        self.seen.peek()
+    }
+
     /// Completes when a handshake has reported a different incarnation.
     pub async fn ended(&self, incarnation: u64) {
         let mut seen = self.seen.clone();

@@ -2,6 +2,8 @@
 //!
 //! Lanes are scheduled when an entry is formed, so a change of policy needs no message.
 
+use std::time::Duration;
+
 use crate::core::machine::{Command, Machine, events};
 use crate::core::schedule::{Claim, Policy};
 use crate::types::{ChannelId, EventQos, LaneId, Timestamp};
@@ -34,6 +36,11 @@ pub(crate) trait SchedulingRules: Send + Sync + 'static {
 
     /// The weight, priority and deadline of each waiting lane.
     fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)>;
+
+    /// The earliest monotonic time for the next entry, after one of `bytes` that is formed `now`.
+    fn next_entry_at(&self, _bytes: usize, _now: Duration) -> Duration {
+        Duration::ZERO
+    }
 }
 
 impl SchedulingRules for std::sync::Arc<SharedState> {
@@ -49,6 +56,10 @@ impl SchedulingRules for std::sync::Arc<SharedState> {
     fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)> {
         let machine = self.read();
         waiting.iter().map(|one| (one.lane, claim(&machine, one))).collect()
+    }
+
+    fn next_entry_at(&self, bytes: usize, now: Duration) -> Duration {
+        self.throttle.next_entry_at(bytes, now)
     }
 }
 

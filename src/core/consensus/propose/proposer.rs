@@ -138,6 +138,7 @@ impl Proposer {
             env: env.clone(),
             next_ticket: 0,
             piggyback_until: Duration::ZERO,
+            throttled_until: Duration::ZERO,
             applied: None,
             depth: Depth::new(),
             flights: BTreeMap::new(),
@@ -257,6 +258,8 @@ struct Task<E, W, R> {
     next_ticket: u64,
     /// Until this monotonic time, settlements wait to share an entry with other commands.
     piggyback_until: Duration,
+    /// Until this monotonic time no entry is formed, so that a follower catches up.
+    throttled_until: Duration,
     /// The ticket of the newest entry known to be applied.
     applied: Option<u64>,
     depth: Depth,
@@ -314,7 +317,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     fn next_entry_at(&self) -> Option<Duration> {
         let in_flight = self.flights.values().map(|flight| flight.entry.len());
         let at = self.depth.next_at(in_flight, || self.writer.round_trip());
-        at.filter(|_| self.held.is_empty())
+        at.filter(|_| self.held.is_empty()).map(|at| at.max(self.throttled_until))
     }
 
     /// Completes when the queued commands have waited long enough for an entry.
@@ -351,6 +354,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         let (commands, dones) = asked.into_iter().map(|a| (a.command, a.done)).unzip();
         let entry = Batch { tenure, stamp, commands }.encode();
         self.depth.formed(now);
+        self.throttled_until = self.rules.next_entry_at(entry.len(), now);
         Some(EntryInFlight { entry, dones, formed_at: now, tries: 0 })
     }
 

@@ -12,6 +12,9 @@
 //! what it already has, so any other sender can resume an interrupted transfer. One piece is in
 //! flight at a time, rate-limited and on its own connection, so that entries and heartbeats are not
 //! delayed. A member with an older protocol version is sent whole segment files, also in pieces.
+//!
+//! The receiver also needs all that the log gains meanwhile. So the rate limit is never below twice
+//! the log's growth.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -38,7 +41,7 @@ const LOG_KEPT_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct SnapshotSender {
     /// Weak, so that the sender does not keep a stopped node's storage open.
     pub shared: Weak<SharedState>,
-    /// The rate limit.
+    /// The rate limit while the log grows slowly.
     pub bytes_per_s: u64,
 }
 
@@ -48,13 +51,19 @@ impl SnapshotSender {
         self.shared.upgrade().is_some_and(|shared| shared.is_left_behind(last))
     }
 
-    /// Keeps the entries after `last`, which the follower has confirmed, in memory for it.
-    pub fn keep_for(&self, follower: NodeId, last: u64) {
-        if planted(Bug::TailLeavesFollower) {
-            return;
-        }
-        if let Some(shared) = self.shared.upgrade() {
+    /// Records that the follower has confirmed `last`, and keeps the later entries in memory for it.
+    pub fn note_confirmed(&self, follower: NodeId, incarnation: u64, last: u64) {
+        let Some(shared) = self.shared.upgrade() else { return };
+        shared.progress.confirmed(follower, incarnation, last);
+        if !planted(Bug::TailLeavesFollower) {
             shared.payloads.log.keep_for(follower, last + 1);
+        }
+    }
+
+    /// Records that the follower has stored `bytes` of entries.
+    pub fn note_stored(&self, follower: NodeId, bytes: u64, now: Duration) {
+        if let Some(shared) = self.shared.upgrade() {
+            shared.progress.stored(follower, bytes, now);
         }
     }
 
@@ -66,6 +75,7 @@ impl SnapshotSender {
     /// Sends `snapshot`; the vote in the answer is the receiver's. Each step may take `ttl`.
     pub async fn send<E: RaftRuntime>(
         &self,
+        follower: NodeId,
         link: &Link<E>,
         env: &E,
         vote: RaftVote,
@@ -78,7 +88,8 @@ impl SnapshotSender {
         let shared = self.shared.upgrade().ok_or("the node is stopping")?;
         let kept = shared.keep_log_after(pinned.snapshot.last.index);
         let bytes_per_s = self.bytes_per_s;
-        let sending = Sending { shared: &shared, bytes_per_s, link, env, pinned: &pinned, ttl };
+        let sending =
+            Sending { shared: &shared, follower, bytes_per_s, link, env, pinned: &pinned, ttl };
         let sent = sending.run(vote, snapshot.meta).await;
         let ending = env.clone();
         env.spawn(async move {
@@ -91,6 +102,7 @@ impl SnapshotSender {
 
 struct Sending<'a, E> {
     shared: &'a SharedState,
+    follower: NodeId,
     bytes_per_s: u64,
     link: &'a Link<E>,
     env: &'a E,
@@ -128,6 +140,7 @@ impl<E: RaftRuntime> Sending<'_, E> {
     /// Sends a file from `offset` on.
     async fn file(&self, file: String, mut offset: u64) -> Result<(), String> {
         loop {
+            let began = self.env.monotonic();
             let name = file.clone();
             let read = move |pinned: &Pinned| {
                 pinned.read_chunk(&name, offset, limits::SNAPSHOT_PIECE_BYTES)
@@ -147,13 +160,14 @@ impl<E: RaftRuntime> Sending<'_, E> {
                 }
             }
             offset += len;
-            self.throttle(len).await;
+            self.throttle(len, began).await;
         }
     }
 
     /// Sends the events that the receiver asks for, until it has all.
     async fn events(&self) -> Result<(), String> {
         let mut records = Bytes::new();
+        let mut began = self.env.monotonic();
         loop {
             let (bytes, asked) = (records.len() as u64, self.env.monotonic());
             let keys = match self.ask(&Request::Events, vec![records]).await? {
@@ -161,8 +175,9 @@ impl<E: RaftRuntime> Sending<'_, E> {
                 Response::Missing { keys } => keys,
                 other => return Err(unexpected(&other)),
             };
-            let next = piece_bytes(self.env.monotonic().saturating_sub(asked), self.bytes_per_s);
-            self.throttle(bytes).await;
+            let next = piece_bytes(self.env.monotonic().saturating_sub(asked), self.rate_limit());
+            self.throttle(bytes, began).await;
+            began = self.env.monotonic();
             let read = move |pinned: &Pinned| pinned.records(&keys, next);
             records = self.read(read).await?.into();
         }
@@ -185,10 +200,17 @@ impl<E: RaftRuntime> Sending<'_, E> {
         }
     }
 
-    async fn throttle(&self, bytes: u64) {
+    fn rate_limit(&self) -> u64 {
+        self.bytes_per_s.max(self.shared.progress.growth().saturating_mul(2))
+    }
+
+    /// Counts a stored piece, and waits for the rest of its time. Its reading `began` that time.
+    async fn throttle(&self, bytes: u64, began: Duration) {
         self.shared.transfers.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let millis = bytes.saturating_mul(1000) / self.bytes_per_s;
-        self.env.sleep(Duration::from_millis(millis)).await;
+        let now = self.env.monotonic();
+        self.shared.progress.stored(self.follower, bytes, now);
+        let allotted = Duration::from_secs_f64(bytes as f64 / self.rate_limit() as f64);
+        self.env.sleep((began + allotted).saturating_sub(now)).await;
     }
 
     /// Marks the snapshot's own file, which is sent unverified, for a corruption check.
@@ -216,6 +238,6 @@ mod tests {
     #[test]
     fn pieces_grow_with_the_time_that_the_receiver_takes() {
         let after = |ms| piece_bytes(Duration::from_millis(ms), 4 << 20) >> 10;
-        assert_eq!([3, 125, 30_000].map(after), [256, 512, 1024]);
+        assert_eq!([3, 125, 30_000].map(after), [256, 512, 4096]);
     }
 }

@@ -1,4 +1,5 @@
 mod bursts;
+mod catch_up;
 mod cluster;
 mod damage;
 mod elections;

@@ -20,7 +20,7 @@ use super::rig::{DEADLINE, Rig, Supplier, check_payloads};
 #[derive(Default)]
 pub struct NarrowLinks {
     /// The rate for connections that are made from now on; 0: no limit.
-    bytes_per_s: AtomicU32,
+    pub bytes_per_s: AtomicU32,
     /// When the queue for each address will be empty.
     free_at: Mutex<BTreeMap<String, Instant>>,
     /// The longest time that any bytes spent in a queue.
