@@ -38,8 +38,8 @@ const PROMOTE_ROUND: Duration = Duration::from_secs(150);
 const REGISTER_PAUSE: Duration = Duration::from_millis(100);
 /// Pause between searches for members whose addresses have changed.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
-/// Time limit of one request in such a search.
-const SEARCH_ROUND: Duration = Duration::from_secs(1);
+/// Time limit of one request in such a search: several round trips of a long link.
+const SEARCH_ROUND: Duration = Duration::from_secs(2);
 
 /// Warns of configured peer addresses that belong to another cluster. A member with data goes on
 /// all the same: addresses pass to other nodes, and its own cluster may need its vote.

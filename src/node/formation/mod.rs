@@ -39,11 +39,12 @@ use crate::wire::admin::{Joined, MemberEntry, Role};
 /// How long a node that other machines can reach listens for calls before it counts as new. Members
 /// call a voter at least twice a second.
 const LISTEN_TIME: Duration = Duration::from_secs(2);
-/// Time limit of one request to the cluster. A failed one is repeated.
-const ASK_MAX: Duration = Duration::from_secs(5);
-/// The limit of a request to join doubles up to this while its answer is late: an admission takes
-/// several syncs, and a repeated one begins anew.
-const JOIN_MAX: Duration = Duration::from_secs(80);
+/// The first time limit of a request to the cluster. A failed request is repeated.
+const ASK_FIRST: Duration = Duration::from_secs(5);
+/// The limit doubles up to this while answers are late, because a repeated admission begins anew.
+const ASK_MAX: Duration = Duration::from_secs(80);
+/// The least limit for an admission by a cluster that has just answered. It takes up to four commits.
+const ADMISSION_MIN: Duration = Duration::from_secs(30);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 /// How often a node that still waits says so in its log.
@@ -93,11 +94,11 @@ pub async fn find_cluster(
             return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
         }
         let mut said: Option<(String, Instant)> = None;
-        let mut join_limit = ASK_MAX;
+        let mut limit = ASK_FIRST;
         loop {
             let attempt = match founding.initial_cluster.is_empty() {
-                true => join(context, member, None, &servers, &mut join_limit).await?,
-                false => found_or_join(context, member, &founding, &mut join_limit).await?,
+                true => join(context, member, None, &servers, &mut limit).await?,
+                false => found_or_join(context, member, &founding, &mut limit).await?,
             };
             let why = match attempt {
                 Attempt::Admitted(admission) => return Ok(Some(admission)),
@@ -132,7 +133,7 @@ async fn found_or_join(
     context: &NodeContext,
     member: &Member,
     founding: &Founding,
-    join_limit: &mut Duration,
+    limit: &mut Duration,
 ) -> Result<Attempt, NodeError> {
     let listed = &founding.initial_cluster;
     let others = listed.iter().filter(|addr| **addr != member.peer_addr).cloned();
@@ -147,9 +148,12 @@ async fn found_or_join(
         }
         Step::Join { cluster, through } => (cluster, through),
     };
-    let members = match client(context, Some(cluster), &through, ASK_MAX).cluster().await {
+    let members = match client(context, Some(cluster), &through, *limit).cluster().await {
         Ok(answer) => answer.value.members,
         Err(error) => {
+            if matches!(error, AdminError::Unreachable { .. }) {
+                *limit = ASK_MAX.min(2 * *limit);
+            }
             let through = through.join(", ");
             let why =
                 format!("cluster {cluster} at {through} has no leader that can admit this node");
@@ -165,7 +169,8 @@ async fn found_or_join(
             member.peer_addr
         )));
     }
-    join(context, member, Some(cluster), &through, join_limit).await
+    *limit = ADMISSION_MIN.max(*limit);
+    join(context, member, Some(cluster), &through, limit).await
 }
 
 /// A voter that is silent while this node replaces nobody. This node may be that voter under another
@@ -196,7 +201,7 @@ async fn join(
     let through = servers.join(", ");
     let joined = client(context, cluster, servers, *limit).join(to_wire(member)).await;
     if matches!(joined, Err(AdminError::Unknown { .. })) {
-        *limit = JOIN_MAX.min(2 * *limit);
+        *limit = ASK_MAX.min(2 * *limit);
     }
     match joined {
         Ok(Joined { cluster_id, node_id, members }) => {
