@@ -6,6 +6,8 @@
 //! can be delivered until a lease expires (pulled events stay leased when their client leaves). The
 //! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
 //!
+//! An expiry is progress only for a proxy whose `timeout` is shorter than a commit takes.
+//!
 //! No progress is required from a suspend request until the resume is confirmed, or while every
 //! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
 //! time.
@@ -22,6 +24,7 @@ use crate::table::entry;
 
 pub(super) struct NotStuck {
     stuck_after: u64,
+    commit_delay: u64,
     heals_between_faults: bool,
     /// The number of active faults.
     faults: u64,
@@ -43,7 +46,7 @@ struct Consumer {
     in_flight_max: u64,
     clients: BTreeSet<String>,
     suspended: bool,
-    /// The most events that a status counted as settled by its filters.
+    /// The most events that a status counted as settled without a delivery, as is due.
     excluded: u64,
     /// The last time that it made progress or was not required to.
     fine: u64,
@@ -55,6 +58,7 @@ impl NotStuck {
     pub fn new(rules: &Rules) -> NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
+            commit_delay: micros(rules.commit_delay),
             heals_between_faults: rules.heals_between_faults,
             faults: 0,
             healed: false,
@@ -86,7 +90,10 @@ impl NotStuck {
             let waiting = proxy.pending.saturating_sub(proxy.in_flight) <= unstarted;
             let excused = consumer.suspended || (unstarted > 0 && waiting);
             let has_errors = self.definitions.may_dead_letter_errors(&proxy.name);
-            let excluded = proxy.filtered + if has_errors { proxy.dead_lettered } else { 0 };
+            let timeout_ms = self.definitions.least(&proxy.name, "timeout");
+            let must_expire = timeout_ms.is_some_and(|ms| ms * 1000 < self.commit_delay);
+            let errors = if has_errors { proxy.dead_lettered } else { 0 };
+            let excluded = proxy.filtered + errors + if must_expire { proxy.expired } else { 0 };
             let filters = excluded > consumer.excluded;
             consumer.excluded = excluded.max(consumer.excluded);
             if proxy.pending == 0 || consumer.clients.is_empty() || excused || filters {
@@ -282,6 +289,15 @@ mod tests {
         let story = filters(filters(filters(healed(), 1), 2), 2);
         holds(one(), story.clone());
         catches(one(), filters(story, 2), "got nothing for 4000 ms");
+    }
+
+    #[test]
+    fn an_expiry_is_progress_only_if_the_timeout_is_shorter_than_a_commit() {
+        let story = story().subscribed_as(0, &[("timeout", "300")]).attached().phase(Phase::Heal);
+        let story = story.wait(3001).status(view(9, &[ProxyView { expired: 5, ..proxy(0, 1) }]));
+        let commit_delay = std::time::Duration::from_millis(400);
+        holds(NotStuck::new(&Rules { commit_delay, ..Rules::default() }), story.clone());
+        catches(one(), story, "got nothing for 3001 ms");
     }
 
     #[test]

@@ -9,6 +9,9 @@ pub struct Rules {
     /// After healing, a consumer with events waiting and a client attached gets one at least this
     /// often.
     pub stuck_after: Duration,
+    /// What slow disks and long links add to a commit. A proxy with a shorter `timeout` can deliver
+    /// nothing.
+    pub commit_delay: Duration,
     /// Each fault is wholly undone at its end, so `stuck_after` applies between faults too.
     pub heals_between_faults: bool,
     /// The longest delay between sending a delivery and its client recording it. Unread deliveries
@@ -59,6 +62,7 @@ impl Default for Rules {
     fn default() -> Rules {
         Rules {
             stuck_after: Duration::from_secs(3),
+            commit_delay: Duration::ZERO,
             heals_between_faults: false,
             delivery_lag: Duration::from_secs(15),
             observe_lag: Duration::from_secs(2),

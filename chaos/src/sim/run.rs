@@ -153,7 +153,8 @@ impl Simulation for Plan {
 
     fn rules(&self) -> Rules {
         let stuck_after = rules().stuck_after + self.cluster.placement.commits(DELIVERY_COMMITS);
-        Rules { stuck_after, ..rules() }
+        // An entry that arrives during a sync waits for two.
+        Rules { stuck_after, commit_delay: self.cluster.placement.commits(2), ..rules() }
     }
 
     async fn play(&self, scribe: SimRecorder) -> Ended {
