@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::errors::RPCError;
@@ -126,12 +126,18 @@ impl<E: RaftRuntime> AppendStream<'_, E> {
 
     fn send(&mut self, request: Request<E>) {
         let prev = request.prev_log_id;
+        let is_first = self.matched.is_none() && self.in_flight.is_empty();
+        let is_probe = is_first && self.peer.is_long_probe(&request);
         self.in_flight.push_back(InFlight {
             prev,
             last: request.entries.last().map_or(prev, |entry| Some(entry.log_id)),
             bytes: request.entries.iter().map(entry_bytes).sum(),
-            is_final: request.entries.first().is_some_and(is_unread),
-            response: self.peer.send_append(request),
+            is_final: is_probe || request.entries.first().is_some_and(is_unread),
+            response: if is_probe {
+                self.peer.probe(request).boxed()
+            } else {
+                self.peer.send_append(request)
+            },
         });
     }
 

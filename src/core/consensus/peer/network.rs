@@ -5,7 +5,7 @@
 //!
 //! A new leader finds where a peer's log matches its own by binary search, and openraft attaches
 //! entries to each probe. Entries that would have to be read from disk are omitted until the peer
-//! is known to lack them.
+//! is known to lack them. Of those in memory, only the last few are tried first.
 
 use std::future::Future;
 use std::time::Duration;
@@ -42,6 +42,8 @@ use crate::core::consensus::snapshot::send::SnapshotSender;
 
 /// Bytes of entry bodies in one append; a single entry may exceed it.
 const APPEND_BYTES_MAX: usize = 4 << 20;
+/// Bytes of the last entries that a probe tries first. A follower mostly lacks no more.
+const PROBE_BYTES: usize = 16 << 10;
 
 /// Creates a [`Peer`] for each of openraft's clients.
 #[derive(Clone)]
@@ -133,6 +135,26 @@ impl<E: RaftRuntime> Peer<E> {
         self.log_activity.end()
     }
 
+    /// Whether the request is a probe with more entries than the peer is likely to lack.
+    pub(super) fn is_long_probe(&self, rpc: &AppendEntriesRequest<Types<E>>) -> bool {
+        rpc.prev_log_id > self.confirmed.by(self.target, &rpc.vote) && probe_start(&rpc.entries) > 0
+    }
+
+    /// Sends the end of a long probe, and all of it only if the peer lacks more. A log that has an
+    /// entry has all before it, so a success holds for the whole request.
+    pub(super) async fn probe(
+        &self,
+        rpc: AppendEntriesRequest<Types<E>>,
+    ) -> appending::Response<E> {
+        let (skipped, entries) = rpc.entries.split_at(probe_start(&rpc.entries));
+        let prev_log_id = skipped.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+        let end = AppendEntriesRequest { prev_log_id, entries: entries.to_vec(), ..rpc };
+        match self.send_append(end).await? {
+            AppendEntriesResponse::Conflict => self.send_append(rpc).await,
+            response => Ok(response),
+        }
+    }
+
     /// Queues a request behind the earlier ones, and returns the future of its response. One with
     /// [unread](is_unread) entries is queued only when the future is polled.
     pub(super) fn send_append(
@@ -145,6 +167,16 @@ impl<E: RaftRuntime> Peer<E> {
         }
         if is_unread(first) { self.append_unread(rpc).boxed() } else { self.append(rpc).boxed() }
     }
+}
+
+/// The position from which `entries` have at most [`PROBE_BYTES`].
+fn probe_start(entries: &[RaftEntry]) -> usize {
+    let mut bytes = 0;
+    let too_far = entries.iter().rposition(|entry| {
+        bytes += entry_bytes(entry);
+        bytes > PROBE_BYTES
+    });
+    too_far.map_or(0, |position| position + 1)
 }
 
 /// The bytes of an entry's commands.
