@@ -37,6 +37,7 @@ pub mod pause;
 pub mod power_cut;
 pub mod redeploy;
 pub mod reset;
+pub mod restart_under_load;
 pub mod rollback;
 pub mod rolling_restart;
 pub mod rot;
@@ -171,6 +172,7 @@ faults! {
     PowerCut(power_cut),
     Redeploy(redeploy),
     Reset(reset),
+    RestartUnderLoad(restart_under_load),
     Rollback(rollback),
     RollingRestart(rolling_restart),
     Rot(rot),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{REQUIRED, Scenario};
 use crate::faults::damage::{REFUSED, REJOINED};
 use crate::faults::kill::RESTARTED;
+use crate::faults::restart_under_load::CATCHES_UP;
 use crate::history::{EventId, Outcome, Record, Stage, What};
 use crate::invariants::Judge;
 use crate::verdict::{Coverage, RunResult, Verdict, Violation, cover, word};
@@ -35,7 +36,7 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 13] = [
+const ABOUT_TIME: [&str; 14] = [
     "keeps-pace",
     "not-stuck",
     "no-client-starves",
@@ -45,6 +46,7 @@ const ABOUT_TIME: [&str; 13] = [
     "replaced-in-time",
     "room-spared",
     "rot-repaired",
+    CATCHES_UP,
     RECOVERS,
     REFUSES,
     REJOINS,

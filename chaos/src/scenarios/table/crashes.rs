@@ -6,6 +6,7 @@ use crate::faults::Fault;
 use crate::faults::absence::Absence;
 use crate::faults::kill::Kill;
 use crate::faults::pause::Pause;
+use crate::faults::restart_under_load::{CAUGHT_UP, RestartUnderLoad};
 use crate::faults::target::Target;
 use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::{Load, Span, SupplierSpec};
@@ -58,6 +59,21 @@ pub const ALL: &[Scenario] = &[
             Plan::of(Span::ms(1_000, 2_000), absences)
         },
         required: &[("fault:absence", 1), ("snapshots_received", 1), ("senders_died_late", 1)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "catch-up-under-load",
+        guards: "a follower that is restarted under full load catches up while that load goes on, \
+                 so a rolling restart needs no quiet hour",
+        seconds: 30,
+        plan: |_| {
+            // More than the leader keeps in memory, and then more than its log reaches back.
+            let restarts = [72, 400].map(|missed_mib| {
+                (Fault::RestartUnderLoad(RestartUnderLoad { missed_mib }), Span::ms(0, 0))
+            });
+            Plan::of(Span::ms(1_000, 2_000), restarts)
+        },
+        required: &[(CAUGHT_UP, 2)],
         ..DEFAULT
     },
     Scenario {
