@@ -10,9 +10,9 @@ use super::backend::{BackendReader, Visit};
 use super::database::{self, Contents, Database, Space};
 use crate::core::storage::error::StorageError;
 
-/// How many full databases readers keep open: one for lagging consumers, and one for the snapshot
-/// that is being built.
-const READING_MAX: usize = 2;
+/// How many full databases readers keep open: for lagging consumers, for lagging followers, and for
+/// the snapshot that is being built. With more readers than this, each read opens its database anew.
+const READING_MAX: usize = 6;
 
 /// All databases, for writer and readers.
 pub struct DatabaseSet {
