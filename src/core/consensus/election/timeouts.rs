@@ -278,9 +278,13 @@ impl Timeouts {
         self.add(by.min(self.current().lease()), |delays| &mut delays.scheduling);
     }
 
-    /// Records the time between two heartbeats. An outage counts as one lease at most.
+    /// Records the time between two heartbeats, as one lease at most. An outage does not count: a
+    /// leader without a majority pauses so that its followers campaign, and they must not adapt to that.
     pub fn heartbeat_after(&self, time: Duration) {
-        self.add(time.min(self.current().patience() / 2), |delays| &mut delays.heartbeat_gaps);
+        let patience = self.current().patience();
+        if time < patience {
+            self.add(time.min(patience / 2), |delays| &mut delays.heartbeat_gaps);
+        }
     }
 
     /// Records the time of one sync.
@@ -316,6 +320,7 @@ impl Timeouts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::env::testing::TestTime;
 
     const NOW: Duration = Duration::from_secs(10);
 
@@ -332,6 +337,20 @@ mod tests {
     fn with_round_trips(to_others: [u64; 2]) -> Delays {
         let round_trips = (2..).zip(to_others.map(|ms| samples(5, ms))).collect();
         Delays { round_trips, voters: [2, 3].into(), needed: 1, ..Delays::default() }
+    }
+
+    #[test]
+    fn late_heartbeats_stretch_the_silence_and_outages_do_not() {
+        let silence_after = |gap_ms| {
+            let time = TestTime::default();
+            let timeouts = Timeouts::new(Timing::default(), time.clone());
+            for _ in 0..5 {
+                time.advance(gap_ms);
+                timeouts.heartbeat_after(Duration::from_millis(gap_ms));
+            }
+            timeouts.current().silence(0).as_millis()
+        };
+        assert_eq!([80, 500, 2_000].map(silence_after), [750, 2_250, 750]);
     }
 
     #[test]
