@@ -230,7 +230,11 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
     }
 
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> io::Result<()> {
-        finished(|done| self.log.truncate_after(last.map(|id| id.index), done)).await
+        self.activity.iter().for_each(|activity| activity.began(self.env.monotonic()));
+        let cut = finished(|done| self.log.truncate_after(last.map(|id| id.index), done)).await;
+        // Two syncs lower the mark, and one cuts the log.
+        self.activity.iter().for_each(|activity| activity.finished(3, self.env.monotonic()));
+        cut
     }
 
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
