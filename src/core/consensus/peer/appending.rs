@@ -118,7 +118,7 @@ impl<E: RaftRuntime> AppendStream<'_, E> {
     /// If a further request may be sent, the index at which its entries begin.
     fn room_after(&self) -> Option<u64> {
         let newest = self.in_flight.back().filter(|newest| !newest.is_final)?;
-        let depth = (1 + self.peer.round_trip().as_millis() as usize).min(IN_FLIGHT_MAX);
+        let depth = (1 + self.peer.hidable_latency().as_millis() as usize).min(IN_FLIGHT_MAX);
         let bytes = || self.in_flight.iter().map(|request| request.bytes).sum::<usize>();
         let has_room = self.in_flight.len() < depth && bytes() < IN_FLIGHT_BYTES_MAX;
         has_room.then(|| newest.last.next_index())

@@ -193,12 +193,22 @@ impl<E: Runtime> Link<E> {
         bulk: Vec<Bytes>,
         ttl: Duration,
     ) -> impl Future<Output = Answer> + Send + use<E> {
+        self.send(request, bulk, ttl, matches!(request, Request::Append(_)))
+    }
+
+    fn send(
+        &self,
+        request: &Request,
+        bulk: Vec<Bytes>,
+        ttl: Duration,
+        needs_disk: bool,
+    ) -> impl Future<Output = Answer> + Send + use<E> {
         let link = self.clone();
         let began = self.env.monotonic();
         let bytes = length(&bulk);
         let is_flat = planted(Bug::PatienceIsFlat);
         let is_large = bytes > SMALL_MESSAGE_BYTES && !is_flat;
-        let needs_disk = matches!(request, Request::Append(_)) && !is_flat;
+        let needs_disk = needs_disk && !is_flat;
         let mut ttl = ttl;
         if is_large {
             let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
@@ -222,7 +232,8 @@ impl<E: Runtime> Link<E> {
     pub fn ping(&self, request: &Request) -> impl Future<Output = Answer> + Send + use<E> {
         let link = self.clone();
         let began = self.env.monotonic();
-        let asked = self.call(request, Vec::new(), self.shared.timeouts.current().patience());
+        let asked =
+            self.send(request, Vec::new(), self.shared.timeouts.current().patience(), false);
         async move {
             let answer = asked.await;
             let Shared { peer, timeouts, .. } = &*link.shared;
@@ -235,6 +246,11 @@ impl<E: Runtime> Link<E> {
             }
             answer
         }
+    }
+
+    /// Whether the peer has shown that it reads further requests while it syncs.
+    pub fn reads_ahead(&self) -> bool {
+        self.shared.lock().window.reads_ahead()
     }
 
     /// Whether the peer has answered on any of its links within `time`.
