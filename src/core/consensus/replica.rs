@@ -644,8 +644,10 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Adapts the time limit for connecting to a member and asking it, to the timing and the link.
+    /// It grows only so far, because a status waits that long for a hung member.
     pub(crate) fn time_to_ask(&self, member: NodeId, limit: Duration) -> Duration {
-        self.times().scale(limit) + ASK_ROUND_TRIPS * self.0.timeouts.round_trip_to(member.0)
+        self.times().scale(limit).min(2 * limit)
+            + ASK_ROUND_TRIPS * self.0.timeouts.round_trip_to(member.0)
     }
 
     pub(super) fn timeouts(&self) -> &Timeouts {

@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::check::Findings;
 use super::size::ByteSize;
@@ -26,8 +27,10 @@ pub struct ConsensusSettings {
     #[serde(with = "duration")]
     pub election_timeout: Duration,
     /// The rate limit for sending a snapshot to one member, or twice the log's growth if that is more.
+    #[serde(deserialize_with = "rate")]
     pub snapshot_bytes_per_s: ByteSize,
     /// The rate at which the scrub reads.
+    #[serde(deserialize_with = "rate")]
     pub scrub_bytes_per_s: ByteSize,
 }
 
@@ -65,6 +68,16 @@ impl ConsensusSettings {
                 findings.error(key, format!("{rate} is too little: {RATE_MIN} at least"));
             }
         }
+    }
+}
+
+/// A size for each second, with or without `/s`.
+fn rate<'de, D: Deserializer<'de>>(from: D) -> Result<ByteSize, D::Error> {
+    match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => {
+            text.trim().trim_end_matches("/s").parse().map_err(D::Error::custom)
+        }
+        other => ByteSize::deserialize(other).map_err(|error| D::Error::custom(error.message())),
     }
 }
 
@@ -135,6 +148,7 @@ mod tests {
             ("election_timeout", "2h", Some("must lie between 150ms and 1m, and is 2h")),
             ("snapshot_bytes_per_s", "0", Some("0B is too little: 64KiB at least")),
             ("snapshot_bytes_per_s", "1GiB", None),
+            ("snapshot_bytes_per_s", "100 MiB/s", None),
             ("scrub_bytes_per_s", "32", Some("32B is too little: 64KiB at least")),
             ("scrub_bytes_per_s", "64KiB", None),
         ] {
