@@ -37,6 +37,8 @@ pub(super) struct Window {
     round_trip_asked_at: Option<Duration>,
     /// Nothing is sent until the link is idle.
     is_draining: bool,
+    /// The link has queued too much since the window last started small.
+    has_queued: bool,
     /// When the window last proved right for much data.
     proved_at: Duration,
     /// The requests sent on this connection.
@@ -65,6 +67,7 @@ impl Window {
             round_trip: Duration::ZERO,
             round_trip_asked_at: None,
             is_draining: false,
+            has_queued: false,
             proved_at: Duration::ZERO,
             requests: 0,
             reads_ahead: false,
@@ -75,6 +78,7 @@ impl Window {
     pub fn part_bytes(&mut self, now: Duration) -> usize {
         if self.under_way == 0 && now > self.proved_at + 4 * (self.heartbeat + self.round_trip) {
             self.bytes = self.bytes.min(SMALL_MESSAGE_BYTES);
+            self.has_queued = false;
         }
         // A part is answered when all of it has arrived, so it may take half of the allowed wait.
         let allowed = self.heartbeat / 2;
@@ -145,10 +149,19 @@ impl Window {
             let fits = carried as u128 * by.as_nanos() / over.as_nanos().max(1);
             fits.clamp(carried as u128 / 4, carried as u128 * 2) as usize
         };
+        let fits = scaled(self.round_trip + allowed, took);
         if queued <= allowed {
-            self.bytes = self.bytes.max(scaled(allowed, queued)).min(WINDOW_BYTES_MAX);
+            // Doubling finds a link's rate quickly, but overshoots by a round trip each time.
+            let wanted = if !self.has_queued {
+                scaled(allowed, queued)
+            } else if queued < allowed / 2 {
+                fits.max(carried + carried.min(WINDOW_BYTES_MIN))
+            } else {
+                fits
+            };
+            self.bytes = self.bytes.max(wanted).min(WINDOW_BYTES_MAX);
         } else if 2 * carried >= WINDOW_BYTES_MIN {
-            let fits = scaled(self.round_trip + allowed, took);
+            self.has_queued = true;
             self.bytes = self.bytes.min(fits).max(WINDOW_BYTES_MIN);
             let age_max = ROUND_TRIP_AGE_MAX + 10 * self.round_trip;
             self.is_draining = self.round_trip_asked_at.is_some_and(|at| now > at + age_max);
@@ -244,8 +257,8 @@ mod tests {
             let (used, queue) = sender.send(bytes_per_s, round_trip);
             let case =
                 format!("{bytes_per_s} B/s, {round_trip:?}: {used:.2} used, {queue:?} queued");
-            assert!(used > 0.6, "{case}");
-            assert!(queue < 2 * (HEARTBEAT + round_trip), "{case}");
+            assert!(used > 0.9, "{case}");
+            assert!(queue < 2 * HEARTBEAT, "{case}");
         }
     }
 
