@@ -1,7 +1,7 @@
 import javascript from "@eslint/js";
 import typescript from "typescript-eslint";
 
-const globals = ["AbortController", "Buffer", "console", "fetch", "process", "URL"];
+const globals = ["AbortController", "Buffer", "console", "fetch", "process", "SharedArrayBuffer", "URL"];
 
 export default [
   { ignores: ["dist"] },

@@ -1,83 +1,104 @@
 // The client's calls.
 
-import { checkOptions, OutcomeUnknown } from "./errors.js";
-import { toCloudEvent, type Accepted, type Event, type EventOptions, type Gap, type NewEvent } from "./events.js";
-import { Nodes, route, type ClientOptions } from "./nodes.js";
+import { addresses, channelPath, proxyPath } from "./addresses.js";
+import { checkType, given } from "./arguments.js";
+import { repeat, TOO_LATE } from "./calls.js";
+import { encode } from "./cloud-events.js";
+import type { Accepted, Event, EventOptions, Gap, NewEvent } from "./events.js";
+import { Log } from "./log.js";
+import { Nodes, type Request } from "./nodes.js";
+import { Publisher } from "./publisher.js";
+import { backlogOf, ensureChannel, ensureProxy, reportRequest } from "./settings.js";
+import type { Backlog, ChannelOptions, ProxyOptions } from "./settings.js";
+import { Slots } from "./slots.js";
 import { stream, type StreamOptions } from "./stream.js";
-import { untilSignal, Worker, type Handler, type WorkOptions } from "./worker.js";
+import { Worker, type Handler, type WorkOptions } from "./worker.js";
 
-/** Properties of quality of service by name, such as `{ ack_wait: "30s" }`. */
-export type Qos = Record<string, string | number | boolean>;
-
-/** The settings of a durable consumer. */
-export interface ProxyOptions {
-  qos?: Qos;
-  /** Where a new proxy starts: by default `new`. A number is a sequence. */
-  start?: "new" | "all" | number;
-  types?: string | readonly string[];
-  filter?: string;
+/** How to reach a cluster. */
+export interface ClientOptions {
+  /** A user's token. It replaces credentials in the URLs. */
+  token?: string;
+  /** The certificate of a private authority: its PEM text, or the path of its file. */
+  ca?: string | Uint8Array;
+  /** How long a request is repeated across the nodes: 60,000. Keep it below the channels' `dedup_window`. */
+  timeoutMs?: number;
+  /** Gets warnings, and the errors of handlers. By default `console.warn`. */
+  log?: (message: string, cause?: unknown) => void;
+  /**
+   * Gets each instance of a class in published data that has no `toJSON`, such as a `Map`.
+   * Returns what is published in its place, or `undefined` to leave it as it is.
+   */
+  toJson?: (value: object) => unknown;
 }
+
+/** The connections for publishes and other short calls. Workers and streams have their own. */
+const CONNECTIONS_MAX = 64;
 
 /** A client of one cluster. It needs no closing: idle connections do not keep a process alive. */
 export class Client {
+  readonly #slots = new Slots(CONNECTIONS_MAX);
   readonly #nodes: Nodes;
+  readonly #publisher: Publisher;
+  readonly #toJson: ClientOptions["toJson"];
 
   /** `urls` are the `http` addresses of the nodes, as a list or with commas. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    checkOptions(options, "token ca timeoutMs log");
-    this.#nodes = new Nodes(urls, options);
+    const { token, ca, timeoutMs = 60_000, log, toJson } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
+    checkType("token", token || undefined, "string");
+    checkType("timeoutMs", timeoutMs, "number");
+    checkType("log", log, "function");
+    checkType("toJson", toJson, "function");
+    if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be 0 or more, not ${timeoutMs}`);
+    this.#nodes = new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
+    this.#publisher = new Publisher(this.#nodes, this.#slots);
+    this.#toJson = toJson;
   }
 
-  /** Creates a channel unless it exists. One with other properties is an error. */
-  async ensureChannel(channel: string, options: { qos?: Qos } = {}): Promise<void> {
-    checkOptions(options, "qos");
-    await this.#nodes.call("PUT", route(channel), options);
+  /** Creates a channel unless it exists. One with other properties is an error, or with `update` is changed. */
+  async ensureChannel(channel: string, options: ChannelOptions = {}): Promise<void> {
+    await ensureChannel(this.#send, channelPath(channel), options);
   }
 
-  /** Creates a durable consumer unless it exists. One with other settings is an error. */
+  /** Creates a durable consumer unless it exists. One with other settings is an error, or with `update` is changed. */
   async ensureProxy(channel: string, proxy: string, options: ProxyOptions = {}): Promise<void> {
-    checkOptions(options, "qos start types filter");
-    const { qos, start, types = [], filter } = options;
-    await this.#nodes.call("PUT", route(channel, proxy), { qos, from: start, types: [types].flat(), filter });
+    await ensureProxy(this.#send, proxyPath(channel, proxy), options);
   }
 
-  /** Resolves when a majority has the event. Throws `AqueductError` if it is refused, and `OutcomeUnknown` when the time is up. */
+  /** Counts the events that a proxy has yet to settle. */
+  async backlog(channel: string, proxy: string): Promise<Backlog> {
+    return backlogOf(await this.#send(reportRequest(proxyPath(channel, proxy))));
+  }
+
+  /**
+   * Resolves when a majority has the event. Throws `AqueductError` if it is refused, and `OutcomeUnknown` when the time is up.
+   * Concurrent calls share requests, and each has its own outcome.
+   */
   async publish(channel: string, data: unknown, options: EventOptions = {}): Promise<Accepted> {
-    const event = toCloudEvent({ ...options, data });
-    return (await this.#publish(channel, [event.id], event, "cloudevents"))[0];
+    return await this.#publisher.publish(channelPath(channel), encode(data, options, this.#toJson));
   }
 
   /** Publishes up to 1,000 events in their order, in one request. It is no transaction. */
   async publishBatch(channel: string, events: Iterable<NewEvent>): Promise<Accepted[]> {
     const batch = [...events].map((event, index) => {
-      if (!("data" in event)) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
-      return toCloudEvent(event);
+      if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
+      return encode(event.data, event, this.#toJson);
     });
-    return this.#publish(channel, batch.map((event) => event.id), batch, "cloudevents-batch");
+    return await this.#publisher.publishBatch(channelPath(channel), batch, this.#send);
   }
 
-  /** Calls `handler` for each event of a proxy. It must not block, because the same event loop renews the leases. */
+  /** Calls `handler` for each event of a proxy. It must not block for long, because the same event loop renews the leases. */
   async work<T = unknown>(channel: string, proxy: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
-    checkOptions(options, "concurrency signal");
-    const { concurrency = 1, signal } = options;
-    const run = (stop: AbortSignal) => new Worker(this.#nodes, route(channel, proxy), handler, concurrency, stop).run();
-    await (signal ? run(signal) : untilSignal(run));
+    await new Worker(this.#nodes, proxyPath(channel, proxy), handler, options).run();
   }
 
   /** Reads a channel without consuming it. It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed. */
   stream<T = unknown>(channel: string, options: StreamOptions = {}): AsyncGenerator<Event<T> | Gap> {
-    checkOptions(options, "start types filter signal");
-    return stream<T>(this.#nodes, route(channel), options);
+    return stream<T>(this.#nodes, channelPath(channel), options);
   }
 
-  async #publish(channel: string, ids: string[], body: object, media: string): Promise<Accepted[]> {
-    const headers = { "content-type": `application/${media}+json` };
-    try {
-      const answer = await this.#nodes.call<{ accepted: Accepted[] }>("POST", `${route(channel)}/events`, body, { headers });
-      return answer.accepted.map(({ seq, duplicate }, index) => ({ id: ids[index], seq, duplicate }));
-    } catch (error) {
-      if (error instanceof OutcomeUnknown) error.ids = ids;
-      throw error;
-    }
-  }
+  /** Repeats a short request. Each attempt waits for one of the connections. */
+  readonly #send = <T>(request: Request): Promise<T> =>
+    repeat<T>(this.#nodes, (cancellation) =>
+      this.#slots.run(async () => (cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation))),
+    );
 }

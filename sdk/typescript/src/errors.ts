@@ -23,7 +23,8 @@ export class AqueductError extends Error {
     readonly results: unknown[] = [],
   ) {
     super(message);
-    [this.code, this.hint] = [code, hint];
+    this.code = code;
+    this.hint = hint;
   }
 }
 
@@ -50,10 +51,4 @@ export class Retry extends Error {
   constructor(readonly afterMs: number) {
     super(`try again in ${afterMs} ms`);
   }
-}
-
-/** Refuses a misspelled option, which plain JavaScript would ignore. `known` has the names, with spaces. */
-export function checkOptions(options: object, known: string): void {
-  const unknown = Object.keys(options).find((name) => !known.split(" ").includes(name));
-  if (unknown) throw new TypeError(`there is no option '${unknown}', only: ${known}`);
 }

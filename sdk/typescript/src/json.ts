@@ -1,6 +1,8 @@
-// JSON that keeps all digits of long numbers.
+// JSON that keeps all digits of long numbers, and refuses values that it would lose.
 
 import { randomUUID } from "node:crypto";
+import { types } from "node:util";
+import { typeName } from "./arguments.js";
 
 /** A number with a fraction or an exponent that a `number` would round. It is published as `text`. */
 export class LongNumber {
@@ -20,29 +22,77 @@ export class JsonText {
   }
 }
 
+/** Gives what is written in place of an instance of a class, or `undefined` to leave it as it is. */
+export type ToJson = (value: object) => unknown;
+
 // JSON.parse and JSON.stringify of Node.js 20 have no access to a number's text. So it passes them as a
 // string that begins with this mark, which no data has.
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(\\d+)"`, "g");
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** A number with more digits than these is not the text of a `number`. */
-const FLOAT_DIGITS = 17;
+/** A `number` holds every value of up to 15 digits without an exponent. */
+const MAYBE_LONG_NUMBER = /(?:^|[:,[\s])-?(?:[\d.]{16}|[\d.]{1,15}[eE])/;
+/** From here on, JavaScript writes a number with an exponent. Below it, it pads a long integer with zeros. */
+const EXPONENT_FROM = 1e21;
 
-/** Like `JSON.stringify`, and writes a `bigint` or a `LongNumber` as a number. */
-export function stringify(root: unknown): string {
+/** Like `JSON.stringify`. Writes a `bigint` or a `LongNumber` as a number, and throws where a value would be lost. */
+export function stringify(root: unknown, toJson?: ToJson): string {
   const texts: string[] = [];
-  const json = JSON.stringify(root, (_, value: unknown) => {
-    if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
-    if (value instanceof Map || value instanceof Set) throw new TypeError("JSON has no Map or Set; use an object or an array");
-    if (typeof value === "bigint") return MARK + (texts.push(String(value)) - 1);
-    if (value instanceof LongNumber || value instanceof JsonText) return MARK + (texts.push(value.text) - 1);
+  const json = JSON.stringify(root, function (this: Record<string, unknown>, key, original: unknown) {
+    if (original === null && types.isDate(this[key])) throw new TypeError("JSON has no invalid Date");
+    const value = toJson ? converted(original, toJson) : original;
+    const text = exactText(value);
+    if (text !== undefined) return MARK + (texts.push(text) - 1);
+    check(value);
     return value;
   });
-  return json.replace(MARKED, (_, index: string) => texts[Number(index)]);
+  return texts.length === 0 ? json : json.replace(MARKED, (_, index: string) => texts[Number(index)]);
+}
+
+function converted(value: unknown, toJson: ToJson): unknown {
+  if (!isInstance(value) || exactText(value) !== undefined) return value;
+  const result = toJson(value) as { toJSON?: () => unknown } | undefined;
+  if (result === undefined) return value;
+  return typeof result?.toJSON === "function" ? result.toJSON() : result;
+}
+
+function exactText(value: unknown): string | undefined {
+  if (typeof value === "bigint") return String(value);
+  if (value instanceof LongNumber || value instanceof JsonText) return value.text;
+  if (typeof value !== "number") return undefined;
+  const size = Math.abs(value);
+  return size > Number.MAX_SAFE_INTEGER && size < EXPONENT_FROM ? String(BigInt(value)) : undefined;
+}
+
+function check(value: unknown): void {
+  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
+  if (typeof value === "function" || typeof value === "symbol") throw new TypeError(`JSON has no ${typeof value}`);
+  if (!isInstance(value)) return;
+  if ("then" in value && typeof value.then === "function") throw new TypeError("JSON has no Promise; await it first");
+  if (hidesContent(value)) {
+    const name = value.constructor?.name || typeName(value);
+    throw new TypeError(`JSON has no ${name}; use an object or an array, or give the client the option toJson`);
+  }
+}
+
+/** Whether it is an object other than an array or a plain object of any realm. */
+function isInstance(value: unknown): value is object {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  const prototype = Object.getPrototypeOf(value);
+  return prototype !== null && Object.getPrototypeOf(prototype) !== null;
+}
+
+/** Whether its content is not in its own properties, which are all that JSON writes. */
+function hidesContent(value: object): boolean {
+  if (types.isMap(value) || types.isSet(value)) return true;
+  if (types.isBoxedPrimitive(value) || types.isTypedArray(value) || Object.keys(value).length > 0) return false;
+  const members = Object.values(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(value)));
+  return typeName(value) !== "Object" || Symbol.iterator in value || members.some((member) => member.get);
 }
 
 /** Like `JSON.parse`, and reads what a `number` would round as a `bigint` or a `LongNumber`. */
 export function parse<T>(json: string): T {
+  if (!MAYBE_LONG_NUMBER.test(json)) return JSON.parse(json);
   const numbers: (bigint | LongNumber)[] = [];
   const marked = json.replace(STRING_OR_NUMBER, (token) => {
     const long = token.startsWith('"') ? undefined : longNumber(token);
@@ -63,7 +113,9 @@ export function parse<T>(json: string): T {
 function longNumber(text: string): bigint | LongNumber | undefined {
   const number = Number(text);
   if (/^-?\d+$/.test(text)) return Number.isSafeInteger(number) ? undefined : BigInt(text);
-  const digits = /[1-9](\d*[1-9])?/.exec(text.split(/e/i)[0].replace(".", ""))?.[0];
-  const fits = !digits || (digits.length <= FLOAT_DIGITS && Number.isFinite(number) && number !== 0);
-  return fits ? undefined : new LongNumber(text);
+  return significantDigits(text) === significantDigits(String(number)) ? undefined : new LongNumber(text);
+}
+
+function significantDigits(number: string): string | undefined {
+  return /[1-9](\d*[1-9])?/.exec(number.split(/e/i)[0].replace(".", ""))?.[0];
 }

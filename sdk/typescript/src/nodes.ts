@@ -1,183 +1,121 @@
-// Requests to a cluster, which are repeated across its nodes.
+// Single attempts at a cluster: which node gets one, and how long it may be silent.
 
-import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
-import { AqueductError, OutcomeUnknown, type Problem } from "./errors.js";
-import { parse, stringify } from "./json.js";
+import type { Agent } from "node:http";
+import type { Address } from "./addresses.js";
+import { exchange, type Message } from "./exchange.js";
+import type { Log, Warning } from "./log.js";
+import { blamesNode, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
+import type { Pin } from "./pin.js";
+import type { Cancellation } from "./signals.js";
+import { now } from "./timers.js";
 
-/** How to reach a cluster. */
-export interface ClientOptions {
-  token?: string;
-  /** The certificate of a private authority: its PEM text, or the path of its file. */
-  ca?: string | Uint8Array;
-  /** How long a request is repeated across the nodes: 60,000. Keep it below the channels' `dedup_window`. */
-  timeoutMs?: number;
-  /** Gets warnings, and the errors of handlers. By default `console.warn`. */
-  log?: (message: string, cause?: unknown) => void;
-}
-
-export interface Call {
-  headers?: Record<string, string>;
-  /** A node that is silent for this long is left for the next. The time doubles after each silence. */
-  attemptTimeoutMs?: number;
+/** A request to any node. */
+export interface Request extends Message {
+  /** A field of the answer, by which it is known to be the cluster's. A stream has none. */
+  expects?: string;
   /** The time for which a healthy node may hold the request. */
   waitMs?: number;
-  signal?: AbortSignal;
+  /** Leaves a silent node sooner than the client otherwise does. */
+  silenceMs?: number;
+  /** Keeps the request at the node of an exclusive proxy's worker. */
+  pin?: Pin;
 }
 
-export type Warning = Omit<Problem, "code">;
-
-export const ATTEMPT_TIMEOUT_MS = 5_000;
-const PAUSE_MS_MAX = 1_000;
-const WARNING_PAUSE_MS = 60_000;
-const WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://";
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
-const UNTRUSTED = /CERT|^UNABLE_TO_VERIFY/;
-
-/** The path of a channel, or of a proxy of it. */
-export function route(channel: string, proxy?: string): string {
-  const path = `/v1/channels/${encodeURIComponent(channel)}`;
-  return proxy === undefined ? path : `${path}/proxies/${encodeURIComponent(proxy)}`;
-}
+const SILENCE_MS = 5_000;
+const SILENCE_MS_MIN = 100;
+const FLOOR_MS_MAX = 60_000;
 
 /** The nodes of a cluster. Requests go to one of them until it fails. */
 export class Nodes {
-  readonly log: (message: string, cause?: unknown) => void;
-  readonly #urls: string[];
-  readonly #headers = new Headers({ "content-type": "application/json" });
-  readonly #timeoutMs: number;
-  readonly #fetch: typeof fetch | Promise<typeof fetch>;
-  #current = 0;
-  #lastWarning = "";
-  #quietUntil = 0;
+  /** Whether a node has ever answered, which shows that the URLs are right. */
+  hasAnswered = false;
+  #current: Address;
+  /** The least silence that an attempt is allowed. It rises while the cluster or the link is slow. */
+  #floorMs = 0;
 
-  constructor(urls: string | readonly string[], { token, ca, timeoutMs = 60_000, log }: ClientOptions) {
-    const listed = (typeof urls === "string" ? urls.split(",") : (urls ?? [])).map((url) => url.trim());
-    this.#urls = listed.filter((url) => url).map((url) => baseUrl(url, ca !== undefined));
-    if (this.#urls.length === 0) throw new TypeError("give the URL of at least one node, such as http://127.0.0.1:7403");
-    if (token) this.#headers.set("authorization", `Bearer ${token.trim()}`);
-    this.#timeoutMs = timeoutMs;
-    this.#fetch = ca === undefined ? fetch : fetchTrusting(certificate(ca));
-    this.log = log ?? ((...parts) => console.warn("aqueduct:", ...parts));
+  constructor(
+    readonly addresses: Address[],
+    /** How long a call is repeated. */
+    readonly timeoutMs: number,
+    readonly log: Log,
+  ) {
+    this.#current = addresses[0];
   }
 
-  /** Sends a JSON value, and returns the JSON answer. */
-  async call<T>(method: string, path: string, body?: unknown, call: Call = {}): Promise<T> {
-    const json = body === undefined ? undefined : stringify(body);
-    const text = await this.send(method, path, json, call, (response) => response.text());
-    let answer: T & { warnings?: Warning[] };
-    try {
-      answer = parse(text);
-    } catch {
-      const message = `the answer to ${method} ${path} is not JSON`;
-      throw new AqueductError({ code: "bad_answer", message, hint: WRONG_PORT });
-    }
-    answer.warnings?.forEach((warning) => this.warn(warning));
-    return answer;
+  /** The node that gets the next request. */
+  get current(): Address {
+    return this.#current;
   }
 
-  /** Repeats a request until a node takes or refuses it, or else throws `OutcomeUnknown`. */
-  async send<T>(
-    method: string,
-    path: string,
-    body: string | undefined,
-    { headers: given = {}, attemptTimeoutMs = ATTEMPT_TIMEOUT_MS, waitMs = 0, signal }: Call,
-    read: (response: Response, connection: AbortController) => Promise<T>,
-  ): Promise<T> {
-    const deadline = performance.now() + this.#timeoutMs;
-    const headers = { ...Object.fromEntries(this.#headers), ...given };
-    const untrusted = new Set<number>();
-    let [mayHaveEffect, isFull] = [false, false];
-    for (let attempts = 1; ; attempts++) {
-      signal?.throwIfAborted();
-      const node = this.#current;
-      const connection = new AbortController();
-      const abort = () => connection.abort();
-      // An attempt at a full channel is not cut short, which would make its outcome unknown.
-      const leftMs = isFull ? attemptTimeoutMs : deadline - performance.now();
-      const timer = setTimeout(abort, waitMs + Math.max(100, Math.min(attemptTimeoutMs, leftMs)));
-      signal?.addEventListener("abort", abort);
-      let error: AqueductError, isFinal: boolean;
-      try {
-        const request = { method, headers, body, signal: connection.signal, redirect: "manual" as const };
-        const response = await (await this.#fetch)(this.#urls[node] + path, request);
-        if (response.ok) return await read(response, connection);
-        error = refusal(response, await response.text());
-        isFinal = response.status < 500 && ![408, 429].includes(response.status);
-        mayHaveEffect ||= !isFinal && ![408, 429, 503].includes(response.status);
-      } catch (failure) {
-        signal?.throwIfAborted();
-        const { code = "", message } = ((failure as Error).cause ?? failure) as NodeJS.ErrnoException;
-        const why = `${this.#urls[node]}: ${connection.signal.aborted ? "no answer in time" : message || code}`;
-        if (connection.signal.aborted) {
-          attemptTimeoutMs *= 2;
-          this.warn({ message: why, hint: "trying again" });
-        }
-        if (UNTRUSTED.test(code)) {
-          untrusted.add(node);
-          error = new AqueductError({ code: "untrusted", message: why, hint: "give its CA's file as `ca`" });
-        } else {
-          mayHaveEffect ||= !NOT_SENT.test(code);
-          const isGarbled = /^(HPE_|ERR_SSL_|UND_ERR_SOCKET)/.test(code);
-          error = new AqueductError({ code: "unreachable", message: why, hint: isGarbled ? WRONG_PORT : "" });
-        }
-        isFinal = untrusted.size === this.#urls.length;
-      } finally {
-        clearTimeout(timer);
-        signal?.removeEventListener("abort", abort);
+  /** How long a node may be silent now. */
+  limitMs(silenceMs?: number): number {
+    return Math.max(this.#usualLimitMs(silenceMs), this.#floorMs);
+  }
+
+  /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
+  noteSilence(address: Address, limitMs: number): void {
+    this.#floorMs = Math.min(2 * limitMs, FLOOR_MS_MAX);
+    this.log.warn({ message: `${address.name}: no answer in time`, hint: "trying again" });
+    this.#leave(address);
+  }
+
+  /** Sends a request until it has reached a node that may take it: once, unless it is pinned. */
+  async attempt<T>(request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+    const { pin } = request;
+    for (;;) {
+      const target = pin?.target();
+      const address = target?.address ?? this.#current;
+      const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
+      const outcome = await this.#sendTo<T>(address, target?.agent ?? address.agent, pinned ?? request, cancellation);
+      if ("value" in outcome) {
+        const { warnings, instance } = outcome.value as { warnings?: Warning[]; instance?: string };
+        if (Array.isArray(warnings)) warnings.forEach((warning) => this.log.warn(warning));
+        pin?.noteAnswer(address, instance ?? target?.instance);
+      } else if (cancellation.isCancelled) {
+        return outcome;
+      } else if (target && outcome.problem.code === "wrong_instance") {
+        pin?.noteMiss(target, this.#after(address));
+        continue;
+      } else if (blamesNode(outcome)) {
+        this.#leave(address);
+        if (target) pin?.noteFailure(target);
       }
-      if (isFinal && !mayHaveEffect) throw error;
-      isFull = error.status === 429;
-      if (!isFull && !isFinal) this.#current = (node + 1) % this.#urls.length;
-      const isFirstRound = attempts < this.#urls.length && !isFull;
-      const pause = isFirstRound ? 0 : Math.min(50 * attempts, PAUSE_MS_MAX) * (1 + Math.random());
-      if (isFinal || performance.now() + pause >= deadline) {
-        throw isFull && !mayHaveEffect ? error : new OutcomeUnknown(error);
-      }
-      if (attempts === this.#urls.length + 1) this.warn({ message: error.message, hint: "trying again" });
-      await sleep(pause, undefined, { signal });
+      return outcome;
     }
   }
 
-  /** Logs a warning, unless it repeats the last one within a minute. */
-  warn({ message, hint }: Warning): void {
-    const text = `${message}; ${hint}`;
-    if (text === this.#lastWarning && performance.now() < this.#quietUntil) return;
-    [this.#lastWarning, this.#quietUntil] = [text, performance.now() + WARNING_PAUSE_MS];
-    this.log(text);
+  /** Sends a request, and learns from the time that it took. */
+  async #sendTo<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+    const { waitMs = 0, silenceMs } = request;
+    const limitMs = this.limitMs(silenceMs);
+    const began = now();
+    const answer = await exchange(address, agent, request, waitMs + limitMs, cancellation);
+    if ("code" in answer) {
+      if (answer.code === "SILENT") this.noteSilence(address, limitMs);
+      // Under a floor above the timeout, every call would end before it has left a node that hangs.
+      if (answer.code === "CANCELLED" && now() - began > waitMs + this.#usualLimitMs(silenceMs)) this.#leave(address);
+      return ofBroken(address.name, answer);
+    }
+    const outcome = ofAnswer<T>(address.name + request.path, answer, request.expects);
+    if ("value" in outcome || outcome.problem.code !== "bad_answer") {
+      this.hasAnswered = true;
+      this.#floorMs = Math.min(Math.max(3 * (answer.silenceMs - waitMs), this.#floorMs / 2), FLOOR_MS_MAX);
+    }
+    return outcome;
   }
-}
 
-/** Whether a worker or a stream should keep trying after this error. */
-export function isTemporary(error: unknown): boolean {
-  return error instanceof OutcomeUnknown || (error instanceof AqueductError && error.status === 429);
-}
-
-function baseUrl(text: string, hasCa: boolean): string {
-  const url = text.includes("://") ? text : `${hasCa ? "https" : "http"}://${text}`;
-  if (!/^https?:/i.test(url) || !URL.canParse(url)) {
-    throw new TypeError(`${text} is not the URL of a node's http port, as http://node1:7403 is`);
+  #usualLimitMs(silenceMs = SILENCE_MS): number {
+    return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 2), SILENCE_MS_MIN);
   }
-  return url.replace(/(\/v1)?\/*$/, "");
-}
 
-function certificate(ca: string | Uint8Array): Buffer {
-  return typeof ca === "string" && !ca.includes("-----BEGIN") ? readFileSync(ca) : Buffer.from(ca);
-}
-
-/** The `fetch` of Node.js has no option for a CA, but the package that it is built from has. */
-async function fetchTrusting(ca: Buffer): Promise<typeof fetch> {
-  const undici = await import("undici");
-  const dispatcher = new undici.Agent({ connect: { ca } });
-  return ((url: string, request: object) => undici.fetch(url, { ...request, dispatcher })) as typeof fetch;
-}
-
-function refusal({ status, url }: Response, text: string): AqueductError {
-  try {
-    const { error, results } = JSON.parse(text);
-    if (typeof error.code === "string") return new AqueductError(error, status, results);
-  } catch {
-    // A reverse proxy answers in its own way.
+  /** Moves on from a node that has failed, unless another request has done so. */
+  #leave(address: Address): void {
+    if (address !== this.#current) return;
+    address.closeIdle();
+    this.#current = this.#after(address);
   }
-  return new AqueductError({ code: "bad_answer", message: `${url} answered ${status}`, hint: WRONG_PORT }, status);
+
+  #after(address: Address): Address {
+    return this.addresses[(this.addresses.indexOf(address) + 1) % this.addresses.length];
+  }
 }

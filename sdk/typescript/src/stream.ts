@@ -1,10 +1,17 @@
 // A channel's server-sent events, read across lost connections.
 
-import { setTimeout as sleep } from "node:timers/promises";
+import type { IncomingMessage } from "node:http";
+import { given, typeList } from "./arguments.js";
+import { call, repeat } from "./calls.js";
+import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
-import { readEvent, type Event, type Gap, type Listed } from "./events.js";
+import type { Event, Gap } from "./events.js";
+import { EVENT_STREAM } from "./exchange.js";
 import { parse } from "./json.js";
-import { isTemporary, type Nodes, type Warning } from "./nodes.js";
+import type { Warning } from "./log.js";
+import type { Nodes } from "./nodes.js";
+import { onAbort, pause } from "./signals.js";
+import { Silence } from "./timers.js";
 
 /** Which events a stream reads. */
 export interface StreamOptions {
@@ -16,21 +23,28 @@ export interface StreamOptions {
   signal?: AbortSignal;
 }
 
-/** A node sends a comment every 30 seconds. */
-const SILENCE_MS_MAX = 40_000;
+const KEEP_ALIVE_MS = 2_000;
+const KEEP_ALIVE = `keep-alive=${KEEP_ALIVE_MS / 1_000}`;
+/** An older node sends a comment only every 30 seconds. */
+const OLDER_SILENCE_MS = 35_000;
 const RECONNECT_PAUSE_MS = 200;
 
-/** Yields the events of the channel at `path`, and what is missing among them. */
-export async function* stream<T>(nodes: Nodes, path: string, options: StreamOptions): AsyncGenerator<Event<T> | Gap> {
-  const { start = "new", types = [], filter = "", signal } = options;
+/** Checks the options, and returns the events of the channel at `path` and what is missing among them. */
+export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): AsyncGenerator<Event<T> | Gap> {
+  const { start = "new", types, filter = "", signal } = given(options, ["start", "types", "filter", "signal"]);
   const query = new URLSearchParams({ from: String(start), filter });
-  [types].flat().forEach((type) => query.append("type", type));
-  const currentId = async () => (await nodes.call<{ id: number }>("GET", path, undefined, { signal })).id;
-  let [channelId, position]: [number | undefined, string] = [undefined, ""];
+  typeList(types).forEach((type) => query.append("type", type));
+  return read<T>(nodes, path, `${path}/events?${query}`, signal);
+}
+
+async function* read<T>(nodes: Nodes, path: string, eventsPath: string, signal?: AbortSignal): AsyncGenerator<Event<T> | Gap> {
+  const patience = { signal, isEndless: true };
+  const currentId = async () => (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
+  let channelId: number | undefined;
+  let position = "";
   while (!signal?.aborted) {
-    let connection: AbortController | undefined;
-    const close = () => connection?.abort();
-    signal?.addEventListener("abort", close);
+    let response: IncomingMessage | undefined;
+    const endListening = onAbort(signal, () => response?.destroy());
     try {
       // A position belongs to one channel, and not to a later one of the same name.
       const id = await currentId();
@@ -40,46 +54,52 @@ export async function* stream<T>(nodes: Nodes, path: string, options: StreamOpti
         position = "0";
         yield { kind: "gap", channelRemade: true };
       }
-      const call = { headers: { accept: "text/event-stream", "last-event-id": position }, signal };
-      const body = await nodes.send("GET", `${path}/events?${query}`, undefined, call, async (response, opened) => {
-        connection = opened;
-        return response.body!;
-      });
+      const headers = { accept: EVENT_STREAM, prefer: KEEP_ALIVE, "last-event-id": position };
+      let address = nodes.current;
+      response = await repeat<IncomingMessage>(nodes, (cancellation) => {
+        address = nodes.current;
+        return nodes.attempt({ method: "GET", path: eventsPath, headers }, cancellation);
+      }, patience);
       if ((await currentId()) !== channelId) continue;
-      for await (const { event, id, data } of messages(body, close)) {
+      const silenceMs = response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
+      for await (const { event, id, data } of messages(response, silenceMs, () => nodes.noteSilence(address, nodes.limitMs()))) {
         if (event === "end" || signal?.aborted) break;
         position = id ?? position;
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
         if (event === "gap") yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
-        if (event === "warning") nodes.warn(parse<Warning>(data));
+        if (event === "warning") nodes.log.warn(parse<Warning>(data));
         if (event === "filter_errors") {
-          nodes.warn({ message: "the filter fails", hint: JSON.stringify(JSON.parse(data).latest) });
+          nodes.log.warn({ message: "the filter fails", hint: JSON.stringify(JSON.parse(data).latest) });
         }
       }
     } catch (error) {
       if (signal?.aborted) return;
-      if (!(error instanceof AqueductError)) throw error;
-      const wasRemoved = error.code === "unknown_channel" && channelId !== undefined;
-      if (!wasRemoved && !isTemporary(error)) throw error;
-      nodes.warn({ message: error.message, hint: "the stream keeps trying" });
+      const wasRemoved = error instanceof AqueductError && error.code === "unknown_channel" && channelId !== undefined;
+      if (!wasRemoved) throw error;
+      nodes.log.warn({ message: error.message, hint: "the stream keeps trying" });
     } finally {
-      close();
-      signal?.removeEventListener("abort", close);
+      response?.destroy();
+      endListening();
     }
-    await sleep(RECONNECT_PAUSE_MS);
+    await pause(RECONNECT_PAUSE_MS, signal);
   }
 }
 
-/** The fields of each complete message, until the connection ends. A node writes `data` as one line. */
-async function* messages(body: ReadableStream<Uint8Array>, close: () => void): AsyncGenerator<Record<string, string>> {
-  const [reader, decoder] = [body.getReader(), new TextDecoder()];
-  let [rest, fields]: [string, Record<string, string>] = ["", {}];
+/** The fields of each complete message, until the connection ends or is silent. A node writes `data` as one line. */
+async function* messages(response: IncomingMessage, silenceMs: number, onSilence: () => void): AsyncGenerator<Record<string, string>> {
+  const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
+  let rest = "";
+  let fields: Record<string, string> = {};
   for (;;) {
-    const silence = setTimeout(close, SILENCE_MS_MAX);
-    const chunk = await reader.read().catch(() => undefined);
-    clearTimeout(silence);
-    if (!chunk?.value) return;
-    const lines = (rest + decoder.decode(chunk.value, { stream: true })).split("\n");
+    // The time that the reader spends on an event is no silence.
+    const silence = new Silence(silenceMs, () => {
+      onSilence();
+      response.destroy();
+    });
+    const chunk = await chunks.next().catch(() => undefined);
+    silence.end();
+    if (!chunk || chunk.done) return;
+    const lines = (rest + chunk.value).split("\n");
     rest = lines.pop()!;
     for (const line of lines) {
       const colon = line.indexOf(": ");

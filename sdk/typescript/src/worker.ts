@@ -1,10 +1,18 @@
 // Runs a handler for the events of a proxy.
 
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
-import { AqueductError, GiveUp, OutcomeUnknown, Retry, type Problem } from "./errors.js";
-import { readDelivery, type Delivery, type Pulled } from "./events.js";
-import { ATTEMPT_TIMEOUT_MS, isTemporary, type Nodes } from "./nodes.js";
+import { types } from "node:util";
+import { checkType, given, typeName } from "./arguments.js";
+import { call } from "./calls.js";
+import { readDelivery, type Pulled } from "./cloud-events.js";
+import { GiveUp, Retry } from "./errors.js";
+import type { Delivery } from "./events.js";
+import { LEASE_MS_MAX, Leases, type Verdict } from "./leases.js";
+import type { Nodes, Request } from "./nodes.js";
+import { Pin } from "./pin.js";
+import { backlogOf, reportRequest, type ProxyReport } from "./settings.js";
+import { onAbort, onTermination } from "./signals.js";
+import { after, nextTurn, now } from "./timers.js";
 
 /** Returning acknowledges the event. Throwing fails the attempt; see also `Retry` and `GiveUp`. */
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
@@ -15,175 +23,248 @@ export interface WorkOptions {
   concurrency?: number;
   /** Stops the worker. Without it, SIGTERM and SIGINT do. */
   signal?: AbortSignal;
+  /** A job that takes longer has failed, and frees its slot. Its handler runs on, unless it heeds the delivery's `signal`. */
+  jobTimeoutMs?: number;
+  /** Also stops the worker when the proxy has no event that is ready, leased or delayed. */
+  untilEmpty?: boolean;
 }
 
-interface ProxyReport {
-  properties: { property: string; effective: unknown }[];
-}
-
-interface Settled {
-  results: { token: string; error?: Problem & { retryable: boolean } }[];
-}
+/** How a handler has ended. */
+type Ending = { returned: unknown } | { thrown: unknown };
 
 /** A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short. */
-const [PULL_WAIT_MS, PULL_TIMEOUT_MS] = [2_000, 3_000];
+const PULL_WAIT_MS = 2_000;
+const PULL_SILENCE_MS = 3_000;
+/** With `untilEmpty`, the backlog is read at this interval while no event comes. */
+const EMPTY_WAIT_MS = 250;
 /** A pull that is younger than this may be bringing events, so a stop waits for it. */
 const PULL_GRACE_MS = 250;
+/** Handlers that take this long to start are blocking the event loop. */
+const BLOCKING_MS = 10;
 const BACKOFF_MS_MAX = 60_000;
+/** With so many handlers running beyond their time limit, the worker pulls no more. */
+const OVERDUE_MAX = 100;
+const CONCURRENCY_MAX = 10_000;
 /** The limits of the API. */
-const [PULL_MAX, SETTLE_MAX, LEASE_MS_MAX, DELAY_MS_MAX] = [1_000, 10_000, 43_200_000, 3_600_000];
+const PULL_MAX = 1_000;
+const DELAY_MS_MAX = 3_600_000;
+const NO_GENERATOR = "a handler must not be or return a generator, because nothing would run its body";
 
-/** Pulls no more events than it can start at once, and renews their leases. */
+/** Pulls no more events than it can start at once. */
 export class Worker<T> {
   readonly #name = `worker-${randomUUID()}`;
-  readonly #jobs = new Set<Promise<void>>();
-  /** The sequence of each event whose lease is renewed, by its token. */
-  readonly #leased = new Map<string, number>();
-  #leaseMs = 0;
+  readonly #options: WorkOptions & { concurrency: number };
+  readonly #pin: Pin;
+  readonly #stop = new AbortController();
+  /** The handlers that have a slot. */
+  #running = 0;
+  /** The events that are pulled and not yet settled. */
+  #jobs = 0;
+  #overdue = 0;
   #hasDelays = false;
-  #onJobEnd = () => {};
+  /** A failure of the worker itself, which ends it. */
+  #fault?: { error: unknown };
+  #onChange = () => {};
 
   constructor(
     private readonly nodes: Nodes,
     private readonly path: string,
     private readonly handler: Handler<T>,
-    private readonly concurrency: number,
-    private readonly stop: AbortSignal,
+    options?: WorkOptions,
   ) {
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > SETTLE_MAX) {
-      throw new RangeError(`concurrency must be from 1 to ${SETTLE_MAX}, not ${concurrency}`);
+    this.#options = { concurrency: 1, ...given(options, ["concurrency", "signal", "jobTimeoutMs", "untilEmpty"]) };
+    this.#pin = new Pin(nodes.addresses.length);
+    const { concurrency, jobTimeoutMs = Infinity, untilEmpty } = this.#options;
+    if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not of type ${typeName(handler)}`);
+    if (typeName(handler).endsWith("GeneratorFunction")) throw new TypeError(NO_GENERATOR);
+    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
+      throw new RangeError(`concurrency must be from 1 to ${CONCURRENCY_MAX}, not ${concurrency}`);
     }
+    checkType("untilEmpty", untilEmpty, "boolean");
+    checkType("jobTimeoutMs", jobTimeoutMs, "number");
+    if (!(jobTimeoutMs > 0)) throw new RangeError(`jobTimeoutMs must be above 0, not ${jobTimeoutMs}`);
   }
 
   /** Resolves after the stop, when the running handlers have ended and are settled. */
   async run(): Promise<void> {
-    const proxy = await this.#callUntilAnswered<ProxyReport>("GET", this.path);
-    if (!proxy) return;
-    const values = new Map(proxy.properties.map((of) => [of.property, of.effective]));
-    this.#leaseMs = Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX);
-    this.#hasDelays = values.get("redelivery_delay") !== "0";
-    const ended = new AbortController();
-    const renewing = this.#renewLeases(ended.signal).catch((error: unknown) => {
-      if (!ended.signal.aborted) throw error;
-    });
+    const { signal } = this.#options;
+    const stop = () => {
+      this.#stop.abort();
+      this.#onChange();
+    };
+    const endListening = signal ? onAbort(signal, stop) : onTermination(stop);
+    let leases: Leases | undefined;
     try {
-      while (!this.stop.aborted) await this.#pull();
+      const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+      if (!proxy) return;
+      const values = new Map(proxy.properties.map((of) => [of.property, of.effective]));
+      this.#hasDelays = values.get("redelivery_delay") !== "0";
+      leases = new Leases(this.nodes, this.path, this.#pin, Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX));
+      await this.#pullUntilStopped(leases);
     } finally {
-      await Promise.all(this.#jobs);
-      ended.abort();
-      await renewing;
+      while (this.#jobs > 0) await this.#change();
+      leases?.close();
+      this.#pin.close();
+      endListening();
+    }
+    if (this.#fault) throw this.#fault.error;
+  }
+
+  async #pullUntilStopped(leases: Leases): Promise<void> {
+    const { concurrency, untilEmpty } = this.#options;
+    let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
+    while (!this.#stop.signal.aborted) {
+      // A pull does not await the last acks, so that both can share a commit.
+      const max = Math.min(concurrency - this.#running, 2 * concurrency - this.#jobs, PULL_MAX);
+      if (max <= 0 || this.#overdue >= OVERDUE_MAX) {
+        await this.#change();
+        // Jobs that end together free their slots for one pull.
+        await nextTurn();
+        continue;
+      }
+      const deliveries = await this.#pull(max, waitMs, leases.leaseMs);
+      await this.#start(deliveries, leases);
+      if (!untilEmpty) continue;
+      if (deliveries.length === 0 && this.#jobs === 0 && (await this.#isEmpty())) return;
+      waitMs = deliveries.length === 0 ? EMPTY_WAIT_MS : 0;
     }
   }
 
-  async #pull(): Promise<void> {
-    const free = this.concurrency - this.#jobs.size;
-    if (free === 0) return new Promise((resolve) => (this.#onJobEnd = resolve));
-    const options = {
-      max: Math.min(free, PULL_MAX),
-      wait_ms: PULL_WAIT_MS,
-      lease_ms: this.#leaseMs,
-      commit_lease: true,
-      consumer: this.#name,
-      body_base64: true,
-    };
-    const answer = await this.#callUntilAnswered<{ deliveries: Pulled[] }>("POST", `${this.path}/pull`, options, PULL_WAIT_MS);
-    for (const pulled of answer?.deliveries ?? []) {
-      const job = this.#process(pulled).finally(() => {
-        this.#jobs.delete(job);
-        this.#onJobEnd();
-      });
-      this.#jobs.add(job);
-    }
+  /** Resolves when a handler has ended, a job is settled, or the worker is stopped. */
+  #change(): Promise<void> {
+    return new Promise((resolve) => (this.#onChange = resolve));
+  }
+
+  async #pull(max: number, waitMs: number, leaseMs: number): Promise<Pulled[]> {
+    const options = { max, wait_ms: waitMs, lease_ms: leaseMs, commit_lease: true, consumer: this.#name, body_base64: true };
+    const answer = await this.#call<{ deliveries: Pulled[] }>({
+      method: "POST",
+      path: `${this.path}/pull`,
+      headers: { prefer: "body-once" },
+      body: JSON.stringify(options),
+      expects: "deliveries",
+      waitMs,
+      silenceMs: PULL_SILENCE_MS,
+      pin: this.#pin,
+    });
+    return answer?.deliveries ?? [];
+  }
+
+  async #isEmpty(): Promise<boolean> {
+    const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+    return proxy !== undefined && Object.values(backlogOf(proxy)).every((count) => count === 0);
   }
 
   /** Repeats a request while the cluster is away, until the stop. A node releases a cancelled pull's events. */
-  async #callUntilAnswered<A>(method: string, path: string, body?: object, waitMs = 0): Promise<A | undefined> {
-    const [cancel, began] = [new AbortController(), performance.now()];
-    const onStop = () => setTimeout(() => cancel.abort(), Math.max(0, began + PULL_GRACE_MS - performance.now()));
-    this.stop.addEventListener("abort", onStop);
+  async #call<A>(request: Request): Promise<A | undefined> {
+    if (this.#stop.signal.aborted) return undefined;
+    const cancel = new AbortController();
+    const graceEnd = now() + PULL_GRACE_MS;
+    let endGrace = () => {};
+    const endListening = onAbort(this.#stop.signal, () => (endGrace = after(graceEnd - now(), () => cancel.abort())));
     try {
-      while (!this.stop.aborted) {
-        try {
-          return await this.nodes.call<A>(method, path, body, { waitMs, attemptTimeoutMs: PULL_TIMEOUT_MS, signal: cancel.signal });
-        } catch (error) {
-          if (!(error instanceof AqueductError && isTemporary(error))) throw error;
-          this.nodes.log(`the worker keeps trying: ${error.message} (${error.code})`);
-          await sleep(1_000, undefined, { signal: cancel.signal });
-        }
-      }
+      return await call<A>(this.nodes, request, { signal: cancel.signal, isEndless: true });
     } catch (error) {
       if (!cancel.signal.aborted) throw error;
     } finally {
-      this.stop.removeEventListener("abort", onStop);
+      endListening();
+      endGrace();
     }
   }
 
-  async #process(pulled: Pulled): Promise<void> {
-    const { token, seq, delivery } = pulled;
-    let [action, options]: [string, object] = ["ack", {}];
-    this.#leased.set(token, seq);
+  /** Starts the handlers one by one, with room for renewals between those that block. */
+  async #start(deliveries: Pulled[], leases: Leases): Promise<void> {
+    deliveries.forEach((pulled) => leases.hold(pulled));
+    this.#running += deliveries.length;
+    this.#jobs += deliveries.length;
+    // These resolve in one turn, each after the promises of the previous handler. So quick jobs share one ack request.
+    const turns = deliveries.map(nextTurn);
+    const began = now();
+    for (const [index, pulled] of deliveries.entries()) {
+      await turns[index];
+      if (now() - began > BLOCKING_MS) await nextTurn().then(() => leases.catchUp());
+      void this.#process(pulled, leases);
+    }
+    // The slots of quick handlers are free before the next pull is sized.
+    await nextTurn();
+  }
+
+  async #process(pulled: Pulled, leases: Leases): Promise<void> {
     try {
-      await this.handler(readDelivery<T>(pulled));
-    } catch (error) {
-      if (error instanceof GiveUp) {
-        this.nodes.log(`event ${seq} is given up: ${JSON.stringify(error.message)}`);
-        // The Buffer replaces half of a surrogate pair, which is not text.
-        [action, options] = ["give_up", { reason: Buffer.from(error.message.slice(0, 1024)).toString() || undefined }];
-      } else if (error instanceof Retry) {
-        if (error.afterMs > DELAY_MS_MAX) this.nodes.log(`event ${seq} comes again in an hour, the longest delay`);
-        [action, options] = ["nack", { delay_ms: Math.round(Math.min(Math.max(error.afterMs || 1, 1), DELAY_MS_MAX)) }];
-      } else {
-        this.nodes.log(`delivery ${delivery} of event ${seq} has failed`, error);
-        // Without a delay of ours, the proxy's `redelivery_delay` applies.
-        const backoff = Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX);
-        [action, options] = ["nack", { delay_ms: this.#hasDelays ? 0 : backoff }];
-      }
-    }
-    this.#leased.delete(token);
-    for (const [, error] of await this.#settle(action, [token], options)) {
-      this.nodes.log(`event ${seq} could not be settled: ${error.message}`);
-    }
-  }
-
-  async #renewLeases(signal: AbortSignal): Promise<void> {
-    for (;;) {
-      await sleep(this.#leaseMs / 4, undefined, { signal });
-      if (this.#leased.size === 0) continue;
-      const tokens = [...this.#leased.keys()];
-      for (const [token, error] of await this.#settle("touch", tokens, { lease_ms: this.#leaseMs }, signal)) {
-        if (isTemporary(error) || !this.#leased.has(token)) continue;
-        this.nodes.log(`event ${this.#leased.get(token)} has lost its lease, and may run twice: ${error.message}`);
-        this.#leased.delete(token);
-      }
-    }
-  }
-
-  /** Returns the tokens that failed, each with its error. */
-  async #settle(action: string, tokens: string[], options: object, signal?: AbortSignal) {
-    // A node that hangs must be left before the lease ends.
-    const attemptTimeoutMs = Math.min(Math.max(this.#leaseMs / 4, 500), ATTEMPT_TIMEOUT_MS);
-    const body = { [action]: tokens, ...options };
-    try {
-      const { results } = await this.nodes.call<Settled>("POST", `${this.path}/settle`, body, { attemptTimeoutMs, signal });
-      return results.flatMap(({ token, error }): [string, AqueductError][] => {
-        if (!error || error.code === "already_settled") return [];
-        return [[token, error.retryable ? new OutcomeUnknown(new AqueductError(error)) : new AqueductError(error)]];
+      const verdict = await this.#handle(pulled).finally(() => {
+        this.#running--;
+        this.#onChange();
       });
+      await leases.settle(pulled, verdict);
     } catch (error) {
-      if (!(error instanceof AqueductError)) throw error;
-      return tokens.map((token): [string, AqueductError] => [token, error]);
+      // The job is not to blame, so it gets no verdict.
+      leases.drop(pulled);
+      this.#fault ??= { error };
+      this.#stop.abort();
+    }
+    this.#jobs--;
+    this.#onChange();
+  }
+
+  async #handle(pulled: Pulled): Promise<Verdict> {
+    const { jobTimeoutMs } = this.#options;
+    const delivery = readDelivery<T>(pulled);
+    const ending = await (jobTimeoutMs === undefined ? this.#invoke(delivery) : this.#invokeWithin(jobTimeoutMs, delivery));
+    if (!ending) return this.#backOff(pulled);
+    if ("thrown" in ending) return this.#verdictFor(pulled, ending.thrown);
+    if (types.isGeneratorObject(ending.returned)) throw new TypeError(NO_GENERATOR);
+    return { action: "ack" };
+  }
+
+  async #invoke(delivery: Delivery<T>): Promise<Ending> {
+    const { handler } = this;
+    try {
+      return { returned: await handler(delivery) };
+    } catch (thrown) {
+      return { thrown };
     }
   }
-}
 
-/** Runs `work` with a signal that the first SIGTERM or SIGINT aborts. The next one has its usual effect. */
-export async function untilSignal(work: (stop: AbortSignal) => Promise<void>): Promise<void> {
-  const stop = new AbortController();
-  const forget = () => process.off("SIGTERM", abort).off("SIGINT", abort);
-  const abort = () => {
-    forget();
-    stop.abort();
-  };
-  process.on("SIGTERM", abort).on("SIGINT", abort);
-  await work(stop.signal).finally(forget);
+  /** Resolves without an ending if the time is up. */
+  async #invokeWithin(ms: number, delivery: Delivery<T>): Promise<Ending | undefined> {
+    const job = `delivery ${delivery.delivery} of event ${delivery.seq}`;
+    const limit = new AbortController();
+    let endTimer = () => {};
+    const timeIsUp = new Promise<undefined>((resolve) => (endTimer = after(ms, () => resolve(undefined))));
+    const handled = this.#invoke({ ...delivery, signal: limit.signal });
+    const ending = await Promise.race([handled, timeIsUp]);
+    endTimer();
+    if (ending) return ending;
+    this.nodes.log.write(`${job} has failed, because it took more than ${ms} ms; its handler still runs`);
+    if (++this.#overdue === OVERDUE_MAX) {
+      this.nodes.log.write(`${OVERDUE_MAX} handlers still run beyond their time limit; the worker pulls no more until one ends`);
+    }
+    limit.abort(new DOMException(`the job took more than ${ms} ms`, "TimeoutError"));
+    void handled.then((late) => {
+      if ("thrown" in late) this.nodes.log.write(`the handler of ${job} has thrown after its time limit`, late.thrown);
+      this.#overdue--;
+      this.#onChange();
+    });
+  }
+
+  #verdictFor(pulled: Pulled, thrown: unknown): Verdict {
+    const { seq, delivery } = pulled;
+    if (thrown instanceof GiveUp) {
+      this.nodes.log.write(`event ${seq} is given up: ${JSON.stringify(thrown.message)}`);
+      // The Buffer replaces half of a surrogate pair, which is not text.
+      return { action: "give_up", reason: Buffer.from(thrown.message.slice(0, 1024)).toString() || undefined };
+    }
+    if (thrown instanceof Retry) {
+      const afterMs = Number(thrown.afterMs) || 1;
+      if (afterMs > DELAY_MS_MAX) this.nodes.log.write(`event ${seq} comes again in an hour, the longest delay`);
+      return { action: "nack", delay_ms: Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX)) };
+    }
+    this.nodes.log.write(`delivery ${delivery} of event ${seq} has failed`, thrown);
+    return this.#backOff(pulled);
+  }
+
+  #backOff({ delivery }: Pulled): Verdict {
+    // Without a delay of ours, the proxy's `redelivery_delay` applies.
+    return { action: "nack", delay_ms: this.#hasDelays ? 0 : Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX) };
+  }
 }

@@ -1,7 +1,9 @@
 // The tests need three nodes with TLS, which `tests/cluster/real_clients/sdk.rs` starts.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { request } from "node:https";
 import { connect } from "node:net";
@@ -35,9 +37,9 @@ export async function until(condition) {
 }
 
 /** A client that begins at the leader, and a new channel with the proxy `p`, whose leases last two seconds. */
-export async function setUp() {
+export async function setUp(options = {}) {
   const logged = [];
-  const client = new Client(await order("urls"), { ...access, log: (message) => logged.push(message) });
+  const client = new Client(await order("urls"), { ...access, log: (message) => logged.push(message), ...options });
   const channel = `c${randomUUID()}`;
   await client.ensureChannel(channel);
   await client.ensureProxy(channel, "p", { qos: { ack_wait: "2s" } });
@@ -50,4 +52,31 @@ export async function take(stream, count) {
   const items = [];
   while (items.length < count) items.push((await stream.next()).value);
   return items;
+}
+
+/** Runs an ES module in a process that ends with the test at the latest. `output` has what it has printed. */
+export function runProgram(context, source, { flags = [], ...options } = {}) {
+  const child = spawn(process.execPath, [...flags, "--input-type=module", "-e", source], options);
+  const program = { child, output: "", ended: once(child, "close") };
+  for (const pipe of [child.stdout, child.stderr]) pipe.on("data", (part) => (program.output += part));
+  context.after(() => child.kill("SIGKILL"));
+  return program;
+}
+
+/** The start of a program that has a `client` of the cluster. */
+export const WITH_CLIENT = `
+import { Client } from "aqueduct-client";
+const client = new Client(process.env.NODE_URLS, { token: process.env.TOKEN, ca: process.env.CA_FILE });
+`;
+
+/** Holds the event loop, as a computation does. */
+export function block(ms) {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** A promise with the function that resolves it. */
+export function gate() {
+  let open;
+  const opened = new Promise((resolve) => (open = resolve));
+  return { open, opened };
 }

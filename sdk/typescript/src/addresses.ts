@@ -1,0 +1,86 @@
+// The addresses of nodes, with their credentials and their idle connections.
+
+import { readFileSync } from "node:fs";
+import * as http from "node:http";
+import * as https from "node:https";
+import { unescape } from "node:querystring";
+import { urlToHttpOptions } from "node:url";
+import { distinctText } from "./arguments.js";
+
+/** Below the time after which nodes and common load balancers close an idle connection. */
+const IDLE_MS_MAX = 30_000;
+const IDLE_CONNECTIONS_MAX = 64;
+
+/** By origin and CA. All clients share them, so a client that is dropped leaves nothing behind. */
+const sharedAgents = new Map<string, http.Agent>();
+
+/** Where one node is, and how to be admitted there. */
+export class Address {
+  /** The URL without credentials, for messages. */
+  readonly name: string;
+  readonly target: http.RequestOptions;
+  /** What a gateway needs before each path. */
+  readonly prefix: string;
+  readonly headers: Record<string, string> = {};
+  readonly agent: http.Agent;
+  readonly #ca?: string;
+
+  constructor(url: URL, token: string, ca: string | undefined) {
+    const { protocol, hostname, port } = urlToHttpOptions(new URL(url.origin));
+    this.target = { protocol, hostname, port };
+    this.prefix = url.pathname.replace(/(\/v1)?\/*$/, "");
+    this.name = url.origin + this.prefix;
+    this.#ca = ca;
+    if (token) {
+      this.headers.authorization = `Bearer ${token}`;
+    } else if (url.username || url.password) {
+      this.headers.authorization = `Basic ${Buffer.from(unescape(`${url.username}:${url.password}`)).toString("base64")}`;
+    }
+    const key = `${url.origin} ${ca}`;
+    this.agent = sharedAgents.get(key) ?? this.newAgent();
+    sharedAgents.set(key, this.agent);
+  }
+
+  /** A pool of connections. Idle ones do not keep the process alive. */
+  newAgent(): http.Agent {
+    const options = { keepAlive: true, timeout: IDLE_MS_MAX, maxFreeSockets: IDLE_CONNECTIONS_MAX };
+    return this.target.protocol === "https:" ? new https.Agent({ ...options, ca: this.#ca }) : new http.Agent(options);
+  }
+
+  /** Closes the idle connections, each of which may lead to a node that has failed. */
+  closeIdle(): void {
+    Object.values(this.agent.freeSockets).flat().forEach((socket) => socket?.destroy());
+  }
+}
+
+/** Reads a client's arguments. No error quotes them, because a malformed one may still have a secret. */
+export function addresses(urls: string | readonly string[], token = "", ca?: string | Uint8Array): Address[] {
+  const listed = typeof urls === "string" ? urls.split(",") : (urls ?? []);
+  const texts = [...new Set(listed.map((url) => String(url ?? "").trim()))].filter((url) => url);
+  if (texts.length === 0) throw new TypeError("give the URL of at least one node, such as http://127.0.0.1:7403");
+  if (/[^\t\x20-\x7e\x80-\xff]/.test(token.trim())) throw new TypeError("the token has a character that no token has, such as a line break");
+  const pem = ca === undefined ? undefined : certificate(ca);
+  return texts.map((text, index) => {
+    const full = text.includes("://") ? text : `${pem === undefined ? "http" : "https"}://${text}`;
+    const url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
+    // These are what remains of a password that was not percent-encoded.
+    if (!url || url.search || url.hash || url.pathname.includes("@")) {
+      throw new TypeError(`URL ${index + 1} is not the URL of a node's http port, as http://node1:7403 is`);
+    }
+    return new Address(url, token.trim(), pem);
+  });
+}
+
+function certificate(ca: string | Uint8Array): string {
+  return typeof ca === "string" && !ca.includes("-----BEGIN") ? readFileSync(ca, "utf8") : Buffer.from(ca).toString();
+}
+
+/** The path of a channel. */
+export function channelPath(channel: string): string {
+  return `/v1/channels/${encodeURIComponent(distinctText("the channel's name", channel))}`;
+}
+
+/** The path of a proxy. */
+export function proxyPath(channel: string, proxy: string): string {
+  return `${channelPath(channel)}/proxies/${encodeURIComponent(distinctText("the proxy's name", proxy))}`;
+}

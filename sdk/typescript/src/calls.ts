@@ -1,0 +1,88 @@
+// Calls: attempts that are repeated until one succeeds, a node refuses, or the time is up.
+
+import { AqueductError, OutcomeUnknown } from "./errors.js";
+import type { Nodes, Request } from "./nodes.js";
+import { isFull, type Failure, type Outcome } from "./outcomes.js";
+import { Cancellation, onAbort, pause } from "./signals.js";
+import { after, now } from "./timers.js";
+
+/** How long a call goes on. */
+export interface Patience {
+  /** Ends the call, which then throws the signal's reason. */
+  signal?: AbortSignal;
+  /** It outlasts any outage, as workers and streams do, and its caller does not care what failed attempts have done. */
+  isEndless?: boolean;
+}
+
+type Attempt<T> = (cancellation: Cancellation) => Promise<Outcome<T>>;
+
+const ATTEMPT_MS_MIN = 100;
+const PAUSE_MS_MAX = 1_000;
+/** An address at which only something else has ever answered is taken to be wrong after this time. */
+const WRONG_ADDRESS_MS = 3_000;
+const ATTEMPTS_PER_WARNING = 40;
+/** The outcome of an attempt that was cancelled. */
+export const TOO_LATE: Failure = {
+  problem: { code: "unreachable", message: "no answer in time", hint: "" },
+  isFinal: false,
+  mayHaveEffect: true,
+};
+
+/** Repeats a request across the nodes, and returns its answer. */
+export function call<T>(nodes: Nodes, request: Request, patience?: Patience): Promise<T> {
+  return repeat(nodes, (cancellation) => nodes.attempt<T>(request, cancellation), patience);
+}
+
+/** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */
+export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isEndless }: Patience = {}): Promise<T> {
+  const began = now();
+  const deadline = isEndless ? Infinity : began + nodes.timeoutMs;
+  const nodeCount = nodes.addresses.length;
+  let untrusted: Set<string> | undefined;
+  let mayHaveEffect = false;
+  let wasFull = false;
+  for (let attempts = 1; ; attempts++) {
+    signal?.throwIfAborted();
+    // An attempt at a full channel is not cut short, which would make its outcome unknown.
+    const outcome: Outcome<T> = await within(wasFull ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN), attempt, signal);
+    if ("value" in outcome) return outcome.value;
+    signal?.throwIfAborted();
+    const { problem, status = 0 } = outcome;
+    mayHaveEffect ||= outcome.mayHaveEffect && !isEndless;
+    wasFull = isFull(outcome);
+    // The message names the node.
+    if (problem.code === "untrusted") untrusted = (untrusted ?? new Set()).add(problem.message);
+    const isForeign = problem.code === "bad_answer" && status < 500;
+    const isWrongAddress = isForeign && !nodes.hasAnswered && attempts >= nodeCount && now() - began >= WRONG_ADDRESS_MS;
+    const isFinal = outcome.isFinal || isWrongAddress || untrusted?.size === nodeCount;
+    const isFirstRound = attempts < nodeCount && !wasFull;
+    const pauseMs = isFirstRound ? 0 : Math.min(50 * attempts, PAUSE_MS_MAX) * (1 + Math.random());
+    if (isFinal || now() + pauseMs >= deadline) {
+      const error = new AqueductError(problem, outcome.status, outcome.results);
+      throw (isFinal || wasFull || isForeign) && !mayHaveEffect ? error : new OutcomeUnknown(error);
+    }
+    if ((attempts - nodeCount - 1) % ATTEMPTS_PER_WARNING === 0) nodes.log.warn({ message: problem.message, hint: "trying again" });
+    if (pauseMs > 0) await pause(pauseMs, signal);
+  }
+}
+
+/** Makes one attempt, and cancels it after a time or at the abort. */
+async function within<T>(ms: number, attempt: Attempt<T>, signal?: AbortSignal): Promise<Outcome<T>> {
+  const cancellation = new Cancellation();
+  let cancel = () => {};
+  const outcome = new Promise<Outcome<T>>((resolve, reject) => {
+    attempt(cancellation).then(resolve, reject);
+    cancel = () => {
+      resolve(TOO_LATE);
+      cancellation.cancel();
+    };
+  });
+  const endTimer = after(ms, cancel);
+  const endListening = onAbort(signal, cancel);
+  try {
+    return await outcome;
+  } finally {
+    endTimer();
+    endListening();
+  }
+}

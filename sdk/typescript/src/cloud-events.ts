@@ -1,0 +1,140 @@
+// Events to and from the JSON format of CloudEvents.
+
+import { randomUUID } from "node:crypto";
+import { types } from "node:util";
+import { checkType, distinctText, given, givenEntries } from "./arguments.js";
+import type { Delivery, Event, NewEvent } from "./events.js";
+import { JsonText, parse, stringify, type ToJson } from "./json.js";
+
+/** An event that is ready to be sent. */
+export interface Encoded {
+  id: string;
+  json: string;
+}
+
+/** An event in a node's answer. */
+export interface Listed {
+  seq: number;
+  event: { id: string; source: string; type: string; subject?: string; partitionkey?: string } & {
+    data?: unknown;
+    data_base64?: string;
+  };
+}
+
+/** An event in the answer to a pull. */
+export interface Pulled extends Listed {
+  token: string;
+  delivery: number;
+  maybe_redelivered: boolean;
+  fencing?: number;
+  body_base64: string;
+  /** How to read the data from the body. An older node has the data in `event` instead. */
+  data_format?: "json" | "text" | "binary" | "none";
+}
+
+const FIELDS = [
+  "data", "type", "id", "source", "subject", "key", "priority", "delayMs", "at", "expiresInMs", "contentType", "attributes",
+] as const;
+const DEFAULT_SOURCE = "aqueduct-client";
+const DEFAULT_TYPE = "event";
+/** A delay of 31 years is a Unix time that was given by mistake. */
+const DELAY_MS_LIMIT = 31 * 365 * 86_400_000;
+
+/** Writes an event as a CloudEvent with an id. Throws for what would lose or change it. */
+export function encode(data: unknown, options: Partial<NewEvent> | undefined, toJson?: ToJson): Encoded {
+  const event = given(options, FIELDS);
+  const id = distinctText("id", event.id ?? randomUUID());
+  if (id === "") throw new TypeError("id must not be empty");
+  const members = {
+    specversion: "1.0",
+    id,
+    source: event.source ?? DEFAULT_SOURCE,
+    type: event.type ?? DEFAULT_TYPE,
+    subject: event.subject,
+    partitionkey: event.key === undefined ? undefined : distinctText("key", event.key),
+    aqpriority: event.priority,
+    ...times(event),
+    ...body(data, event.contentType),
+  };
+  if (event.attributes === undefined) return { id, json: stringify(members, toJson) };
+  const attributes = givenEntries("attributes", event.attributes);
+  const taken = Object.entries(members).find(([name, value]) => value !== undefined && name in attributes);
+  if (taken) throw new TypeError(`'${taken[0]}' cannot be in attributes, because an option sets it`);
+  return { id, json: stringify({ ...members, ...attributes }, toJson) };
+}
+
+function times(event: Partial<NewEvent>): { aqstartms?: string; aqtimeoutms?: number } {
+  const now = Date.now();
+  const start = startTime(event, now);
+  const aqstartms = start === undefined ? undefined : String(Math.max(1, Math.round(start)));
+  if (event.expiresInMs === undefined) return { aqstartms };
+  const expiresInMs = Number(event.expiresInMs);
+  const earliestMs = Math.max(0, (start ?? now) - now);
+  if (typeof event.expiresInMs === "boolean" || !Number.isFinite(expiresInMs) || expiresInMs <= earliestMs) {
+    throw new RangeError(`expiresInMs must be a number above ${earliestMs}, or the event expires before it can be delivered`);
+  }
+  return { aqstartms, aqtimeoutms: Math.max(1, Math.round(expiresInMs)) };
+}
+
+function startTime({ at, delayMs }: Partial<NewEvent>, now: number): number | undefined {
+  if (at !== undefined) {
+    if (delayMs !== undefined) throw new TypeError("give either at or delayMs");
+    if (!types.isDate(at) || Number.isNaN(at.getTime())) throw new TypeError("at must be a valid Date");
+    return at.getTime();
+  }
+  // `isLater && 1000` gives false.
+  if (delayMs === undefined || delayMs === 0 || (delayMs as unknown) === false) return undefined;
+  checkType("delayMs", delayMs, "number");
+  if (!Number.isFinite(delayMs) || delayMs >= DELAY_MS_LIMIT) {
+    throw new RangeError(`delayMs must be less than 31 years, not ${delayMs}; give a point in time as at`);
+  }
+  return now + delayMs;
+}
+
+function body(data: unknown, contentType: string | undefined): Record<string, unknown> {
+  const bytes = bytesOf(data);
+  if (bytes) return { datacontenttype: contentType, data_base64: bytes.toString("base64") };
+  if (typeof data !== "string") return { datacontenttype: contentType ?? "application/json", data };
+  const isJson = /^[^;]*[/+]json\s*(;|$)/i.test(contentType ?? "");
+  return { datacontenttype: contentType ?? "text/plain; charset=utf-8", data: isJson ? new JsonText(data) : data };
+}
+
+function bytesOf(data: unknown): Buffer | undefined {
+  if (ArrayBuffer.isView(data)) return Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+  return types.isAnyArrayBuffer(data) ? Buffer.from(data) : undefined;
+}
+
+/** Reads an event of a stream. */
+export function readEvent<T>({ seq, event }: Listed): Event<T> {
+  const { data, data_base64: binary, ...attributes } = event;
+  const { id, source, type, subject, partitionkey: key } = attributes;
+  const value = binary === undefined ? data : Buffer.from(binary, "base64");
+  return { kind: "event", seq, id, source, type, subject, key, data: value as T, attributes };
+}
+
+/** Reads an event of a pull. */
+export function readDelivery<T>(pulled: Pulled): Delivery<T> {
+  const { delivery, maybe_redelivered: maybeRedelivered, fencing, data_format: format } = pulled;
+  const body = Buffer.from(pulled.body_base64, "base64");
+  const event = readEvent<unknown>(pulled);
+  if (format === "json") event.data = parse(body.toString());
+  if (format === "text") event.data = body.toString();
+  if (format === "binary") event.data = Buffer.from(body);
+  return Object.assign(event as Event<T>, { body, delivery, maybeRedelivered, fencing });
+}
+
+/**
+ * Makes a delivery for the test of a handler. Its `data` is as it would arrive after a publish, so a `Date` is text.
+ * `fields` replace the defaults, which are those of a first delivery.
+ */
+export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Delivery<T> {
+  const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
+    "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal",
+  ]);
+  const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }).json);
+  return { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };
+}
+
+function storedBody(data: unknown = ""): Buffer {
+  return Buffer.from(bytesOf(data) ?? (typeof data === "string" ? data : stringify(data)));
+}

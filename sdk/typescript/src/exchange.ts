@@ -1,0 +1,106 @@
+// One HTTP request to one address.
+
+import * as http from "node:http";
+import * as https from "node:https";
+import type { Address } from "./addresses.js";
+import type { Cancellation } from "./signals.js";
+import { Silence } from "./timers.js";
+
+/** What is sent. */
+export interface Message {
+  method: string;
+  path: string;
+  headers?: Record<string, string>;
+  body?: string;
+}
+
+/** An HTTP answer, from a node or from anything else. */
+export interface Answer {
+  status: number;
+  text: string;
+  /** The unread body, in place of `text`, if a stream was asked for and has begun. */
+  stream?: http.IncomingMessage;
+  /** The longest time without progress. */
+  silenceMs: number;
+}
+
+/** A request without a complete answer. */
+export interface Broken {
+  /** That of Node.js, or `SILENT` or `CANCELLED`. */
+  code: string;
+  message: string;
+  /** Whether any of the request can have left this machine. */
+  wasSent: boolean;
+}
+
+export const EVENT_STREAM = "text/event-stream";
+/** A long body is written in parts, each of which shows progress. */
+const PART_BYTES = 64 * 1024;
+
+/** Sends a request, and gives it up after `limitMs` without progress in either direction. */
+export function exchange(address: Address, agent: http.Agent, message: Message, limitMs: number, cancellation: Cancellation) {
+  return new Promise<Answer | Broken>((resolve) => {
+    const body = Buffer.from(message.body ?? "");
+    const isSecure = address.target.protocol === "https:";
+    const headers = { "content-type": "application/json", "content-length": body.length, ...address.headers, ...message.headers };
+    const path = address.prefix + message.path;
+    const request = (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers });
+    const silence = new Silence(limitMs, () => fail({ code: "SILENT", message: "no answer in time" }));
+    let wasSent = false;
+    let isOver = false;
+
+    function finish(result: Answer | Broken): void {
+      isOver = true;
+      silence.end();
+      cancellation.onCancel = undefined;
+      resolve(result);
+    }
+
+    function fail({ code = "", message }: { code?: string; message: string }): void {
+      if (isOver) return;
+      finish({ code, message: message || code, wasSent });
+      request.destroy();
+    }
+
+    function read(response: http.IncomingMessage): void {
+      const { statusCode: status = 0, socket } = response;
+      silence.reset();
+      response.on("error", fail);
+      if (status === 200 && message.headers?.accept === EVENT_STREAM && response.headers["content-type"]?.startsWith(EVENT_STREAM)) {
+        return finish({ status, text: "", stream: response, silenceMs: silence.longestMs });
+      }
+      const parts: Buffer[] = [];
+      response.on("data", (part: Buffer) => {
+        parts.push(part);
+        silence.reset();
+      });
+      response.on("end", () => {
+        // Behind a TCP load balancer, only a new connection reaches another node.
+        if (status === 421 || status >= 500 || !request.writableEnded) socket.destroy();
+        finish({ status, text: Buffer.concat(parts).toString(), silenceMs: silence.longestMs });
+      });
+    }
+
+    function write(from: number): void {
+      const to = from + PART_BYTES;
+      if (to >= body.length) return void request.end(body.subarray(from));
+      request.write(body.subarray(from, to), (error) => {
+        if (error || isOver) return;
+        silence.reset();
+        write(to);
+      });
+    }
+
+    cancellation.onCancel = () => fail({ code: "CANCELLED", message: "no answer in time" });
+    request.on("error", fail).on("response", read);
+    request.on("socket", (socket) => {
+      wasSent = request.reusedSocket;
+      if (wasSent) return;
+      socket.once("connect", silence.reset).once(isSecure ? "secureConnect" : "connect", () => {
+        wasSent = true;
+        silence.reset();
+      });
+    });
+    write(0);
+  });
+}

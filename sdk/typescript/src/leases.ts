@@ -1,0 +1,152 @@
+// A worker's leases: they are renewed until they are settled.
+
+import { call, repeat } from "./calls.js";
+import type { Pulled } from "./cloud-events.js";
+import { AqueductError, OutcomeUnknown, type Problem } from "./errors.js";
+import { Joiner, type Part } from "./joiner.js";
+import type { Nodes, Request } from "./nodes.js";
+import type { Pin } from "./pin.js";
+import { pause, type Cancellation } from "./signals.js";
+import { Slots } from "./slots.js";
+import { every, now } from "./timers.js";
+
+/** What is to become of an event. */
+export type Verdict = { action: "ack" } | { action: "nack"; delay_ms: number } | { action: "give_up"; reason?: string };
+
+interface Settled {
+  results: { token: string; error?: Problem & { retryable: boolean } }[];
+}
+
+/** The limits of the API. */
+export const LEASE_MS_MAX = 43_200_000;
+const TOKENS_MAX = 10_000;
+/** Each delay and each reason needs a request of its own. */
+const SETTLEMENTS_MAX = 16;
+/** The most lease times for which a renewal asks while handlers block the event loop. */
+const BLOCKED_LEASES_MAX = 10;
+
+/** The leases that one worker holds. */
+export class Leases {
+  /** The sequence of each event whose lease is renewed, by its token. */
+  readonly #held = new Map<string, number>();
+  /** The tokens whose handlers have ended. */
+  readonly #settling = new Set<string>();
+  readonly #joiner = new Joiner<void>(new Slots(SETTLEMENTS_MAX), (...request) => this.#send(...request));
+  readonly #closed = new AbortController();
+  readonly #periodMs: number;
+  readonly #endRenewals: () => void;
+  #renewal?: Promise<void>;
+  #awaitedRenewal?: Promise<void>;
+  #checkedAt = now();
+
+  constructor(
+    private readonly nodes: Nodes,
+    private readonly path: string,
+    private readonly pin: Pin,
+    readonly leaseMs: number,
+  ) {
+    this.#periodMs = leaseMs / 4;
+    this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
+  }
+
+  /** Begins to renew an event's lease. */
+  hold({ token, seq }: Pulled): void {
+    this.#held.set(token, seq);
+  }
+
+  /** Lets a lease run out. */
+  drop({ token }: Pulled): void {
+    this.#held.delete(token);
+    this.#settling.delete(token);
+  }
+
+  /** Tries for the client's timeout to settle an event, and logs a failure. */
+  async settle(pulled: Pulled, verdict: Verdict): Promise<void> {
+    const key = JSON.stringify(verdict);
+    this.#settling.add(pulled.token);
+    this.#renewIfBlocked();
+    try {
+      await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
+    } catch (error) {
+      this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
+    }
+    this.drop(pulled);
+  }
+
+  /** Lets a renewal that is due get through, before the next handler blocks the event loop. */
+  async catchUp(): Promise<void> {
+    if (now() - this.#checkedAt >= this.#periodMs) this.#renewUnlessRenewing();
+    // While the cluster is away, one renewal must not hold up every handler.
+    if (!this.#renewal || this.#renewal === this.#awaitedRenewal) return;
+    this.#awaitedRenewal = this.#renewal;
+    const renewed = new AbortController();
+    void this.#renewal.then(() => renewed.abort());
+    await pause(this.#periodMs, renewed.signal);
+  }
+
+  /** Ends the renewals. */
+  close(): void {
+    this.#endRenewals();
+    this.#closed.abort();
+  }
+
+  #renewUnlessRenewing(): void {
+    this.#checkedAt = now();
+    if (this.#held.size > 0) this.#renewal ??= this.#renew(this.leaseMs).finally(() => (this.#renewal = undefined));
+  }
+
+  /**
+   * Handlers that wake together and then compute keep timers and answers waiting until the last has ended. One request
+   * can still leave on an idle connection, so it asks for the time that they may all need. The next renewal shortens it.
+   */
+  #renewIfBlocked(): void {
+    const running = this.#held.size - this.#settling.size;
+    if (running <= 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
+    this.#checkedAt = now();
+    void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX));
+  }
+
+  async #renew(leaseMs: number): Promise<void> {
+    const tokens = [...this.#held.keys()];
+    while (tokens.length > 0) {
+      const touch = tokens.splice(0, TOKENS_MAX);
+      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin: this.pin };
+      try {
+        const { results } = await call<Settled>(this.nodes, request, { signal: this.#closed.signal });
+        for (const { token, error } of results) {
+          if (error && !error.retryable && error.code !== "already_settled") this.#lose(token, error);
+        }
+      } catch (error) {
+        if (this.#closed.signal.aborted) return;
+        const isRefusal = error instanceof AqueductError && !(error instanceof OutcomeUnknown);
+        if (isRefusal && error.status !== 429 && error.code !== "bad_answer") touch.forEach((token) => this.#lose(token, error));
+        else this.nodes.log.warn({ message: `leases could not be renewed: ${(error as Error).message}`, hint: "trying again" });
+      }
+    }
+  }
+
+  #lose(token: string, { message }: Problem): void {
+    // A renewal that arrives after the settlement is refused too.
+    if (!this.#held.has(token) || this.#settling.has(token)) return;
+    this.nodes.log.write(`event ${this.#held.get(token)} has lost its lease, and may run twice: ${message}`);
+    this.#held.delete(token);
+  }
+
+  async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
+    const { action, ...options } = JSON.parse(key) as Verdict;
+    const request = this.#request({ [action]: parts.map((part) => part.text), ...options });
+    const outcome = await this.nodes.attempt<Settled>(request, cancellation);
+    if (!("value" in outcome)) return parts.forEach((part) => part.finish(outcome));
+    for (const [index, part] of parts.entries()) {
+      const { error } = outcome.value.results[index];
+      if (!error || error.code === "already_settled") part.finish({ value: undefined });
+      else part.finish({ problem: error, isFinal: !error.retryable, mayHaveEffect: error.retryable });
+    }
+  }
+
+  #request(body: object): Request {
+    // A node that hangs must be left before the lease ends.
+    const silenceMs = Math.max(this.#periodMs, 500);
+    return { method: "POST", path: `${this.path}/settle`, body: JSON.stringify(body), expects: "results", silenceMs };
+  }
+}

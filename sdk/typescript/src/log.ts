@@ -1,0 +1,41 @@
+// The program's log.
+
+import { now } from "./timers.js";
+
+/** A likely mistake or a passing failure, and what follows from it. */
+export interface Warning {
+  message: string;
+  hint: string;
+}
+
+type Write = (message: string, cause?: unknown) => void;
+
+const QUIET_MS = 60_000;
+const REMEMBERED_MAX = 100;
+
+const toConsole = (...parts: unknown[]) => console.warn("aqueduct:", ...parts);
+
+/** Writes to the option `log`. It never throws, so a broken log cannot change what becomes of an event. */
+export class Log {
+  readonly #write: Write;
+  readonly #quietUntil = new Map<string, number>();
+
+  constructor(write: Write = toConsole) {
+    this.#write = write;
+  }
+
+  /** Logs a message. If the log throws or rejects, the console gets it. */
+  write(...parts: Parameters<Write>): void {
+    const attempt = async () => this.#write(...parts);
+    attempt().catch((error: unknown) => toConsole(...parts, "(the option log has failed)", error)).catch(() => {});
+  }
+
+  /** Logs a warning, unless it was logged within the last minute. */
+  warn({ message, hint }: Warning): void {
+    const text = `${message}; ${hint}`;
+    if (now() < (this.#quietUntil.get(text) ?? 0)) return;
+    if (this.#quietUntil.size === REMEMBERED_MAX) this.#quietUntil.clear();
+    this.#quietUntil.set(text, now() + QUIET_MS);
+    this.write(text);
+  }
+}

@@ -1,0 +1,69 @@
+// What an answer, or the lack of one, says about a request.
+
+import type { Problem } from "./errors.js";
+import type { Answer, Broken } from "./exchange.js";
+import { parse } from "./json.js";
+
+/** An attempt that has not succeeded. */
+export interface Failure {
+  problem: Problem;
+  status?: number;
+  /** The outcome of each event of a batch. */
+  results?: unknown[];
+  /** Whether a repeat would be refused as well. */
+  isFinal: boolean;
+  mayHaveEffect: boolean;
+}
+
+/** The result of one attempt. */
+export type Outcome<T> = { value: T } | Failure;
+
+const WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://";
+const UNTRUSTED = /CERT|^UNABLE_TO_VERIFY/;
+const GARBLED = /^(HPE_|ERR_SSL_|EPROTO|ECONNRESET)/;
+
+/** The failure of a request that `node` has not answered. */
+export function ofBroken(node: string, { code, message, wasSent }: Broken): Failure {
+  const problem = UNTRUSTED.test(code)
+    ? { code: "untrusted", message: `${node}: ${message}`, hint: "give its CA's file as `ca`" }
+    : { code: "unreachable", message: `${node}: ${message}`, hint: GARBLED.test(code) ? WRONG_PORT : "" };
+  return { problem, isFinal: false, mayHaveEffect: wasSent };
+}
+
+/** Reads the answer from `url`. A success counts only if it has the field `expects`, since a gateway may answer in JSON too. */
+export function ofAnswer<T>(url: string, { status, text, stream }: Answer, expects?: string): Outcome<T> {
+  if (stream) return { value: stream as T };
+  const json = parseIfJson(text);
+  const isSuccess = status >= 200 && status < 300;
+  if (isSuccess && expects && json?.[expects] !== undefined) return { value: json as T };
+  if (!isSuccess && isProblem(json?.error)) {
+    const isFinal = status < 500 && ![408, 421, 429].includes(status);
+    const results = Array.isArray(json.results) ? json.results : undefined;
+    return { problem: json.error, status, results, isFinal, mayHaveEffect: status >= 500 && status !== 503 };
+  }
+  const hint = status === 413 ? "a gateway limits the size of requests" : WRONG_PORT;
+  const problem = { code: "bad_answer", message: `${url} answered ${status}, and not as a node does`, hint };
+  return { problem, status, isFinal: status === 413, mayHaveEffect: isSuccess || status >= 500 };
+}
+
+/** Whether the node has said that there is no room for the request now. */
+export function isFull({ status, problem }: Failure): boolean {
+  return status === 429 && problem.code !== "bad_answer";
+}
+
+/** Whether another node may do better. */
+export function blamesNode(failure: Failure): boolean {
+  return !failure.isFinal && !isFull(failure) && failure.problem.code !== "partly_accepted";
+}
+
+function parseIfJson(text: string): Record<string, unknown> | undefined {
+  try {
+    return parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function isProblem(error: unknown): error is Problem {
+  return (["code", "message", "hint"] as const).every((field) => typeof (error as Problem | undefined)?.[field] === "string");
+}

@@ -1,0 +1,59 @@
+// The ways in which calls and workers are told to stop.
+
+import { after } from "./timers.js";
+
+/** Tells one attempt that nobody awaits it any more. An `AbortSignal` for each event would cost too much. */
+export class Cancellation {
+  isCancelled = false;
+  /** Set by whatever the attempt is waiting for. */
+  onCancel?: () => void;
+
+  cancel(): void {
+    this.isCancelled = true;
+    this.onCancel?.();
+  }
+}
+
+const actionsBySignal = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Calls `action` at the abort, and returns what cancels that. A signal gets one listener, since Node.js warns of many. */
+export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
+  if (!signal) return () => {};
+  const actions = actionsBySignal.get(signal) ?? new Set();
+  if (!actionsBySignal.has(signal)) {
+    actionsBySignal.set(signal, actions);
+    signal.addEventListener("abort", () => actions.forEach((each) => each()), { once: true });
+  }
+  actions.add(action);
+  if (signal.aborted) action();
+  return () => actions.delete(action);
+}
+
+/** Resolves after a time, or at the abort. */
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  const cancels: (() => void)[] = [];
+  await new Promise<void>((resolve) => cancels.push(after(ms, resolve), onAbort(signal, resolve)));
+  cancels.forEach((cancel) => cancel());
+}
+
+const terminationActions = new Set<() => void>();
+
+/** Calls `action` at the first SIGTERM or SIGINT, and returns what cancels that. The next one has its usual effect. */
+export function onTermination(action: () => void): () => void {
+  if (terminationActions.size === 0) process.on("SIGTERM", terminate).on("SIGINT", terminate);
+  terminationActions.add(action);
+  return () => forget(action);
+}
+
+function terminate(): void {
+  for (const action of terminationActions) {
+    action();
+    // Some libraries end the process if they find theirs to be the only listener of this signal.
+    void Promise.resolve(action).then(forget);
+  }
+}
+
+function forget(action: () => void): void {
+  terminationActions.delete(action);
+  if (terminationActions.size === 0) process.off("SIGTERM", terminate).off("SIGINT", terminate);
+}
