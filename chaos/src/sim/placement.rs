@@ -49,6 +49,14 @@ pub fn place(mut plan: Plan) -> Plan {
     for supplier in &mut plan.load.suppliers {
         supplier.rate = supplier.rate.div_ceil(divisor);
     }
+    // A consumer takes its next events when the last are settled. Through a follower that takes a commit
+    // and another round trip, so its credit must hold what is published meanwhile.
+    let settling = placement.commits(1) + Duration::from_millis(placement.round_trip_ms);
+    let rate: u64 = plan.load.suppliers.iter().map(|supplier| supplier.rate).sum();
+    let published = (rate as f64 * settling.as_secs_f64()) as u32;
+    for consumer in &mut plan.load.consumers {
+        consumer.credit = consumer.credit.max(published / consumer.clients.max(1));
+    }
     plan.cluster.placement = placement;
     plan
 }
