@@ -46,16 +46,28 @@ async fn until_metric(cluster: &Cluster, name: &str, value: u64) {
 }
 
 #[tokio::test]
-async fn ids_beyond_the_default_are_forgotten_and_counted() {
+async fn ids_beyond_the_limit_are_forgotten_and_counted() {
     let cluster = cluster(1, &[]).await;
     let http = first_node(&cluster);
-    cluster.lines(&["qos", "set", "default", "dedup_window=1h"]).await;
+    cluster.lines(&["qos", "set", "default", "dedup_ids=10000", "dedup_window=1h"]).await;
     assert_eq!(repeats(&http, 0..10_500).await, 0);
     until_metric(&cluster, "dedup_ids_forgotten_early_total", 500).await;
     let shown = both(&cluster.run(&["channel", "show", "default", "-o", "table"]).await);
     assert!(shown.contains("500 forgotten before the end of dedup_window (1h)"), "{shown}");
     assert_eq!(repeats(&http, 500..501).await, 1);
     assert_eq!(repeats(&http, 499..500).await, 0);
+}
+
+#[tokio::test]
+async fn a_channel_that_is_busy_over_http_remembers_more_ids() {
+    let cluster = cluster(1, &[]).await;
+    let http = first_node(&cluster);
+    let limit = async || http.get("/v1/channels/default/dedup").await.json(200)["ids_max"].clone();
+    assert_eq!(repeats(&http, 0..999).await, 0);
+    assert_eq!(limit().await, 10_000);
+    assert_eq!(repeats(&http, 999..12_000).await, 0);
+    assert_eq!(repeats(&http, 0..1000).await, 1000);
+    assert_eq!(limit().await, 1_000_000);
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Options, limits};
-use crate::client::{self, Client};
+use crate::client::{self, AdminClient, AdminOptions, Client};
 use crate::core::access::{Principal, unknown_user};
 use crate::support::env::TokioRuntime;
 use crate::transport::Network;
@@ -200,6 +200,16 @@ impl Account {
         };
         let (network, version_max) = (self.network.clone(), self.options.version_max);
         Client::connect_at_most(network, TokioRuntime::new(), options, version_max).await
+    }
+
+    /// A client for a change that the node makes by itself, whatever the account's rights are.
+    pub(super) fn admin_as_root(&self) -> AdminClient<Network> {
+        let options = AdminOptions {
+            name: self.name.into(),
+            patience: limits::WAIT_MAX,
+            ..AdminOptions::new([ADDRESS])
+        };
+        AdminClient::over(self.network.clone(), options).knowing(Default::default())
     }
 
     /// Lets go of the clients that a past peak of consumers has needed. One stays in reserve.

@@ -70,6 +70,8 @@ struct EventListing {
         ("filter" = Option<String>, Query, example = "region = 'eu'", description =
             "An expression in CloudEvents SQL"),
         ("Last-Event-ID" = Option<String>, Header, description = "Resumes a stream after this sequence"),
+        ("Prefer" = Option<String>, Header, nullable = false, example = "keep-alive=2", description =
+            "`keep-alive=SECONDS`: an idle stream gets a comment at this interval, from 1 to 30 (the default)"),
     ),
     responses((status = 200, description = "A page, or a stream", content(
         (EventListing = "application/json"),

@@ -1,5 +1,7 @@
 //! Events in answers: CloudEvents in JSON, as `aqueduct sub --cloud-events` prints them.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
@@ -54,6 +56,32 @@ impl CloudEvent {
         // The text is always JSON.
         CloudEvent(RawValue::from_string(cloud_event_json(event, seq, source)).unwrap_or_default())
     }
+
+    /// Takes out the data of `event`, which this was made of, and returns how it was written.
+    pub fn remove_data(&mut self, event: &EventBytes) -> Option<DataFormat> {
+        // The data of an event that cannot be decoded is the reason, and not its body.
+        event.decode().ok()?;
+        let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(self.0.get()).ok()?;
+        let format = match members.remove("data").map(RawValue::get) {
+            None if members.remove("data_base64").is_some() => DataFormat::Binary,
+            // JSON is never longer than the body, and text has gained its quotes.
+            Some(data) if data.len() <= event.body().len() => DataFormat::Json,
+            Some(data) if data.starts_with('"') => DataFormat::Text,
+            _ => DataFormat::None,
+        };
+        self.0 = serde_json::value::to_raw_value(&members).ok()?;
+        Some(format)
+    }
+}
+
+/// What an event's body is: `data` as JSON, `data` as a string, `data_base64`, or no data.
+#[derive(Debug, Clone, Copy, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DataFormat {
+    Json,
+    Text,
+    Binary,
+    None,
 }
 
 impl PartialSchema for CloudEvent {

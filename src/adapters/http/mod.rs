@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `caller`, `token`, `browser`, `cors`, `peer` | who sends a request, and whether it is admitted |
 //! | `accounts` | the clients that the requests of one user share |
-//! | `extract`, `query`, `body`, `coding`, `limits` | reading requests |
+//! | `extract`, `query`, `prefer`, `body`, `coding`, `limits` | reading requests |
 //! | `error`, `warning` | refusing them, and pointing out likely mistakes |
 //! | `publish`, `pull`, `settle`, `browse`, `stream`, `admin` | the routes |
 //! | `event`, `openapi` | events in answers; the OpenAPI document |
@@ -43,6 +43,7 @@ pub mod limits;
 mod long_answer;
 mod openapi;
 mod peer;
+mod prefer;
 mod publish;
 mod pull;
 mod query;

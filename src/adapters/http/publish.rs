@@ -6,9 +6,11 @@
 //! | `options` | reads the query |
 //! | `events`, `plain`, `extensions` | make the events of a request, and check all before any is published |
 //! | `publishers` | the lanes that the requests of one account share |
+//! | `dedup_ids` | makes a busy channel remember more ids |
 //! | `answer` | turns the outcome of each event into a status and a body |
 
 pub(super) mod answer;
+mod dedup_ids;
 mod events;
 mod extensions;
 mod mode;
@@ -132,5 +134,6 @@ async fn publish_as(
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
     let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
     let outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    dedup_ids::count(&caller, &channel, &events);
     Ok(answer::of(&events, outcomes, warnings))
 }

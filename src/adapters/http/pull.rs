@@ -1,5 +1,6 @@
 //! Pulling from a durable proxy, with long polling.
 
+pub(super) mod instance;
 pub(super) mod poll;
 pub(super) mod pool;
 pub(super) mod proxies;
@@ -7,6 +8,7 @@ pub(super) mod waiting;
 
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
@@ -14,8 +16,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::poll::Poll;
-use super::event::{CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
+use super::error::ErrorBody;
+use super::event::{CloudEvent, DataFormat, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
 use super::extract::{Json, Path};
+use super::prefer::preference;
 use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{Delivery, LeaseTerms};
@@ -54,6 +58,9 @@ struct PullRequest {
 struct Pulled {
     /// Empty if no event could be delivered in time.
     deliveries: Vec<PulledEvent>,
+    /// Names this run of the node, if the proxy is exclusive. See the header `Aqueduct-Instance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instance: Option<String>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
     warnings: Warnings,
@@ -79,6 +86,17 @@ struct PulledEvent {
     /// The exact bytes of the event's body, if the request asks for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     body_base64: Option<String>,
+    /// Present if `event` has no data because of `Prefer: body-once`: how to read `body_base64`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_format: Option<DataFormat>,
+}
+
+/// How an answer has the bodies of its events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bodies {
+    AsData,
+    AsBytes,
+    AsBoth,
 }
 
 /// Pull events from a proxy
@@ -90,27 +108,44 @@ struct PulledEvent {
     path = "/v1/channels/{channel}/proxies/{proxy}/pull",
     tag = "events",
     operation_id = "pull",
+    params(
+        ("Aqueduct-Instance" = Option<String>, Header, nullable = false,
+            description = "The `instance` of an earlier pull. Any other node answers 421."),
+        ("Prefer" = Option<String>, Header, nullable = false, example = "body-once",
+            description = "`body-once`: with `body_base64`, leave the data out of each event."),
+    ),
     request_body(content = Option<PullRequest>, example = json!({"max": 100, "wait_ms": 1000})),
-    responses((status = 200, description = "The leased events", body = Pulled)),
+    responses(
+        (status = 200, description = "The leased events", body = Pulled),
+        (status = 421, description = "This node is another instance.", body = ErrorBody),
+    ),
 )]
 async fn pull(
     caller: Caller,
     Path((channel, proxy)): Path<(Name, Name)>,
+    headers: HeaderMap,
     Json(request): Json<PullRequest>,
 ) -> Result<Json<Pulled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
+    instance::check(caller.api(), &headers)?;
     let max = in_range("max", request.max.unwrap_or(EVENTS_DEFAULT), 1, EVENTS_MAX)?;
     let wait_ms = in_range("wait_ms", request.wait_ms.unwrap_or(0), 0, PULL_WAIT_MS_MAX)?;
     let mut terms = LeaseTerms::default().commit(request.commit_lease.unwrap_or(false));
     terms.length_ms = lease_ms(request.lease_ms)?;
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    let (worker, with_body) = (request.consumer, request.body_base64.unwrap_or(false));
+    let worker = request.consumer;
+    let bodies = match request.body_base64 {
+        Some(true) if preference(&headers, "body-once").is_some() => Bodies::AsBytes,
+        Some(true) => Bodies::AsBoth,
+        _ => Bodies::AsData,
+    };
     let (leased, known) =
         Poll { caller: &caller, channel, proxy, worker, max, terms, until }.run().await?;
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));
-    let deliveries = leased.into_iter().map(|one| pulled(one, &known.source, with_body)).collect();
-    Ok(Json(Pulled { deliveries, warnings }))
+    let deliveries = leased.into_iter().map(|one| pulled(one, &known.source, bodies)).collect();
+    let instance = known.exclusive.then(|| instance::name(caller.api()));
+    Ok(Json(Pulled { deliveries, instance, warnings }))
 }
 
 /// Checks the field `lease_ms`.
@@ -130,15 +165,19 @@ where
         .hint(format!("use a number from {least} to {most}")))
 }
 
-fn pulled((token, delivery): (String, Delivery), source: &str, with_body: bool) -> PulledEvent {
+fn pulled((token, delivery): (String, Delivery), source: &str, bodies: Bodies) -> PulledEvent {
+    let mut event = CloudEvent::new(&delivery.event, delivery.seq, source);
+    let data_format =
+        if bodies == Bodies::AsBytes { event.remove_data(&delivery.event) } else { None };
     PulledEvent {
         token,
         seq: delivery.seq,
         delivery: delivery.delivery,
         maybe_redelivered: delivery.maybe_redelivered,
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
-        event: CloudEvent::new(&delivery.event, delivery.seq, source),
-        body_base64: with_body.then(|| body_base64(&delivery.event)),
+        event,
+        body_base64: (bodies != Bodies::AsData).then(|| body_base64(&delivery.event)),
+        data_format,
         dead_letter: delivery.dead_letter.map(|letter| *letter),
     }
 }

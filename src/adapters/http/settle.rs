@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::error::ErrorBody;
 use super::extract::{Json, Path};
 use super::pull::pool::Pool;
-use super::pull::{in_range, lease_ms, proxies};
+use super::pull::{in_range, instance, lease_ms, proxies};
 use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, limits};
 use crate::client::{Client, DeliveryToken, Verdict};
@@ -100,15 +102,24 @@ struct List {
     path = "/v1/channels/{channel}/proxies/{proxy}/settle",
     tag = "events",
     operation_id = "settle",
+    params(
+        ("Aqueduct-Instance" = Option<String>, Header, nullable = false,
+            description = "The `instance` of an earlier pull. Any other node answers 421."),
+    ),
     request_body(content = SettleRequest, example = json!({"ack": ["17-4211-93-1"]})),
-    responses((status = 200, description = "A result for each token", body = Settled)),
+    responses(
+        (status = 200, description = "A result for each token", body = Settled),
+        (status = 421, description = "This node is another instance.", body = ErrorBody),
+    ),
 )]
 async fn settle(
     caller: Caller,
     Path((channel, proxy)): Path<(Name, Name)>,
+    headers: HeaderMap,
     Json(request): Json<SettleRequest>,
 ) -> Result<Json<Settled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
+    instance::check(caller.api(), &headers)?;
     let (lease, warnings) = (request.lease()?, request.unused_options());
     let mut lists = request.into_lists()?;
     let mut known = proxies::recent(&caller, &channel, &proxy).await?;

@@ -20,6 +20,7 @@ use super::browse::selection::Selection;
 use super::error::ErrorBody;
 use super::event::{CloudEvent, ListedEvent, default_source};
 use super::extract::EVENT_STREAM;
+use super::prefer::preference;
 use super::pull::waiting::Waiting;
 use super::warning::Warnings;
 use super::{ApiError, Caller, limits};
@@ -27,6 +28,7 @@ use crate::client::{Delivery, SubscribeOptions, Subscriber};
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
+/// A reader may ask for a shorter one, to notice sooner that its node hangs.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
 /// A stream ends when its reader takes nothing for this long. The reader can resume it.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
@@ -56,7 +58,9 @@ pub async fn open(
     };
     let id = subscriber.channel_id().unwrap_or_default();
     let source = default_source(caller.api().options().cluster, &channel, id);
-    let mut feed = Feed { subscriber, channel_id: id, source, seen, left, filter_errors: 0 };
+    let keep_alive_every = keep_alive_interval(headers);
+    let mut feed =
+        Feed { subscriber, channel_id: id, source, seen, left, filter_errors: 0, keep_alive_every };
     // A task of its own, so that the stream ends on time even if its reader takes nothing.
     let (sender, mut receiver) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -80,7 +84,14 @@ pub async fn open(
     // nginx would otherwise collect the messages.
     let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
     let headers = [(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-store"), unbuffered];
-    Ok((headers, Body::from_stream(chunks)).into_response())
+    let applied = [("preference-applied", format!("keep-alive={}", keep_alive_every.as_secs()))];
+    Ok((headers, applied, Body::from_stream(chunks)).into_response())
+}
+
+fn keep_alive_interval(headers: &HeaderMap) -> Duration {
+    let seconds = preference(headers, "keep-alive").and_then(|text| text.parse::<u64>().ok());
+    let wanted = seconds.map_or(KEEP_ALIVE_EVERY, |seconds| Duration::from_secs(seconds.max(1)));
+    wanted.min(KEEP_ALIVE_EVERY)
 }
 
 fn last_event_id(headers: &HeaderMap) -> Result<Option<Seq>, ApiError> {
@@ -128,6 +139,7 @@ struct Feed {
     left: u64,
     /// The failures of the filter that were reported.
     filter_errors: u64,
+    keep_alive_every: Duration,
 }
 
 impl Feed {
@@ -142,7 +154,7 @@ impl Feed {
         self.keep_alive(&mut text);
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();
-            let received = timeout(KEEP_ALIVE_EVERY, self.subscriber.next_with_gaps()).await;
+            let received = timeout(self.keep_alive_every, self.subscriber.next_with_gaps()).await;
             // After a failover the subscriber attaches by name.
             if self.subscriber.channel_id().is_some_and(|id| id != self.channel_id) {
                 let message = "the channel was removed, and another has its name";

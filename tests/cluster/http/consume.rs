@@ -279,3 +279,43 @@ async fn a_pull_warns_of_a_filter_that_fails() {
     let pulled = nodes(&cluster)[0].json("POST", PULL, json!({})).await.json(200);
     assert!(pulled["warnings"].to_string().contains("but it has data.total"), "{pulled}");
 }
+
+#[tokio::test]
+async fn a_pull_that_prefers_it_gets_each_body_once() {
+    let cluster = cluster(1, &[]).await;
+    define(&cluster, "").await;
+    let http = nodes(&cluster).swap_remove(0);
+    let sent = [
+        ("application/json", " \"a\"\n", "json"),
+        ("application/json", "null", "json"),
+        ("text/plain", "\"a\"", "text"),
+        ("application/json", "{", "binary"),
+        ("text/plain", "", "none"),
+    ];
+    for (media, body, _) in sent {
+        let sender = http.header("content-type", media);
+        sender.send("POST", "/v1/channels/jobs/events", body).await.json(200);
+    }
+    until_proxy(&cluster, "pending", 5).await;
+    let pulled = pull(&http.header("prefer", "body-once"), json!({"body_base64": true})).await;
+    assert_eq!(column(&pulled, "data_format"), sent.map(|(_, _, format)| format));
+    assert_eq!(pulled[0]["body_base64"], "ICJhIgo=");
+    for event in column(&pulled, "event") {
+        assert_eq!((event.get("data"), event.get("data_base64")), (None, None), "{event}");
+        assert_eq!(event["specversion"], "1.0");
+    }
+}
+
+#[tokio::test]
+async fn only_the_node_of_an_exclusive_worker_takes_its_instance() {
+    let cluster = cluster(3, &[]).await;
+    define(&cluster, "--qos exclusive_consumer=true").await;
+    let request = json!({"consumer": "w"});
+    let answer = nodes(&cluster)[0].json("POST", PULL, request.clone()).await.json(200);
+    let instance = answer["instance"].as_str().unwrap();
+    for (node, status) in nodes(&cluster).iter().zip([200, 421, 421]) {
+        let http = node.header("aqueduct-instance", instance);
+        http.json("POST", PULL, request.clone()).await.json(status);
+        http.json("POST", SETTLE, json!({})).await.json(status);
+    }
+}
