@@ -3,9 +3,14 @@
 import os
 import socket
 import ssl
+import subprocess
+import sys
+import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any
 
 import httpx
@@ -41,11 +46,38 @@ class Cluster:
         url = f"{self.leader_first()[0]}/v1/channels/{path}"
         return self._http.request(method, url, **request).raise_for_status().json()
 
+    def has(self, path: str) -> bool:
+        return self._http.get(f"{self.leader_first()[0]}/v1/channels/{path}").is_success
+
     def until(self, condition: Callable[[], object]) -> None:
         deadline = time.monotonic() + SOON
         while not condition():
             assert time.monotonic() < deadline
             time.sleep(0.02)
+
+
+@contextmanager
+def working(client: Client, *arguments: Any, **options: Any) -> Iterator[None]:
+    """Runs a worker in a thread, and raises its error at the end."""
+    stop = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(client.work, *arguments, stop=stop, **options)
+        try:
+            yield
+        finally:
+            stop.set()
+        worker.result(SOON)
+
+
+@contextmanager
+def python(*arguments: str, **options: Any) -> Iterator["subprocess.Popen[str]"]:
+    """Runs Python in a process of its own, with pipes for its input and output."""
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, "-S", "-u", *arguments], **pipes, **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
 
 @pytest.fixture(scope="session")

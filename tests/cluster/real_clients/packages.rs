@@ -28,7 +28,7 @@ fn empty_directory(name: &str) -> PathBuf {
     dir
 }
 
-/// A directory for `PYTHONPATH` with the package, what it declares to need, and pytest.
+/// A directory for `PYTHONPATH` with the package, what it declares to need, and what its tests use.
 pub fn python() -> Option<&'static Path> {
     static INSTALLED: OnceLock<PathBuf> = OnceLock::new();
     let (pip, wheels) = tools::python_program("pip").zip(tools::wheels())?;
@@ -37,7 +37,10 @@ pub fn python() -> Option<&'static Path> {
         let script = r#"
             export PIP_NO_INDEX=1 PIP_FIND_LINKS="$WHEELS" PIP_DISABLE_PIP_VERSION_CHECK=1
             "$PIP" wheel --no-deps --no-build-isolation "$ROOT/sdk/python"
-            "$PIP" install --no-compile --target installed aqueduct_client-*.whl pytest
+            "$PIP" install --no-compile --target alone aqueduct_client-*.whl
+            PYTHONPATH=alone "${PIP%pip}python" -S -B -c 'import aqueduct_client, certifi'
+            "$PIP" install --no-compile --target installed aqueduct_client-*.whl \
+                pytest httpx fastapi uvicorn django gunicorn gevent
             test -e installed/aqueduct_client/py.typed"#;
         shell(&dir, &[("PIP", &pip), ("WHEELS", &wheels)], script);
         dir.join("installed")

@@ -51,6 +51,7 @@ async fn run_tests(tests: &mut Command) -> String {
     let control = TcpListener::bind("127.0.0.1:0").await.unwrap();
     tests.env("CONTROL_PORT", control.local_addr().unwrap().port().to_string());
     tests.env("NODE_URLS", node_urls(&cluster, "https").await).env("no_proxy", "*");
+    tests.env("ROOT", source(""));
     tests.env("TOKEN", CLIENT_TOKEN).env("CA_FILE", cluster.path("certs/ca.pem"));
     let output = tokio::select! {
         output = tokio::time::timeout(SOON * 10, tests.kill_on_drop(true).output()) => output,

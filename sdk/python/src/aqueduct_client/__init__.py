@@ -1,5 +1,6 @@
 """A client for the HTTP API of Aqueduct. `Client` blocks, and `AsyncClient` is for asyncio."""
 
+from ._admin import Backlog
 from ._async_client import AsyncClient
 from ._client import Client
 from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry
@@ -9,6 +10,7 @@ __all__ = [
     "Accepted",
     "AqueductError",
     "AsyncClient",
+    "Backlog",
     "Client",
     "Delivery",
     "Event",

@@ -1,44 +1,35 @@
-"""The client for asyncio, on which the blocking one is built."""
+"""The client for asyncio."""
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import closing, nullcontext, suppress
 from datetime import timedelta
-from typing import Any, TypedDict
+from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from ._errors import OutcomeUnknown
-from ._events import Accepted, Event, Gap, NewEvent, encode
-from ._nodes import Nodes, route
+from . import _admin
+from ._admin import Backlog, Qos
+from ._events import Accepted, Event, EventOptions, Gap, NewEvent
+from ._jobs import Handler
+from ._json import Default
+from ._nodes import TIMEOUT, Nodes
+from ._publisher import Publisher
+from ._runtime import Asyncio
+from ._session import Session, proxy_route, route
 from ._signals import on_signal
-from ._stream import stream
-from ._worker import Handler, Worker
-
-Qos = Mapping[str, str | int | bool]
-
-
-class EventOptions(TypedDict, total=False):
-    """The fields of `NewEvent` besides its data."""
-
-    type: str
-    id: str
-    source: str
-    subject: str | None
-    key: str | None
-    priority: int | None
-    delay: float | timedelta | None
-    expires_in: float | timedelta | None
-    content_type: str | None
-    attributes: Mapping[str, str | int | bool] | None
+from ._stream import Stream
+from ._worker import Worker, WorkOptions
 
 
 class AsyncClient:
-    """A client of one cluster, for one event loop.
+    """A client of one cluster. For every option of every call, `None` means absent.
 
     `urls` are the `http` addresses of the nodes, as a list or with commas. `ca` is the PEM file
     of a private certificate authority. A request is repeated across the nodes for `timeout`
-    seconds, which must stay below the `dedup_window` of the channels.
+    seconds, which must stay below the `dedup_window` of the channels. `http_proxy` is the URL of
+    a forward proxy, or "" for none. `json_default` converts data that is not JSON.
     """
 
     def __init__(
@@ -47,9 +38,14 @@ class AsyncClient:
         token: str | None = None,
         *,
         ca: str | os.PathLike[str] | None = None,
-        timeout: float = 60,
+        timeout: float | None = TIMEOUT,
+        http_proxy: str | None = None,
+        json_default: Default | None = None,
     ) -> None:
-        self._nodes = Nodes(urls, token, ca, timeout)
+        self._nodes = Nodes(urls, token, ca, timeout, http_proxy)
+        self._json_default = json_default
+        # A connection belongs to one event loop, and a test suite has a loop for each test.
+        self._publishers: dict[asyncio.AbstractEventLoop, Publisher] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -58,12 +54,18 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections."""
-        await self._nodes.close()
+        """Closes the connections, and ends the calls of other tasks."""
+        self._nodes.is_closed = True
+        for publisher in list(self._publishers.values()):
+            publisher.session.pool.close()
+        for _ in range(2):  # the loop aborts a connection in one turn, and closes it in the next
+            await asyncio.sleep(0)
 
-    async def ensure_channel(self, channel: str, *, qos: Qos | None = None) -> None:
-        """Creates a channel unless it exists. One with other properties is an error."""
-        await self._nodes.call("PUT", route(channel), {"qos": dict(qos or {})})
+    async def ensure_channel(
+        self, channel: str, *, qos: Qos | None = None, update: bool | None = False
+    ) -> None:
+        """Creates a channel unless it exists. Other properties are an error, or with `update` set."""
+        await _admin.ensure_channel(self._session(), channel, qos, bool(update))
 
     async def ensure_proxy(
         self,
@@ -71,42 +73,35 @@ class AsyncClient:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: str | int = "new",
-        types: str | Sequence[str] = (),
+        start: str | int | None = "new",
+        types: str | Sequence[str] | None = (),
         filter: str | None = None,
+        update: bool | None = False,
     ) -> None:
-        """Creates a durable consumer unless it exists. One with other settings is an error.
+        """Creates a durable consumer unless it exists. Other settings are an error, or with
+        `update` set.
 
         A new one starts at `start`: "new", "all" or a sequence.
         """
-        settings = {"qos": dict(qos or {}), "from": start, "types": _list(types), "filter": filter}
-        await self._nodes.call("PUT", route(channel, proxy), settings)
+        settings = {"qos": qos, "from": start, "types": types, "filter": filter}
+        path = proxy_route(channel, proxy)
+        await _admin.ensure_proxy(self._session(), path, settings, bool(update))
+
+    async def backlog(self, channel: str, proxy: str) -> Backlog:
+        """Counts the events of a proxy that are not settled."""
+        request = _admin.describe(proxy_route(channel, proxy))
+        return _admin.read_backlog(await self._session().call(request))
 
     async def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> Accepted:
         """Returns when a majority has the event. The options are the fields of `NewEvent`.
 
         Raises `AqueductError` if it is refused, and `OutcomeUnknown` when the time is up.
         """
-        event = NewEvent(data, **options)
-        return (await self._publish(channel, [event], encode(event), "cloudevents"))[0]
+        return await self._publisher().publish(channel, NewEvent(data, **options))
 
     async def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
         """Publishes up to 1,000 events in their order, in one request. It is no transaction."""
-        events = list(events)
-        body = "[" + ",".join(map(encode, events)) + "]"
-        return await self._publish(channel, events, body, "cloudevents-batch")
-
-    async def _publish(
-        self, channel: str, events: list[NewEvent], body: str, media: str
-    ) -> list[Accepted]:
-        path, headers = f"{route(channel)}/events", {"Content-Type": f"application/{media}+json"}
-        try:
-            answer = await self._nodes.call("POST", path, body, headers=headers)
-        except OutcomeUnknown as error:
-            error.ids = [event.id for event in events]
-            raise
-        pairs = zip(events, answer["accepted"], strict=True)
-        return [Accepted(event.id, entry["seq"], entry["duplicate"]) for event, entry in pairs]
+        return await self._publisher().publish_batch(channel, events)
 
     async def work(
         self,
@@ -114,36 +109,63 @@ class AsyncClient:
         proxy: str,
         handler: Handler,
         *,
-        concurrency: int = 1,
+        concurrency: int | None = 1,
         stop: asyncio.Event | None = None,
+        job_timeout: float | timedelta | None = None,
+        until_empty: bool | None = False,
     ) -> None:
         """Calls `handler` for each event of a proxy until `stop`, or else SIGTERM or SIGINT.
 
-        Returning acknowledges the event. An exception fails the attempt; see also `Retry` and
-        `GiveUp`. A handler that is not `async` runs in a thread. One that is must not block,
-        because the same event loop renews the leases.
+        Returning acknowledges the event. An exception fails the attempt, and so does running for
+        `job_timeout` seconds; see also `Retry` and `GiveUp`. A handler that is not `async` runs in
+        a thread. With `until_empty`, the call also returns when the backlog is empty. Cancelling
+        it cancels `async` handlers, and waits for the others.
         """
-        worker = Worker(self._nodes, route(channel, proxy), handler, concurrency)
-        if stop is not None:
-            return await worker.run(stop)
-        signalled, loop = asyncio.Event(), asyncio.get_running_loop()
-        with on_signal(lambda: loop.call_soon_threadsafe(signalled.set)):
-            await worker.run(signalled)
+        loop = asyncio.get_running_loop()
+        options = WorkOptions(handler, concurrency, stop, job_timeout, until_empty)
+        worker = Worker(self._nodes, proxy_route(channel, proxy), options, lambda: loop)
+        ended = asyncio.Event()
 
-    def stream(
+        def on_end() -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set)
+
+        with on_signal(worker.stop) if stop is None else nullcontext():
+            worker.start(on_end)
+            try:
+                await ended.wait()
+            except asyncio.CancelledError:
+                worker.cancel()
+                await ended.wait()
+                raise
+            finally:
+                worker.stop()
+        worker.raise_error()
+
+    async def stream(
         self,
         channel: str,
         *,
-        start: str | int = "new",
-        types: str | Sequence[str] = (),
+        start: str | int | None = "new",
+        types: str | Sequence[str] | None = (),
         filter: str | None = None,
     ) -> AsyncGenerator[Event | Gap, None]:
         """Reads a channel without consuming it, from `start`: "new", "all" or a sequence.
 
         It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed.
         """
-        return stream(self._nodes, route(channel), start, _list(types), filter)
+        with closing(Stream(route(channel), start, types, filter)) as stream:
+            while True:
+                yield await stream.next(self._session())
 
+    def _session(self) -> Session:
+        return self._publisher().session
 
-def _list(types: str | Sequence[str]) -> list[str]:
-    return [types] if isinstance(types, str) else list(types)
+    def _publisher(self) -> Publisher:
+        loop = asyncio.get_running_loop()
+        if loop not in self._publishers:
+            for other in list(self._publishers):
+                if other.is_closed():
+                    self._publishers.pop(other, None)
+            self._publishers[loop] = Publisher(Session(self._nodes, Asyncio()), self._json_default)
+        return self._publishers[loop]

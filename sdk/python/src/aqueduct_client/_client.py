@@ -1,25 +1,27 @@
-"""The blocking client: an `AsyncClient` on a thread of its own."""
+"""The blocking client."""
 
-import asyncio
 import os
 import threading
-from collections.abc import Coroutine, Generator, Iterable, Sequence
-from concurrent import futures
-from contextlib import nullcontext
-from functools import partial
-from typing import Any, TypeVar
+from collections.abc import Generator, Iterable, Sequence
+from contextlib import closing, nullcontext
+from datetime import timedelta
+from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from ._async_client import AsyncClient, EventOptions, Qos
-from ._events import Accepted, Event, Gap, NewEvent
+from . import _admin
+from ._admin import Backlog, Qos
+from ._events import Accepted, Event, EventOptions, Gap, NewEvent
+from ._jobs import Handler
+from ._json import Default
+from ._nodes import TIMEOUT, Nodes
+from ._publisher import Publisher
+from ._runtime import Blocking, complete
+from ._session import Session, proxy_route, route
 from ._signals import on_signal
-from ._worker import Handler
-
-T = TypeVar("T")
-
-# How often `work` looks at its `stop`, because no thread can wait for an event and a future.
-STOP_CHECK = 0.05
+from ._stream import Stream
+from ._threads import LoopThread
+from ._worker import Worker, WorkOptions
 
 
 class Client:
@@ -31,11 +33,14 @@ class Client:
         token: str | None = None,
         *,
         ca: str | os.PathLike[str] | None = None,
-        timeout: float = 60,
+        timeout: float | None = TIMEOUT,
+        http_proxy: str | None = None,
+        json_default: Default | None = None,
     ) -> None:
-        self._connect = partial(AsyncClient, urls, token, ca=ca, timeout=timeout)
-        self._lock = threading.Lock()
-        self._start()
+        self._nodes = Nodes(urls, token, ca, timeout, http_proxy)
+        self._json_default = json_default
+        # By process id, because a fork must not use its parent's connections, locks or threads.
+        self._processes: dict[int, tuple[Publisher, LoopThread]] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -44,16 +49,16 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections, and cancels the calls of other threads."""
-        if not self._loop.is_closed():
-            self._run(_shut_down(self._client))
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
+        """Closes the connections, and ends the calls of other threads."""
+        self._nodes.is_closed = True
+        self._session().pool.close()
+        self._processes.clear()
 
-    def ensure_channel(self, channel: str, *, qos: Qos | None = None) -> None:
-        """Creates a channel unless it exists. One with other properties is an error."""
-        self._run(self._client.ensure_channel(channel, qos=qos))
+    def ensure_channel(
+        self, channel: str, *, qos: Qos | None = None, update: bool | None = False
+    ) -> None:
+        """Creates a channel unless it exists: see `AsyncClient.ensure_channel`."""
+        complete(_admin.ensure_channel(self._session(), channel, qos, bool(update)))
 
     def ensure_proxy(
         self,
@@ -61,21 +66,28 @@ class Client:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: str | int = "new",
-        types: str | Sequence[str] = (),
+        start: str | int | None = "new",
+        types: str | Sequence[str] | None = (),
         filter: str | None = None,
+        update: bool | None = False,
     ) -> None:
         """Creates a durable consumer unless it exists: see `AsyncClient.ensure_proxy`."""
-        ensure = self._client.ensure_proxy
-        self._run(ensure(channel, proxy, qos=qos, start=start, types=types, filter=filter))
+        settings = {"qos": qos, "from": start, "types": types, "filter": filter}
+        path = proxy_route(channel, proxy)
+        complete(_admin.ensure_proxy(self._session(), path, settings, bool(update)))
+
+    def backlog(self, channel: str, proxy: str) -> Backlog:
+        """Counts the events of a proxy that are not settled."""
+        request = _admin.describe(proxy_route(channel, proxy))
+        return _admin.read_backlog(complete(self._session().call(request)))
 
     def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> Accepted:
         """Returns when a majority has the event: see `AsyncClient.publish`."""
-        return self._run(self._client.publish(channel, data, **options))
+        return complete(self._process()[0].publish(channel, NewEvent(data, **options)))
 
     def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
         """Publishes up to 1,000 events in their order, in one request. It is no transaction."""
-        return self._run(self._client.publish_batch(channel, list(events)))
+        return complete(self._process()[0].publish_batch(channel, events))
 
     def work(
         self,
@@ -83,70 +95,42 @@ class Client:
         proxy: str,
         handler: Handler,
         *,
-        concurrency: int = 1,
+        concurrency: int | None = 1,
         stop: threading.Event | None = None,
+        job_timeout: float | timedelta | None = None,
+        until_empty: bool | None = False,
     ) -> None:
-        """Calls `handler` in up to `concurrency` threads until `stop`, or else SIGTERM or SIGINT.
-
-        Returning acknowledges the event. An exception fails the attempt; see also `Retry` and
-        `GiveUp`.
-        """
-        stopped = asyncio.Event()
-        working = self._client.work(channel, proxy, handler, concurrency=concurrency, stop=stopped)
-        request_stop = partial(self._loop.call_soon_threadsafe, stopped.set)
-        with on_signal(request_stop) if stop is None else nullcontext():
-            future = asyncio.run_coroutine_threadsafe(working, self._loop)
-            while not futures.wait([future], STOP_CHECK).done and not future.cancelled():
-                if stop is not None and stop.is_set():
-                    request_stop()
-            future.result()
+        """Calls `handler` in up to `concurrency` threads: see `AsyncClient.work`."""
+        options = WorkOptions(handler, concurrency, stop, job_timeout, until_empty)
+        worker = Worker(self._nodes, proxy_route(channel, proxy), options, self._process()[1].get)
+        with on_signal(worker.stop) if stop is None else nullcontext():
+            worker.start()
+            try:
+                worker.join()
+            finally:  # after an exception from a signal's handler, the running jobs finish too
+                worker.stop()
+                worker.join()
+        worker.raise_error()
 
     def stream(
         self,
         channel: str,
         *,
-        start: str | int = "new",
-        types: str | Sequence[str] = (),
+        start: str | int | None = "new",
+        types: str | Sequence[str] | None = (),
         filter: str | None = None,
     ) -> Generator[Event | Gap, None, None]:
         """Reads a channel without consuming it: see `AsyncClient.stream`."""
-        items = self._client.stream(channel, start=start, types=types, filter=filter)
-        # The event loop closes `items` when this generator is dropped.
-        while True:
-            yield self._run(items.__anext__())
+        with closing(Stream(route(channel), start, types, filter)) as stream:
+            while True:
+                yield complete(stream.next(self._session()))
 
-    @property
-    def _client(self) -> AsyncClient:
-        if self._pid != os.getpid():  # a fork, as by a web server, does not copy the thread
-            with self._lock:
-                if self._pid != os.getpid():
-                    self._start()
-        if self._loop.is_closed():
-            raise RuntimeError("the client is closed")
-        return self._async_client
+    def _session(self) -> Session:
+        return self._process()[0].session
 
-    def _start(self) -> None:
-        self._async_client = self._connect()
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="aqueduct", daemon=True)
-        self._thread.start()
-        self._pid = os.getpid()
-
-    def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        if threading.current_thread() is self._thread:
-            coroutine.close()
-            raise RuntimeError("an async handler cannot call a blocking Client; use AsyncClient")
-        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
-        try:
-            return future.result()
-        finally:
-            future.cancel()
-
-
-async def _shut_down(client: AsyncClient) -> None:
-    others = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in others:
-        task.cancel()
-    await asyncio.gather(*others, return_exceptions=True)
-    await asyncio.get_running_loop().shutdown_asyncgens()
-    await client.close()
+    def _process(self) -> tuple[Publisher, LoopThread]:
+        pid = os.getpid()
+        if own := self._processes.get(pid):
+            return own
+        publisher = Publisher(Session(self._nodes, Blocking()), self._json_default)
+        return self._processes.setdefault(pid, (publisher, LoopThread()))

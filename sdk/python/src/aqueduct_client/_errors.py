@@ -1,6 +1,8 @@
 """The exceptions that the client raises, and those that a handler raises to it."""
 
+import math
 from collections.abc import Sequence
+from concurrent.futures import CancelledError
 from datetime import timedelta
 from typing import Any
 
@@ -41,6 +43,13 @@ class OutcomeUnknown(AqueductError):
         return f"the outcome is unknown: {super().__str__()}"
 
 
+class Closed(RuntimeError, CancelledError):
+    """The client was closed before or during a call."""
+
+    def __str__(self) -> str:
+        return "the client is closed"
+
+
 class GiveUp(Exception):
     """Raised by a handler: the event becomes a dead letter, with this exception's text."""
 
@@ -55,6 +64,8 @@ class Retry(Exception):
 
 def seconds(duration: float | timedelta) -> float:
     """A duration that a program has given, in seconds."""
-    if isinstance(duration, str):
+    if isinstance(duration, timedelta):
+        return duration.total_seconds()
+    if not hasattr(duration, "__float__") or math.isnan(duration):
         raise TypeError(f"give a number of seconds or a timedelta, not {duration!r}")
-    return duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
+    return float(duration)

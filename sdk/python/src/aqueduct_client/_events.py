@@ -1,21 +1,47 @@
 """Events as a program sees them, to and from the JSON format of CloudEvents."""
 
 import base64
+import inspect
+import math
 import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
-from datetime import timedelta
-from typing import Any
+from datetime import datetime, timedelta
+from typing import Any, TypedDict
+
+from typing_extensions import Unpack
 
 from . import _json
 from ._errors import seconds
 
 SOURCE = "aqueduct-client"
 JSON_TYPES = ("/json", "+json")
+BYTES = (bytes, bytearray, memoryview)
+# A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
+UNIX_TIME_MIN = 1e9
 
 
-@dataclass(frozen=True)
+class EventOptions(TypedDict, total=False):
+    """The fields of `NewEvent` besides its data. `None` means absent."""
+
+    type: str | None
+    id: str | None
+    source: str | None
+    subject: str | None
+    key: str | None
+    priority: int | None
+    delay: float | timedelta | None
+    at: datetime | None
+    expires_in: float | timedelta | None
+    content_type: str | None
+    attributes: Mapping[str, str | int | bool | None] | None
+
+
+OPTIONS = EventOptions.__annotations__.keys()
+
+
+@dataclass(frozen=True, init=False)
 class NewEvent:
     """An event to publish. Its `data` goes as it is if it is bytes or text, and else as JSON."""
 
@@ -31,11 +57,21 @@ class NewEvent:
     priority: int | None = None
     delay: float | timedelta | None = None
     """It is not delivered for so many seconds, by this machine's clock."""
+    at: datetime | None = None
+    """It is not delivered before this time, which needs a time zone."""
     expires_in: float | timedelta | None = None
     """It expires so many seconds after the channel has accepted it."""
     content_type: str | None = None
     attributes: Mapping[str, str | int | bool] | None = None
     """Further attributes for filters. Names have lower-case letters and digits."""
+
+    def __init__(self, data: Any, **options: Unpack[EventOptions]) -> None:
+        if unknown := options.keys() - OPTIONS:
+            raise TypeError(f"{min(unknown)!r} is no option; an event has {', '.join(OPTIONS)}")
+        given = {name: value for name, value in options.items() if value is not None}
+        if "id" not in given:
+            given["id"] = str(uuid.uuid4())
+        vars(self).update(given, data=data)
 
 
 @dataclass(frozen=True)
@@ -65,17 +101,40 @@ class Event:
     """All of its CloudEvents attributes."""
 
 
+class _NoBody(bytes):
+    """The default of `Delivery.body`."""
+
+
 @dataclass(frozen=True)
 class Delivery(Event):
-    """An event that is leased to a handler."""
+    """An event that is leased to a handler. A test of a handler makes one as `Delivery(data=...)`."""
 
-    body: bytes = field(repr=False)
+    seq: int = 1
+    id: str = field(default_factory=lambda: str(uuid.uuid4()))
+    source: str = SOURCE
+    type: str = "event"
+    subject: str | None = None
+    key: str | None = None
+    data: Any = None
+    attributes: Mapping[str, Any] = field(default_factory=dict)
+    body: bytes = field(default=_NoBody(), repr=False)
     """The exact bytes that were published."""
-    delivery: int
+    delivery: int = 1
     """The number of this delivery of the event, from 1."""
-    maybe_redelivered: bool
-    fencing: int | None
+    maybe_redelivered: bool = False
+    fencing: int | None = None
     """The fencing token of an exclusive proxy. It rises with each new holder."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.body, _NoBody):
+            return
+        if isinstance(self.data, BYTES):
+            vars(self).update(body=bytes(self.data))
+        elif isinstance(self.data, str):
+            vars(self).update(body=self.data.encode())
+        else:  # the handler gets JSON values, as it would from a channel
+            text = _json.dumps(self.data)
+            vars(self).update(body=text.encode(), data=_json.loads(text))
 
 
 @dataclass(frozen=True)
@@ -88,37 +147,77 @@ class Gap:
     """The channel was removed and made again. The stream goes on at the start of the new one."""
 
 
-def encode(event: NewEvent) -> str:
-    """The event as a CloudEvent."""
+def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
+    """The event as a CloudEvent. Refuses options that would lose it or change its meaning."""
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch has NewEvent(data, ...) for each event, not {type(event)}")
     body: dict[str, Any]
-    if isinstance(event.data, (bytes, bytearray, memoryview)):
-        media, body = None, {"data_base64": base64.b64encode(event.data).decode()}
+    if isinstance(event.data, BYTES):
+        media = None
+        body = {"data_base64": base64.b64encode(event.data).decode()}
     elif isinstance(event.data, str):
         is_json = (event.content_type or "").lower().partition(";")[0].strip().endswith(JSON_TYPES)
         media = "text/plain; charset=utf-8"
         body = {"data": _json.Text(event.data) if is_json else event.data}
     else:
-        media, body = "application/json", {"data": event.data}
+        media = "application/json"
+        body = {"data": event.data}
     members = {
         "specversion": "1.0",
-        "id": str(event.id),
+        "id": _identifier("id", event.id),
         "source": event.source,
         "type": event.type,
         "subject": event.subject,
-        "partitionkey": None if event.key is None else str(event.key),
+        "partitionkey": None if event.key is None else _identifier("key", event.key),
         "datacontenttype": event.content_type or media,
         "aqpriority": event.priority,
+        **_times(event),
     }
-    if event.delay:
-        members["aqstartms"] = str(round((time.time() + seconds(event.delay)) * 1000))
-    if event.expires_in is not None:
-        members["aqtimeoutms"] = max(1, round(seconds(event.expires_in) * 1000))
     members = {name: value for name, value in members.items() if value is not None} | body
-    if taken := members.keys() & (event.attributes or {}):
-        raise ValueError(f"{min(taken)!r} cannot be in `attributes`, because an option sets it")
-    return _json.dumps({**members, **(event.attributes or {})})
+    for name, value in (event.attributes or {}).items():
+        if value is None:
+            continue
+        if name in members:
+            raise ValueError(f"{name!r} cannot be in `attributes`, because an option sets it")
+        members[name] = value
+    return _json.dumps(members, json_default).encode()
+
+
+def _identifier(option: str, value: object) -> str:
+    """The text of an id or a key. Different events must not get the same by accident."""
+    kind = type(value)
+    if kind is not str:
+        has_text = kind.__str__ is not object.__str__ or kind.__repr__ is not object.__repr__
+        is_unfinished = callable(value) or inspect.isawaitable(value) or inspect.isgenerator(value)
+        is_nan = isinstance(value, float) and math.isnan(value)
+        if not has_text or is_unfinished or is_nan or (kind is bool and option == "id"):
+            raise TypeError(f"`{option}` must be text, a number or a UUID, not {value!r}")
+    return str(value)
+
+
+def _times(event: NewEvent) -> dict[str, str | int]:
+    times: dict[str, str | int] = {}
+    now = time.time()
+    delay = seconds(event.delay) if event.delay else 0
+    if abs(delay) >= UNIX_TIME_MIN:
+        raise ValueError(
+            f"a `delay` of {event.delay} is over 30 years; give a point in time as `at`"
+        )
+    if event.at is not None:
+        if not isinstance(event.at, datetime) or event.at.utcoffset() is None:
+            raise TypeError(f"`at` must be a datetime with a time zone, not {event.at!r}")
+        if event.delay:
+            raise ValueError("give `at` or `delay`, not both")
+        delay = max(event.at.timestamp(), UNIX_TIME_MIN) - now
+    if delay:
+        times["aqstartms"] = str(round((now + delay) * 1000))
+    if event.expires_in is not None:
+        lifetime = seconds(event.expires_in)
+        if 0 <= lifetime <= max(delay, 0):
+            message = "the event would expire before its start: `expires_in` counts from now"
+            raise ValueError(f"{message}, and None means never")
+        times["aqtimeoutms"] = max(1, round(lifetime * 1000))
+    return times
 
 
 def read_event(listed: dict[str, Any]) -> Event:
@@ -128,9 +227,19 @@ def read_event(listed: dict[str, Any]) -> Event:
 
 def read_delivery(pulled: dict[str, Any]) -> Delivery:
     """An event of the answer to a pull."""
+    fields = _fields(pulled)
+    body = base64.b64decode(pulled["body_base64"])
+    # Without `data_format`, the event has its data already.
+    match pulled.get("data_format"):
+        case "json":
+            fields["data"] = _json.loads(body.decode())
+        case "text":
+            fields["data"] = body.decode()
+        case "binary":
+            fields["data"] = body
     return Delivery(
-        **_fields(pulled),
-        body=base64.b64decode(pulled["body_base64"]),
+        **fields,
+        body=body,
         delivery=pulled["delivery"],
         maybe_redelivered=pulled["maybe_redelivered"],
         fencing=pulled.get("fencing"),
@@ -139,7 +248,8 @@ def read_delivery(pulled: dict[str, Any]) -> Delivery:
 
 def _fields(entry: dict[str, Any]) -> dict[str, Any]:
     attributes = dict(entry["event"])
-    data, binary = attributes.pop("data", None), attributes.pop("data_base64", None)
+    data = attributes.pop("data", None)
+    binary = attributes.pop("data_base64", None)
     return {
         "seq": entry["seq"],
         **{name: attributes.get(name) for name in ("id", "source", "type", "subject")},

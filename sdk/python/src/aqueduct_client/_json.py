@@ -1,17 +1,24 @@
-"""JSON that keeps all digits of long numbers, and reads any nesting that a node accepts."""
+"""JSON that keeps the value of every number, and reads any nesting that a node accepts."""
 
+import dataclasses
+import datetime
+import enum
 import json
-import math
 import re
+import uuid
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
-# A number with more digits than these is not the text of a float.
-FLOAT_DIGITS = 17
+Default = Callable[[Any], Any]
+
+# A float keeps the value of every number that is written with at most so many characters.
+FLOAT_LENGTH = 16
 # Python refuses to convert much longer integers.
 INT_DIGITS = 4000
 DEPTH_MAX = 200
 STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 class Text:
@@ -22,31 +29,55 @@ class Text:
         self.text = text
 
 
-def dumps(value: Any) -> str:
-    """Like `json.dumps`, and writes a `Decimal` as a number."""
+def dumps(value: Any, default: Default | None = None) -> str:
+    """Like `json.dumps`, for more types. A `Decimal` is a number, and `default` converts the rest."""
+    try:
+        return ENCODER.encode(value)
+    except TypeError:
+        pass
     if isinstance(value, Text):
         return value.text
-    if isinstance(value, Decimal) and value.is_finite():
-        return str(value)
-    if isinstance(value, dict):
-        members = (f"{dumps(_name(key))}:{dumps(member)}" for key, member in value.items())
-        return "{" + ",".join(members) + "}"
+    if isinstance(value, Decimal):
+        return str(value) if value.is_finite() else ENCODER.encode(float("nan"))
+    if isinstance(value, Mapping):
+        pairs = value.items()
+        return "{" + ",".join(f"{_name(k, default)}:{dumps(v, default)}" for k, v in pairs) + "}"
     if isinstance(value, (list, tuple)):
-        return "[" + ",".join(map(dumps, value)) + "]"
-    return json.dumps(value, ensure_ascii=False, allow_nan=False)
+        return "[" + ",".join(dumps(item, default) for item in value) + "]"
+    return dumps(_converted(value, default), default)
 
 
 def loads(text: str) -> Any:
     """Like `json.loads`, and reads a number that `float` would round as a `Decimal`."""
     try:
-        return json.loads(text, parse_float=_float, parse_int=_int)
+        return DECODER.decode(text)
     except RecursionError:
         # Otherwise one such event would stop every worker that pulls it.
-        return json.loads(_quote_deep_values(text), parse_float=_float, parse_int=_int)
+        return DECODER.decode(_quote_deep_values(text))
 
 
-def _name(key: Any) -> str:
-    return key if isinstance(key, str) else dumps(key)
+def _converted(value: Any, default: Default | None) -> Any:
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    if isinstance(value, uuid.UUID):
+        return str(value)
+    if isinstance(value, enum.Enum):
+        return value.value
+    if hasattr(type(value), "model_dump_json"):  # pydantic
+        return Text(value.model_dump_json())
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    converted = value if default is None else default(value)
+    # A hook without a branch for this type returns `None`, which would lose the value.
+    if converted is value or converted is None:
+        hint = "await it" if hasattr(value, "__await__") else "convert it, or give `json_default`"
+        raise TypeError(f"a value of type {type(value).__name__} is not JSON: {hint}")
+    return converted
+
+
+def _name(key: Any, default: Default | None) -> str:
+    text = dumps(key, default)
+    return text if text.startswith('"') else ENCODER.encode(text)
 
 
 def _int(text: str) -> int | Decimal:
@@ -54,14 +85,17 @@ def _int(text: str) -> int | Decimal:
 
 
 def _float(text: str) -> float | Decimal | str:
-    digits = text.lower().partition("e")[0].replace(".", "").strip("-0")
     number = float(text)
-    if not digits or (len(digits) <= FLOAT_DIGITS and 0 < abs(number) < math.inf):
+    if (len(text) <= FLOAT_LENGTH and "e" not in text.lower()) or repr(number) == text:
         return number
     try:
-        return Decimal(text)
+        exact = Decimal(text)
     except ArithmeticError:  # its exponent has 19 digits or more
         return text
+    return number if Decimal(repr(number)) == exact else exact
+
+
+DECODER = json.JSONDecoder(parse_float=_float, parse_int=_int)
 
 
 def _quote_deep_values(text: str) -> str:

@@ -1,178 +1,191 @@
-"""Requests to a cluster, which are repeated across its nodes."""
+"""The rules for requests to a cluster: which node is asked, for how long, and what is repeated.
 
-import asyncio
+There is no I/O here.
+"""
+
+import enum
 import logging
+import math
 import os
 import random
 import ssl
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any
-from urllib.parse import quote
 
-import httpx
-
-from . import _json
-from ._errors import AqueductError, OutcomeUnknown
+from ._address import Address
+from ._errors import AqueductError, OutcomeUnknown, seconds
 
 log = logging.getLogger("aqueduct_client")
 
-# A node that is silent for this long is left for the next. The time doubles after each silence.
+TIMEOUT = 60
+# A node that is silent for this long is left for the next, unless recent answers were slow too.
 ATTEMPT_TIMEOUT = 5.0
+ATTEMPT_TIMEOUT_MAX = 40.0
+# How long a client repeats a request at an address that has never answered as a cluster does.
+WRONG_ADDRESS_TIMEOUT = 3
 PAUSE_MAX = 1.0
 WARNING_PAUSE = 60
+WARNINGS_KEPT = 100
 WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://"
 
 
-def route(channel: str, proxy: str | None = None) -> str:
-    """The path of a channel, or of a proxy of it."""
-    path = f"/v1/channels/{quote(channel, safe='')}"
-    return path if proxy is None else f"{path}/proxies/{quote(proxy, safe='')}"
+class Cause(enum.Enum):
+    """Why an attempt has failed."""
+
+    REFUSED = "a repeat would be refused too"
+    FULL = "there is no room now"
+    UNAVAILABLE = "another node may answer"
+    UNTRUSTED = "the node's certificate is not trusted"
+    NOT_A_NODE = "something else has answered, such as a gateway"
+
+
+class Failure(Exception):
+    """One attempt has failed. The callers of a joined request share it."""
+
+    def __init__(self, cause: Cause, error: AqueductError, may_have_effect: bool = False) -> None:
+        self.cause = cause
+        self.error = error
+        self.may_have_effect = may_have_effect
+
+
+def failure_of(url: str, status: int, answer: Any) -> Failure:
+    """The meaning of an answer that is not the expected one. `answer` is its JSON, if any."""
+    error = answer.get("error") if isinstance(answer, dict) else None
+    if isinstance(error, dict) and {"code", "message", "hint"} <= error.keys() and status >= 400:
+        results = answer.get("results", ())
+        refusal = AqueductError(error["code"], error["message"], error["hint"], status, results)
+        if status == 429:
+            return Failure(Cause.FULL, refusal)
+        if status < 500 and status != 408:
+            return Failure(Cause.REFUSED, refusal)
+        return Failure(Cause.UNAVAILABLE, refusal, status not in (408, 503))
+    message = f"{url} answered {status}, and not as a node does"
+    if status == 413:
+        hint = "send less, or raise the reverse proxy's limit on a request's size"
+        return Failure(Cause.REFUSED, AqueductError("bad_answer", message, hint, status))
+    page = AqueductError("bad_answer", message, WRONG_PORT, status)
+    if status == 429:
+        return Failure(Cause.FULL, page)
+    # A gateway also answers 503 when it has lost the node's answer.
+    cause = Cause.UNAVAILABLE if status >= 500 or status == 408 else Cause.NOT_A_NODE
+    return Failure(cause, page, not 300 <= status < 500)
 
 
 class Nodes:
-    """The nodes of a cluster. Requests go to one of them until it fails."""
+    """What all threads and event loops of a client know of its cluster."""
 
     def __init__(
         self,
         urls: str | Sequence[str],
         token: str | None,
         ca: str | os.PathLike[str] | None,
-        timeout: float,
+        timeout: float | None,
+        http_proxy: str | None,
     ) -> None:
-        listed = urls.split(",") if isinstance(urls, str) else urls
-        self._urls = [_base_url(url.strip(), ca is not None) for url in listed if url.strip()]
-        if not self._urls:
+        listed = urls.split(",") if isinstance(urls, str) else urls or ()
+        listed = [url.strip() for url in listed if url and url.strip()]
+        if not listed:
             raise ValueError("give the URL of at least one node, such as http://127.0.0.1:7403")
-        self._current = 0
-        self._timeout = timeout
-        self._last_warning, self._quiet_until = "", 0.0
         if ca is not None and not os.path.isfile(ca):
             raise FileNotFoundError(f"the CA's file {os.fspath(ca)!r} does not exist")
-        self._http = httpx.AsyncClient(
-            headers={"Authorization": f"Bearer {token.strip()}"} if token else None,
-            verify=True if ca is None else ssl.create_default_context(cafile=ca),
-            limits=httpx.Limits(max_connections=None, max_keepalive_connections=64),
-        )
+        if ca is not None:
+            ssl.create_default_context(cafile=ca)  # refuses a file without a certificate
+        self.addresses = [Address(url, token, ca is not None, http_proxy) for url in listed]
+        self.timeout = TIMEOUT if timeout is None else seconds(timeout)
+        self.current = 0
+        """The node that gets requests, until it fails."""
+        self.has_answered = False
+        self.is_closed = False
+        self._ca_file = None if ca is None else os.path.abspath(ca)
+        self._tls: ssl.SSLContext | None = None
+        # The silence that recent attempts have shown to be possible in a working cluster.
+        self._slowness = 0.0
+        self._quiet_until: dict[str, float] = {}
 
-    async def close(self) -> None:
-        await self._http.aclose()
+    def tls(self) -> ssl.SSLContext:
+        """Made at the first use, so that it follows gevent's patching of `ssl`."""
+        if self._tls is None:
+            context = ssl.create_default_context(cafile=self._ca_file)
+            if self._ca_file is None and not {"SSL_CERT_FILE", "SSL_CERT_DIR"} & os.environ.keys():
+                import certifi  # some builds of Python trust no authority
 
-    async def call(
-        self,
-        method: str,
-        path: str,
-        body: Any = None,
-        *,
-        headers: Mapping[str, str] | None = None,
-        attempt_timeout: float = ATTEMPT_TIMEOUT,
-        wait: float = 0,
-    ) -> Any:
-        """Sends a JSON value, or text that is JSON already, and returns the JSON answer."""
-        text = body if body is None or isinstance(body, str) else _json.dumps(body)
-        headers = {"Content-Type": "application/json", **(headers or {})}
-        response = await self.send(
-            method, path, text, headers, attempt_timeout=attempt_timeout, wait=wait
-        )
-        try:
-            answer = _json.loads(response.text)
-        except ValueError:
-            message = f"the answer of {response.url} is not JSON"
-            raise AqueductError("bad_answer", message, WRONG_PORT) from None
-        for warning in answer.get("warnings", ()):
-            self.warn(warning)
-        return answer
+                context.load_verify_locations(certifi.where())
+            self._tls = context
+        return self._tls
 
-    async def send(
-        self,
-        method: str,
-        path: str,
-        text: str | None,
-        headers: Mapping[str, str],
-        *,
-        attempt_timeout: float = ATTEMPT_TIMEOUT,
-        wait: float = 0,
-        stream: bool = False,
-    ) -> httpx.Response:
-        """Repeats a request until a node takes or refuses it, or else raises `OutcomeUnknown`.
+    def silence_max(self, usual: float) -> float:
+        """How long an attempt waits without progress. It leaves time for another node."""
+        return max(min(usual, self.timeout / 2), min(self._slowness, ATTEMPT_TIMEOUT_MAX), 0.1)
 
-        `wait` is the time for which a healthy node may hold the request.
-        """
-        deadline = time.monotonic() + wait + self._timeout
-        may_have_effect, is_full, attempts, untrusted = False, False, 0, set()
-        while True:
-            node, attempts = self._current, attempts + 1
-            url = self._urls[node]
-            # An attempt at a full channel is not cut short, which would make its outcome unknown.
-            left = attempt_timeout if is_full else deadline - time.monotonic() - wait
-            connect = max(0.1, min(attempt_timeout, left))
-            timeout = httpx.Timeout(wait + connect, connect=connect)
-            request = self._http.build_request(
-                method, url + path, content=text, headers=headers, timeout=timeout
-            )
-            try:
-                response = await self._http.send(request, stream=stream)
-                if response.is_success:
-                    return response
-                await response.aread()
-                error = _refusal(response)
-                is_final = response.status_code < 500 and response.status_code not in (408, 429)
-                may_have_effect |= not is_final and response.status_code not in (408, 429, 503)
-            except httpx.RequestError as cause:
-                error = AqueductError("unreachable", f"{url}: {str(cause) or 'no answer in time'}")
-                if isinstance(cause, httpx.RemoteProtocolError) or "SSL" in str(cause):
-                    error.hint = WRONG_PORT
-                may_have_effect |= not isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
-                if isinstance(cause, httpx.TimeoutException):
-                    attempt_timeout *= 2
-                    self.warn({"message": error.message, "hint": "trying again"})
-                if "CERTIFICATE_VERIFY_FAILED" in str(cause):
-                    untrusted.add(node)
-                    error = AqueductError("untrusted", error.message, "give its CA's file as `ca`")
-                is_final = len(untrusted) == len(self._urls)
-            if is_final and not may_have_effect:
-                raise error
-            is_full = error.status == 429
-            if not is_full and not is_final:
-                self._current = (node + 1) % len(self._urls)
-            is_first_round = attempts < len(self._urls) and not is_full
-            pause = 0 if is_first_round else min(0.05 * attempts, PAUSE_MAX) * random.uniform(1, 2)
-            if is_final or time.monotonic() + pause >= deadline - wait:
-                if is_full and not may_have_effect:
-                    raise error
-                raise OutcomeUnknown(
-                    error.code, error.message, error.hint, error.status, error.results
-                )
-            if attempts == len(self._urls) + 1:
-                self.warn({"message": error.message, "hint": "trying again"})
-            await asyncio.sleep(pause)
+    def answered(self, silence: float) -> None:
+        """Records an answer of the cluster, which took so long to begin."""
+        self.has_answered = True
+        self._slowness = max(3 * silence, self._slowness / 2)
+
+    def was_silent(self, silence: float) -> None:
+        """Gives the next attempt twice as long, in case the cluster is only slow."""
+        self._slowness = max(2 * silence, self._slowness)
+
+    def leave(self, node: int) -> None:
+        """Moves on from a node that has failed, unless another call has done so."""
+        if self.current == node:
+            self.current = (node + 1) % len(self.addresses)
+
+    def is_temporary(self, error: AqueductError) -> bool:
+        """Whether a worker or a stream should keep trying after this error."""
+        if error.code == "bad_answer" and self.has_answered:
+            return True
+        is_away = isinstance(error, OutcomeUnknown) and (error.status or 500) >= 400
+        return is_away or error.status == 429
 
     def warn(self, warning: Mapping[str, str]) -> None:
-        """Logs a warning, unless it repeats the last one within a minute."""
+        """Logs a warning, unless it was logged within the last minute."""
         text = f"{warning['message']}; {warning['hint']}"
-        if text != self._last_warning or time.monotonic() > self._quiet_until:
-            self._last_warning, self._quiet_until = text, time.monotonic() + WARNING_PAUSE
+        if time.monotonic() > self._quiet_until.get(text, -math.inf):
+            if len(self._quiet_until) >= WARNINGS_KEPT:
+                self._quiet_until.clear()
+            self._quiet_until[text] = time.monotonic() + WARNING_PAUSE
             log.warning("%s", text)
 
 
-def is_temporary(error: AqueductError) -> bool:
-    """Whether a worker or a stream should keep trying after this error."""
-    return isinstance(error, OutcomeUnknown) or error.status == 429
+class Retries:
+    """The attempts of one call."""
 
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._began = time.monotonic()
+        self._attempts = 0
+        self._untrusted: set[str] = set()
+        self._may_have_effect = False
+        self.deadline = self._began + nodes.timeout
+        """When the caller stops waiting for its current attempt."""
 
-def _base_url(url: str, has_ca: bool) -> str:
-    if "://" not in url:
-        url = f"https://{url}" if has_ca else f"http://{url}"
-    if not url.lower().startswith(("http://", "https://")):
-        raise ValueError(f"{url} is not the URL of a node's http port, as http://node1:7403 is")
-    return url.rstrip("/").removesuffix("/v1")
+    def pause_after(self, failure: Failure) -> float:
+        """The time until the next attempt. Raises the call's error if there is none."""
+        cause = failure.cause
+        error = failure.error
+        count = len(self._nodes.addresses)
+        self._attempts += 1
+        self._may_have_effect |= failure.may_have_effect
+        if cause is Cause.UNTRUSTED:
+            self._untrusted.add(error.message)
 
+        pause = 0.0
+        if self._attempts >= count or cause is Cause.FULL:
+            pause = min(0.05 * self._attempts, PAUSE_MAX) * random.uniform(1, 2)
+        timeout = self._nodes.timeout
+        if cause is Cause.NOT_A_NODE and not self._nodes.has_answered:
+            timeout = min(timeout, WRONG_ADDRESS_TIMEOUT)
+        is_final = cause is Cause.REFUSED or len(self._untrusted) >= count
+        if is_final or time.monotonic() + pause >= self._began + timeout:
+            is_certain = cause is not Cause.UNAVAILABLE and not self._may_have_effect
+            kind = AqueductError if is_certain else OutcomeUnknown
+            raise kind(error.code, error.message, error.hint, error.status, error.results) from None
 
-def _refusal(response: httpx.Response) -> AqueductError:
-    status = response.status_code
-    try:
-        answer = response.json()
-        error, results = answer["error"], answer.get("results", ())
-        return AqueductError(error["code"], error["message"], error["hint"], status, results)
-    except (ValueError, KeyError, TypeError):  # as from a reverse proxy
-        return AqueductError("bad_answer", f"{response.url} answered {status}", WRONG_PORT, status)
+        if self._attempts == count + 1:
+            self._nodes.warn({"message": error.message, "hint": "trying again"})
+        self.deadline = self._began + self._nodes.timeout
+        if cause is Cause.FULL:  # to cut its next attempt short would make the outcome unknown
+            self.deadline += ATTEMPT_TIMEOUT
+        return pause

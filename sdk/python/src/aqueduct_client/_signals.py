@@ -1,42 +1,91 @@
-"""SIGTERM and SIGINT, shared by all workers of a process."""
+"""SIGTERM and SIGINT, shared by all workers of a process and by the program's own handlers."""
 
+import os
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from types import FrameType
 from typing import Any
 
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
 _listeners: list[Callable[[], object]] = []
-_main_listeners = 0
-_replaced: dict[signal.Signals, Any] = {}
+_catchers = 0
+# The handlers that `_notify` has replaced.
+_replaced: dict[int, Any] = {}
+_forking = threading.local()
 
 
 @contextmanager
 def on_signal(listener: Callable[[], object]) -> Iterator[None]:
-    """Calls `listener` at the first signal. The next signal ends the process at once.
+    """Calls `listener` at the first signal, and then the program's own handler.
 
     Python lets only the main thread catch signals, so some worker must run there.
     """
-    global _main_listeners
-    is_main = threading.current_thread() is threading.main_thread()
+    global _catchers
+    catches = False
     _listeners.append(listener)
-    if is_main and not _main_listeners:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            _replaced[number] = signal.signal(number, _notify) or signal.SIG_DFL
-    _main_listeners += is_main
     try:
+        with suppress(ValueError):  # not the main thread
+            for number in SIGNALS:
+                # Setting the same handler again only finds out whether this thread may.
+                current = signal.getsignal(number)
+                former = signal.signal(number, current if number in _replaced else _notify)
+                _replaced.setdefault(number, signal.SIG_DFL if former is None else former)
+            catches = True
+            _catchers += 1
         yield
     finally:
-        _listeners.remove(listener)
-        _main_listeners -= is_main
-        if is_main and not _main_listeners:
-            while _replaced:
-                signal.signal(*_replaced.popitem())
+        with suppress(ValueError):  # a fork has emptied the list
+            _listeners.remove(listener)
+            _catchers -= catches
+            if catches and not _catchers:
+                _restore()
 
 
-def _notify(_number: int, _frame: object) -> None:
-    # A `KeyboardInterrupt` would leave the handlers' threads running without their leases.
-    for number in _replaced:
-        signal.signal(number, signal.SIG_DFL)
+def _notify(number: int, frame: FrameType | None) -> None:
     for listener in _listeners.copy():  # other threads may change the list
         listener()
+    # The next signal goes to the program's handler, or else ends the process at once.
+    for caught, former in _replaced.items():
+        if signal.getsignal(caught) is _notify:
+            signal.signal(caught, former if _is_programs(former) else signal.SIG_DFL)
+    if _is_programs(former := _replaced.get(number)):
+        former(number, frame)  # type: ignore[misc]
+
+
+def _is_programs(handler: Any) -> bool:
+    """False for Python's own handlers of Ctrl-C, which would turn a clean stop into an exception."""
+    of_asyncio = getattr(getattr(handler, "func", None), "__module__", "") == "asyncio.runners"
+    return callable(handler) and handler is not signal.default_int_handler and not of_asyncio
+
+
+def _restore() -> None:
+    """Puts the replaced handlers back, unless the program has set others since."""
+    while _replaced:
+        number, former = _replaced.popitem()
+        if signal.getsignal(number) in (_notify, signal.SIG_DFL):
+            signal.signal(number, former)
+
+
+def _before_fork() -> None:
+    # A signal that reaches the child before its handlers are restored would be lost.
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS) if _replaced else None
+
+
+def _after_fork() -> None:
+    if getattr(_forking, "mask", None) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, _forking.mask)
+
+
+def _in_child() -> None:
+    global _catchers
+    _listeners.clear()
+    _catchers = 0
+    _restore()
+    _after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_in_child)

@@ -1,73 +1,119 @@
 """A channel's server-sent events, read across lost connections."""
 
-import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import aclosing
+from collections import deque
+from collections.abc import Sequence
 from urllib.parse import urlencode
 
-import httpx
-
 from . import _json
+from ._admin import type_list
+from ._connections import Exchange, Silence
 from ._errors import AqueductError
 from ._events import Event, Gap, read_event
-from ._nodes import Nodes, is_temporary, log
+from ._nodes import ATTEMPT_TIMEOUT, log
+from ._session import EVENT_STREAM, Request, Session
 
-# A node sends a comment every 30 seconds.
-SILENCE_MAX = 35
+# The interval of comments in an idle stream: what is asked for, and what a node before 0.3.0 does.
+KEEP_ALIVE = 2
+KEEP_ALIVE_DEFAULT = 30
 RECONNECT_PAUSE = 0.2
 
 
-async def stream(
-    nodes: Nodes, path: str, start: str | int, types: Sequence[str], filter: str | None
-) -> AsyncGenerator[Event | Gap, None]:
+class Stream:
     """Yields the events of the channel at `path`, and what is missing among them."""
-    selection = [("from", start), ("filter", filter or ""), *(("type", name) for name in types)]
-    url = f"{path}/events?{urlencode(selection)}"
-    channel_id, position = None, ""
-    while True:
-        try:
-            # A position belongs to one channel, and not to a later one of the same name.
-            current_id = (await nodes.call("GET", path))["id"]
-            is_remade, channel_id = channel_id not in (None, current_id), current_id
-            if is_remade:
-                position = "0"
-                yield Gap(channel_remade=True)
-            headers = {"Accept": "text/event-stream", "Last-Event-ID": position}
-            response = await nodes.send("GET", url, None, headers, wait=SILENCE_MAX, stream=True)
-            async with aclosing(response):
-                if (await nodes.call("GET", path))["id"] != channel_id:
-                    continue
-                async for message in _messages(response):
-                    name, data = message.get("event"), _json.loads(message["data"])
-                    if name == "end":
-                        log.info("the stream is opened again after: %s", data["error"]["message"])
-                        break
-                    position = message.get("id", position)
-                    if name is None:
-                        yield read_event(data)
-                    elif name == "gap":
-                        yield Gap(data["first"], data["last"])
-                    elif name == "warning":
-                        nodes.warn(data)
-                    elif name == "filter_errors":
-                        nodes.warn({"message": "the filter fails", "hint": str(data["latest"])})
-        except httpx.RequestError as error:
-            log.info("the stream is opened again after: %r", error)
-        except AqueductError as error:
-            was_removed = error.code == "unknown_channel" and channel_id is not None
-            if not (was_removed or is_temporary(error)):
-                raise
-            nodes.warn({"message": error.message, "hint": "the stream keeps trying"})
-        await asyncio.sleep(RECONNECT_PAUSE)
 
+    def __init__(
+        self,
+        path: str,
+        start: str | int | None,
+        types: str | Sequence[str] | None,
+        filter: str | None,
+    ) -> None:
+        selection = [("from", "new" if start is None else start), ("filter", filter or "")]
+        selection += [("type", name) for name in type_list(types)]
+        self._path = path
+        self._query = urlencode(selection)
+        self._channel_id: int | None = None
+        self._position = ""
+        self._exchange: Exchange | None = None
+        self._node = 0
+        self._items: deque[Event | Gap] = deque()
+        self._fields: dict[str, str] = {}
 
-async def _messages(response: httpx.Response) -> AsyncIterator[dict[str, str]]:
-    """The fields of each complete message. A node writes `data` as one line."""
-    fields: dict[str, str] = {}
-    async for line in response.aiter_lines():
-        if line:
-            name, _, value = line.partition(":")
-            fields[name] = value.removeprefix(" ")
-        elif "data" in fields:
-            yield fields
-            fields = {}
+    def close(self) -> None:
+        """Closes the connection. The next call resumes on a new one."""
+        if self._exchange:
+            self._exchange.socket.close()
+        self._exchange = None
+        self._fields = {}
+
+    async def next(self, session: Session) -> Event | Gap:
+        """Waits for the next item."""
+        while not self._items:
+            try:
+                if self._exchange is None:
+                    await self._open(session)
+                else:
+                    await self._read(session, self._exchange)
+                continue
+            except OSError as error:
+                log.info("the stream is opened again after: %s", error)
+                if isinstance(error, Silence):
+                    session.nodes.leave(self._node)
+            except AqueductError as error:
+                was_removed = error.code == "unknown_channel" and self._channel_id is not None
+                if not (was_removed or session.nodes.is_temporary(error)):
+                    raise
+                session.nodes.warn({"message": error.message, "hint": "the stream keeps trying"})
+            self.close()
+            await session.pause(RECONNECT_PAUSE)
+        return self._items.popleft()
+
+    async def _open(self, session: Session) -> None:
+        # A position belongs to one channel, and not to a later one of the same name.
+        describe = Request("GET", self._path, "id")
+        former_id = self._channel_id
+        self._channel_id = (await session.call(describe))["id"]
+        if former_id not in (None, self._channel_id):
+            self._position = "0"
+            self._items.append(Gap(channel_remade=True))
+            return
+        headers = f"Accept: {EVENT_STREAM}\r\nPrefer: keep-alive={KEEP_ALIVE}\r\n"
+        headers += f"Last-Event-ID: {self._position}\r\n"
+        path = f"{self._path}/events?{self._query}"
+        request = Request("GET", path, EVENT_STREAM, headers=headers)
+        self._node, self._exchange = await session.call(request)
+        if (await session.call(describe))["id"] != self._channel_id:
+            self.close()
+
+    async def _read(self, session: Session, exchange: Exchange) -> None:
+        response = exchange.response
+        interval = KEEP_ALIVE if "preference-applied" in response.headers else KEEP_ALIVE_DEFAULT
+        while (end := response.body.rfind(b"\n")) < 0:
+            if response.is_complete:
+                raise ConnectionResetError("the node has ended it")
+            await exchange.read(interval + session.nodes.silence_max(ATTEMPT_TIMEOUT))
+        lines = response.body[:end].decode().split("\n")
+        del response.body[: end + 1]
+        # A node writes `data` as one line.
+        for line in lines:
+            if line:
+                name, _, value = line.partition(":")
+                self._fields[name] = value.removeprefix(" ")
+            elif "data" in self._fields:
+                self._take_message(session, self._fields)
+                self._fields = {}
+
+    def _take_message(self, session: Session, fields: dict[str, str]) -> None:
+        name = fields.get("event")
+        data = _json.loads(fields["data"])
+        if name == "end":
+            raise ConnectionResetError(data["error"]["message"])
+        self._position = fields.get("id", self._position)
+        if name is None:
+            self._items.append(read_event(data))
+        elif name == "gap":
+            self._items.append(Gap(data["first"], data["last"]))
+        elif name == "warning":
+            session.nodes.warn(data)
+        elif name == "filter_errors":
+            session.nodes.warn({"message": "the filter fails", "hint": str(data["latest"])})

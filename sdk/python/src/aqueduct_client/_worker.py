@@ -1,178 +1,245 @@
-"""Runs a handler for the events of a proxy."""
+"""Pulls the events of a proxy for a handler.
+
+A worker has threads of its own, also under asyncio. So its leases are renewed while a handler blocks
+the event loop, and no cancellation or signal interrupts its bookkeeping.
+"""
 
 import asyncio
-import inspect
+import atexit
+import contextvars
+import math
+import os
+import threading
 import time
 import uuid
-from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Protocol
 
-from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry
-from ._events import Delivery, read_delivery
-from ._nodes import ATTEMPT_TIMEOUT, Nodes, is_temporary, log
-
-Handler = Callable[[Delivery], object]
+from . import _json
+from ._admin import describe, read_backlog
+from ._errors import AqueductError, Closed, seconds
+from ._events import read_delivery
+from ._jobs import Handler, Job, Jobs, check_handler
+from ._leases import TOKENS_MAX, Leases, Verdict
+from ._nodes import Nodes, log
+from ._runtime import Blocking, complete
+from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted
 
 # A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short.
-PULL_WAIT, PULL_TIMEOUT = 2, 3
+PULL_WAIT = 2.0
+PULL_WAIT_UNTIL_EMPTY = 0.1
+PULL_TIMEOUT = 3
 # A pull that is younger than this may be bringing events, so a stop waits for it.
 PULL_GRACE = 0.25
-BACKOFF_MAX = 60
 # The limits of the API.
-PULL_MAX, SETTLE_MAX, LEASE_MS_MAX, DELAY_MS_MAX = 1000, 10_000, 43_200_000, 3_600_000
+PULL_MAX = 1000
+LEASE_MS_MAX = 43_200_000
+
+
+class Flag(Protocol):
+    """A `threading.Event` or an `asyncio.Event`."""
+
+    def is_set(self) -> bool: ...
+
+
+@dataclass
+class WorkOptions:
+    """The arguments of `work`."""
+
+    handler: Handler
+    concurrency: int | None
+    stop: Flag | None
+    job_timeout: float | timedelta | None
+    until_empty: bool | None
 
 
 class Worker:
-    """Pulls no more events than it can start at once, and renews their leases."""
+    """Pulls no more events than it can start at once."""
 
-    def __init__(self, nodes: Nodes, path: str, handler: Handler, concurrency: int) -> None:
-        if not 1 <= concurrency <= SETTLE_MAX:
-            raise ValueError(f"concurrency must be from 1 to {SETTLE_MAX}, not {concurrency}")
-        self._nodes, self._path, self._handler = nodes, path, handler
-        self._concurrency = concurrency
-        self._threads = ThreadPoolExecutor(concurrency, "aqueduct-handler")
+    def __init__(
+        self,
+        nodes: Nodes,
+        path: str,
+        options: WorkOptions,
+        loop: Callable[[], asyncio.AbstractEventLoop],
+    ) -> None:
+        check_handler(options.handler)
+        concurrency = 1 if options.concurrency is None else options.concurrency
+        if not 1 <= concurrency <= TOKENS_MAX or concurrency % 1:
+            raise ValueError(f"concurrency must be from 1 to {TOKENS_MAX}, not {concurrency}")
+        self._timeout = None if options.job_timeout is None else seconds(options.job_timeout)
+        if self._timeout is not None and self._timeout <= 0:
+            raise ValueError(f"job_timeout must be above 0, or None, not {options.job_timeout}")
+        if options.stop is not None and not hasattr(options.stop, "is_set"):
+            raise TypeError(f"stop must be an Event, not {options.stop!r}")
+        self._concurrency = int(concurrency)
+        self._options = options
+        self._path = path
+        self._loop = loop
+        self._context = contextvars.copy_context()
+        self._session = Session(nodes, Blocking(), outlasts_client=True)
+        self._pin = Pin()
         self._name = f"worker-{uuid.uuid4().hex}"
-        self._jobs: set[asyncio.Task[None]] = set()
-        # The sequence of each event whose lease is renewed, by its token.
-        self._leased: dict[str, int] = {}
-        self._lease_ms, self._has_delays = 0, False
+        self._pid = os.getpid()
+        self._changed = threading.Event()
+        self._ended = threading.Event()
+        self._jobs: Jobs | None = None
+        self._watched = -math.inf
+        self._is_stopped = False
+        self._is_cancelled = False
+        self._error: BaseException | None = None
 
-    async def run(self, stop: asyncio.Event) -> None:
-        """Returns after `stop`, when the running handlers have ended and are settled."""
-        stopped = asyncio.create_task(stop.wait())
-        tasks: list[asyncio.Task[Any]] = [stopped]
+    def start(self, on_end: Callable[[], object] = lambda: None) -> None:
+        """Works in the background until the stop, and until the running handlers are settled."""
+        threading.Thread(target=self._run, args=[on_end], name="aqueduct", daemon=True).start()
+
+    def stop(self) -> None:
+        """Pulls no more events. It takes no lock, so a signal handler may call it."""
+        self._is_stopped = True
+
+    def cancel(self) -> None:
+        """Stops, and cancels the handlers on the event loop."""
+        self._is_stopped = True
+        self._is_cancelled = True
+
+    def join(self) -> None:
+        """Blocks until the worker has ended."""
+        # Python handles a signal only when its main thread wakes. A fork has no worker.
+        while self._pid == os.getpid() and not self._ended.wait(STOP_CHECK):
+            pass
+
+    def raise_error(self) -> None:
+        """Raises what has ended the worker, unless that was a stop."""
+        if self._error is not None:
+            raise self._error
+
+    def _run(self, on_end: Callable[[], object]) -> None:
+        # A worker in a daemon thread finishes its jobs before the process exits.
+        atexit.register(self._finish)
         try:
-            proxy = await _unless(stopped, self._call_until_answered("GET", self._path))
-            if proxy is None:
-                return
-            values = {of["property"]: of["effective"] for of in proxy["properties"]}
-            self._lease_ms = min(values["ack_wait"], LEASE_MS_MAX)
-            self._has_delays = values["redelivery_delay"] != "0"
-            tasks.append(asyncio.create_task(self._renew_leases()))
-            try:
-                await self._pull_until(stopped)
-            except AqueductError:
-                await asyncio.gather(*self._jobs, return_exceptions=True)
-                raise
-            await asyncio.gather(*self._jobs, return_exceptions=True)
-        finally:
-            for task in (*tasks, *self._jobs):
-                task.cancel()
-            self._threads.shutdown(wait=False)
+            with closing(self._session.pool):
+                self._work()
+        except BaseException as error:  # noqa: BLE001 (`work` raises it)
+            self._fail(error)
+        atexit.unregister(self._finish)
+        self._jobs = None
+        self._ended.set()
+        on_end()
 
-    async def _pull_until(self, stopped: asyncio.Task[Any]) -> None:
-        while not stopped.done():
-            free = self._concurrency - len(self._jobs)
-            if free == 0:
-                await asyncio.wait({stopped, *self._jobs}, return_when=asyncio.FIRST_COMPLETED)
-                continue
-            options = {
-                "max": min(free, PULL_MAX),
-                "wait_ms": PULL_WAIT * 1000,
-                "lease_ms": self._lease_ms,
-                "commit_lease": True,
-                "consumer": self._name,
-                "body_base64": True,
-            }
-            pull = self._call_until_answered("POST", f"{self._path}/pull", options, PULL_WAIT)
-            answer = await _unless(stopped, pull)
-            for pulled in answer["deliveries"] if answer else ():
-                self._leased[pulled["token"]] = pulled["seq"]
-                job = asyncio.create_task(self._process(pulled["token"], read_delivery(pulled)))
-                self._jobs.add(job)
-                job.add_done_callback(self._jobs.discard)
+    def _finish(self) -> None:
+        self.stop()
+        self.join()
 
-    async def _call_until_answered(
-        self, method: str, path: str, body: Any = None, wait: float = 0
-    ) -> Any:
-        """A request that is repeated for as long as the cluster is away."""
-        while True:
-            try:
-                return await self._nodes.call(
-                    method, path, body, attempt_timeout=PULL_TIMEOUT, wait=wait
-                )
-            except AqueductError as error:
-                if not is_temporary(error):
-                    raise
-                log.warning("the worker keeps trying: %s (%s)", error.message, error.code)
-                await asyncio.sleep(1)
+    def _fail(self, error: BaseException) -> None:
+        if self._error is None:
+            self._error = error
+            if not isinstance(error, Closed):  # nobody may be waiting for `work` to raise it
+                log.error("the worker ends: %s", error)
+        self._is_stopped = True
 
-    async def _process(self, token: str, delivery: Delivery) -> None:
-        try:
-            await self._call_handler(delivery)
-            verdict: dict[str, Any] = {"ack": [token]}
-        except GiveUp as reason:
-            log.warning("event %d is given up: %r", delivery.seq, str(reason))
-            text = str(reason)[:1024].encode(errors="replace").decode()
-            verdict = {"give_up": [token], "reason": text or None}
-        except Retry as retry:
-            if 1000 * retry.after > DELAY_MS_MAX:
-                log.warning("event %d comes again in an hour, the longest delay", delivery.seq)
-            delay_ms = min(max(1000 * retry.after, 1), DELAY_MS_MAX)
-            verdict = {"nack": [token], "delay_ms": round(delay_ms)}
-        except Exception:
-            log.exception("delivery %d of event %d has failed", delivery.delivery, delivery.seq)
-            # Without a delay of ours, the proxy's `redelivery_delay` applies.
-            backoff = min(2 ** min(delivery.delivery - 1, 16), BACKOFF_MAX)
-            verdict = {"nack": [token], "delay_ms": 0 if self._has_delays else 1000 * backoff}
-        finally:
-            self._leased.pop(token, None)
-        for error in (await self._settle(verdict)).values():
-            log.warning("event %d could not be settled: %s", delivery.seq, error)
+    def _work(self) -> None:
+        report = self._call(describe(self._path))
+        if report is None:
+            return
+        values = {of["property"]: of["effective"] for of in report["properties"]}
+        lease_ms = min(values["ack_wait"], LEASE_MS_MAX)
+        wake = self._changed.set
 
-    async def _call_handler(self, delivery: Delivery) -> None:
-        if inspect.iscoroutinefunction(self._handler):
-            result: object = self._handler(delivery)
-        else:
-            loop = asyncio.get_running_loop()
-            result = await loop.run_in_executor(self._threads, self._call_in_thread, delivery)
-        if inspect.isawaitable(result):
-            await result
+        def settle(token: str, verdict: Verdict) -> None:
+            leases.settle(token, verdict)
+            wake()
 
-    def _call_in_thread(self, delivery: Delivery) -> object:
-        try:
-            return self._handler(delivery)
-        except (StopIteration, SystemExit) as error:  # these would hang or end the event loop
-            raise RuntimeError(f"the handler raised {error!r}") from error
-
-    async def _renew_leases(self) -> None:
-        while True:
-            await asyncio.sleep(self._lease_ms / 4000)
-            if not self._leased:
-                continue
-            touch = {"touch": list(self._leased), "lease_ms": self._lease_ms}
-            for token, error in (await self._settle(touch)).items():
-                if not is_temporary(error) and token in self._leased:
-                    seq = self._leased.pop(token)
-                    log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
-
-    async def _settle(self, verdict: dict[str, Any]) -> dict[str, AqueductError]:
-        """Returns the errors by token."""
-        # A node that hangs must be left before the lease ends.
-        attempt_timeout = min(max(self._lease_ms / 4000, 0.5), ATTEMPT_TIMEOUT)
-        try:
-            path = f"{self._path}/settle"
-            answer = await self._nodes.call("POST", path, verdict, attempt_timeout=attempt_timeout)
-        except AqueductError as error:
-            return dict.fromkeys(next(iter(verdict.values())), error)
-        errors = {result["token"]: result.get("error") for result in answer["results"]}
-        return {
-            token: (OutcomeUnknown if error["retryable"] else AqueductError)(
-                error["code"], error["message"], error["hint"]
+        with ExitStack() as stack:
+            leases = Leases(self._session, self._path, lease_ms, self._pin, wake, self._fail)
+            stack.callback(leases.close)
+            handler = self._options.handler
+            jobs = Jobs(
+                handler,
+                self._concurrency,
+                self._timeout,
+                self._loop,
+                self._context,
+                settle,
+                self._fail,
             )
-            for token, error in errors.items()
-            if error and error["code"] != "already_settled"
+            stack.callback(jobs.close)
+            jobs.has_delays = values["redelivery_delay"] != "0"
+            self._jobs = jobs
+            try:
+                while not self._should_stop():
+                    self._pull(jobs, leases, lease_ms)
+            finally:
+                while leases:
+                    self._wait()
+                    self._should_stop()
+
+    def _wait(self) -> None:
+        self._changed.wait(STOP_CHECK)
+        self._changed.clear()
+
+    def _should_stop(self) -> bool:
+        """Called at least every `STOP_CHECK`, so it also watches over the jobs."""
+        if self._jobs and time.monotonic() > self._watched + STOP_CHECK / 2:
+            self._watched = time.monotonic()
+            self._jobs.watch()
+            if self._is_cancelled:
+                self._jobs.cancel()
+        if self._options.stop is not None and self._options.stop.is_set():
+            self.stop()
+        if self._session.nodes.is_closed and not self._is_stopped:
+            self._fail(Closed())
+        return self._is_stopped
+
+    def _pull(self, jobs: Jobs, leases: Leases, lease_ms: int) -> None:
+        # A pull does not wait for the last settlement, so that both share an entry of the log.
+        free = min(jobs.free(), 2 * self._concurrency - len(leases), PULL_MAX)
+        if free <= 0:
+            return self._wait()
+        wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
+        options = {
+            "max": free,
+            "wait_ms": round(wait * 1000),
+            "lease_ms": lease_ms,
+            "commit_lease": True,
+            "consumer": self._name,
+            "body_base64": True,
         }
+        body = _json.dumps(options).encode()
+        request = Request(
+            "POST", f"{self._path}/pull", "deliveries", body, wait=wait, pin=self._pin
+        )
+        request.headers = f"{JSON}Prefer: body-once\r\n"
+        answer = self._call(request)
+        if answer is None:
+            return
+        if pulled := [Job(of["token"], read_delivery(of)) for of in answer["deliveries"]]:
+            for job in pulled:
+                leases.add(job.token, job.delivery.seq)
+            jobs.start(pulled)
+        elif self._options.until_empty and not leases:
+            report = self._call(describe(self._path))
+            if report is not None and not any(read_backlog(report)):
+                self.stop()
 
-
-async def _unless(stopped: asyncio.Task[Any], request: Coroutine[Any, Any, Any]) -> Any:
-    """The answer to a request, or `None` after a stop. A node releases a cancelled pull's events."""
-    task, began = asyncio.create_task(request), time.monotonic()
-    try:
-        await asyncio.wait({task, stopped}, return_when=asyncio.FIRST_COMPLETED)
-        if not task.done():
-            await asyncio.wait({task}, timeout=max(0, began + PULL_GRACE - time.monotonic()))
-        return task.result() if task.done() else None
-    finally:
-        task.cancel()
+    def _call(self, request: Request) -> Any:
+        """Repeats a request while the cluster is away. Returns `None` after a stop."""
+        # A node releases the events of a pull whose connection is closed.
+        grace_end = time.monotonic() + PULL_GRACE
+        request.is_unwanted = lambda: self._should_stop() and time.monotonic() > grace_end
+        request.is_urgent = True
+        request.attempt_timeout = PULL_TIMEOUT
+        try:
+            while not self._should_stop():
+                try:
+                    return complete(self._session.call(request))
+                except AqueductError as error:
+                    if not self._session.nodes.is_temporary(error):
+                        raise
+                    log.warning("the worker keeps trying: %s (%s)", error.message, error.code)
+                complete(self._session.pause(1, request.is_unwanted))
+        except Unwanted:
+            pass
+        return None

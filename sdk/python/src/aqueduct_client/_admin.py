@@ -1,0 +1,77 @@
+"""Defines channels and proxies, and reads a proxy's backlog."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from . import _json
+from ._errors import AqueductError
+from ._session import Request, Session, route
+
+Qos = Mapping[str, str | int | bool | None]
+
+
+class Backlog(NamedTuple):
+    """The events of a proxy that are not settled."""
+
+    ready: int
+    """They wait for a worker, or for an earlier event of their key."""
+    leased: int
+    """A worker has them."""
+    delayed: int
+    """They wait for their start time, or for their next attempt."""
+
+
+async def ensure_channel(session: Session, channel: str, qos: Qos | None, update: bool) -> None:
+    """Creates a channel unless it exists."""
+    given = _present(qos)
+    try:
+        await _call(session, "PUT", route(channel), "id", {"qos": given})
+    except AqueductError as error:
+        if not (update and error.code == "channel_exists"):
+            raise
+        await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
+
+
+async def ensure_proxy(
+    session: Session, path: str, settings: Mapping[str, Any], update: bool
+) -> None:
+    """Creates a proxy unless it exists. `settings` has `qos`, `from`, `types` and `filter`."""
+    settings = {**settings, "qos": _present(settings["qos"]), "types": type_list(settings["types"])}
+    try:
+        await _call(session, "PUT", path, "created", settings)
+    except AqueductError as error:
+        if not (update and error.code == "proxy_exists"):
+            raise
+        if settings["qos"]:
+            await _call(session, "PATCH", f"{path}/qos", "cut", settings["qos"])
+        if settings["types"]:
+            former = (await session.call(describe(path)))["types"]
+            change = {"remove": former, "add": settings["types"]}
+            await _call(session, "PATCH", f"{path}/types", "cut", change)
+        if settings["filter"]:
+            await _call(session, "PUT", f"{path}/filter", "cut", {"filter": settings["filter"]})
+
+
+def describe(path: str) -> Request:
+    """The request for a proxy's report."""
+    return Request("GET", path, "properties")
+
+
+def read_backlog(report: Mapping[str, Any]) -> Backlog:
+    """The backlog in a proxy's report."""
+    if "backlog" not in report:  # the leader is of release 0.1.0
+        return Backlog(report["pending"] - report["in_flight"], report["in_flight"], 0)
+    return Backlog(*(report["backlog"][name] for name in Backlog._fields))
+
+
+def type_list(types: str | Sequence[str] | None) -> list[str]:
+    """The option `types` as a list."""
+    return [types] if isinstance(types, str) else list(types or ())
+
+
+def _present(qos: Qos | None) -> dict[str, str | int | bool]:
+    return {name: value for name, value in dict(qos or {}).items() if value is not None}
+
+
+async def _call(session: Session, method: str, path: str, expect: str, body: Any) -> None:
+    await session.call(Request(method, path, expect, _json.dumps(body).encode()))

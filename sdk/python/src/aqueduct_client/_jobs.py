@@ -1,0 +1,222 @@
+"""Runs a handler for each delivery, in a thread or on an event loop, and gives its verdict."""
+
+import asyncio
+import contextvars
+import inspect
+import threading
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from ._errors import GiveUp, Retry
+from ._events import Delivery
+from ._leases import Verdict
+from ._nodes import log
+from ._threads import Threads
+
+Handler = Callable[[Delivery], object]
+
+BACKOFF_MAX = 60
+# The API's limit.
+DELAY_MS_MAX = 3_600_000
+# So many handlers may run on after their time limit. Further ones keep their places.
+OVERDUE_MAX = 100
+GENERATOR = "the handler is a generator, whose code would never run: take `yield` out of it"
+ACK = Verdict("ack")
+
+
+def check_handler(handler: Handler) -> None:
+    """Refuses a handler that could not run any job."""
+    if not callable(handler):
+        raise TypeError(f"the handler must be a function, not {handler!r}")
+    for function in (handler, type(handler).__call__):
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(GENERATOR)
+    try:
+        signature = inspect.signature(handler, follow_wrapped=False)
+    except (TypeError, ValueError):  # a built-in function
+        return
+    try:
+        signature.bind(None)
+    except TypeError as error:
+        raise TypeError(f"the handler must take the delivery as its argument: {error}") from None
+
+
+@dataclass(eq=False)
+class Job:
+    """One delivery, from its pull to the end of its handler."""
+
+    token: str
+    delivery: Delivery
+    began: float | None = None
+    is_on_loop: bool = False
+    is_cancelled: bool = False
+    task: "asyncio.Task[object] | None" = None
+
+
+class Jobs:
+    """The handlers that run. Each job gets one call of `on_verdict`."""
+
+    def __init__(
+        self,
+        handler: Handler,
+        concurrency: int,
+        timeout: float | None,
+        loop: Callable[[], asyncio.AbstractEventLoop],
+        context: contextvars.Context,
+        on_verdict: Callable[[str, Verdict], None],
+        on_error: Callable[[BaseException], None],
+    ) -> None:
+        self.has_delays = False
+        """Whether the proxy has a `redelivery_delay`."""
+        self._handler = handler
+        self._concurrency = concurrency
+        self._timeout = timeout
+        self._loop = loop
+        self._context = context
+        self._on_verdict = on_verdict
+        self._on_error = on_error
+        self._lock = threading.Lock()
+        self._running: set[Job] = set()
+        self._overdue: set[Job] = set()
+        self._is_async = inspect.iscoroutinefunction(handler)
+        self._threads = Threads("aqueduct-handler", concurrency, on_error)
+        if self._is_async:
+            loop()
+
+    def free(self) -> int:
+        """How many jobs could start now."""
+        return self._concurrency - len(self._running) - max(len(self._overdue) - OVERDUE_MAX, 0)
+
+    def start(self, jobs: list[Job]) -> None:
+        with self._lock:
+            self._running.update(jobs)
+        if self._is_async:
+            self._hand_to_loop([(job, None) for job in jobs])
+        else:
+            for job in jobs:
+                self._threads.run(partial(self._run_in_thread, job))
+
+    def cancel(self) -> None:
+        """Cancels the handlers on the event loop. A thread cannot be stopped."""
+        for job in self._running.copy():
+            self._cancel(job)
+
+    def close(self) -> None:
+        self._threads.close()
+
+    def watch(self) -> None:
+        """Fails the jobs that are beyond their time limit, or whose event loop is gone."""
+        for job in self._running.copy():
+            if job.is_on_loop and self._loop().is_closed():
+                self._abandon(job, RuntimeError("the handler's event loop is closed"))
+            elif self._timeout and job.began and time.monotonic() > job.began + self._timeout:
+                self._time_out(job)
+
+    def _time_out(self, job: Job) -> None:
+        with self._lock:
+            if job not in self._running:
+                return
+            self._running.remove(job)
+            self._overdue.add(job)
+            self._threads.limit = self._concurrency + len(self._overdue)
+        self._cancel(job)
+        self._on_verdict(job.token, self._failed(job))
+        fate = (
+            "is cancelled" if job.is_on_loop else "still runs, because a thread cannot be stopped"
+        )
+        message = "delivery %d of event %d has failed at its time limit of %g s; its handler %s"
+        log.error(message, job.delivery.delivery, job.delivery.seq, self._timeout, fate)
+
+    def _cancel(self, job: Job) -> None:
+        if job.is_on_loop and not job.is_cancelled:  # a second time would end its cleanup
+            job.is_cancelled = True
+            with suppress(RuntimeError):  # the loop is closed
+                self._loop().call_soon_threadsafe(lambda: job.task and job.task.cancel())
+
+    def _run_in_thread(self, job: Job) -> None:
+        job.began = time.monotonic()
+        try:
+            result = self._handler(job.delivery)
+        except BaseException as error:  # noqa: BLE001 (it is logged)
+            return self._end(job, error)
+        if inspect.isawaitable(result):
+            self._hand_to_loop([(job, result)])
+        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+            self._abandon(job, TypeError(GENERATOR))
+        else:
+            self._end(job, None)
+
+    def _hand_to_loop(self, jobs: list[tuple[Job, Awaitable[object] | None]]) -> None:
+        try:
+            self._loop().call_soon_threadsafe(self._start_tasks, jobs, context=self._context)
+        except RuntimeError as error:
+            for job, _ in jobs:
+                self._abandon(job, error)
+        else:
+            for job, _ in jobs:
+                job.is_on_loop = True
+
+    def _start_tasks(self, jobs: list[tuple[Job, Awaitable[object] | None]]) -> None:
+        for job, awaitable in jobs:
+            job.task = asyncio.create_task(self._run_on_loop(job, awaitable))
+            job.task.add_done_callback(partial(self._end_task, job))
+
+    async def _run_on_loop(self, job: Job, awaitable: Awaitable[object] | None) -> None:
+        job.began = job.began or time.monotonic()
+        try:
+            result = self._handler(job.delivery) if awaitable is None else awaitable
+            if inspect.isawaitable(result):
+                await result
+        except SystemExit as error:  # it would end the event loop
+            raise RuntimeError(f"the handler raised {error!r}") from error
+
+    def _end_task(self, job: Job, task: "asyncio.Task[object]") -> None:
+        self._end(job, asyncio.CancelledError() if task.cancelled() else task.exception())
+
+    def _end(self, job: Job, error: BaseException | None) -> None:
+        if self._take(job):
+            verdict = ACK
+            try:
+                if error is not None:
+                    verdict = self._failed(job)  # stands if the exception cannot be read
+                    verdict = self._verdict(job, error)
+            finally:
+                self._on_verdict(job.token, verdict)
+        elif not isinstance(error, asyncio.CancelledError):
+            log.warning("event %d has ended after its time limit", job.delivery.seq, exc_info=error)
+
+    def _abandon(self, job: Job, error: BaseException) -> None:
+        """Ends the worker, which cannot run its jobs, and gives the event back at once."""
+        self._on_error(error)
+        if self._take(job):
+            self._on_verdict(job.token, Verdict("nack", delay_ms=1))
+
+    def _take(self, job: Job) -> bool:
+        """Frees the job's place, and returns whether it still needs a verdict."""
+        with self._lock:
+            was_running = job in self._running
+            self._running.discard(job)
+            self._overdue.discard(job)
+            self._threads.limit = self._concurrency + len(self._overdue)
+        return was_running
+
+    def _verdict(self, job: Job, error: BaseException) -> Verdict:
+        seq = job.delivery.seq
+        if isinstance(error, GiveUp):
+            log.warning("event %d is given up: %r", seq, str(error))
+            reason = str(error)[:1024].encode(errors="replace").decode()
+            return Verdict("give_up", reason=reason or None)
+        if isinstance(error, Retry):
+            if 1000 * error.after > DELAY_MS_MAX:
+                log.warning("event %d comes again in an hour, the longest delay", seq)
+            return Verdict("nack", round(min(max(1000 * error.after, 1), DELAY_MS_MAX)))
+        log.error("delivery %d of event %d has failed", job.delivery.delivery, seq, exc_info=error)
+        return self._failed(job)
+
+    def _failed(self, job: Job) -> Verdict:
+        # Without a delay of ours, the proxy's `redelivery_delay` applies.
+        backoff = min(2 ** min(job.delivery.delivery - 1, 16), BACKOFF_MAX)
+        return Verdict("nack", 0 if self.has_delays else 1000 * backoff)

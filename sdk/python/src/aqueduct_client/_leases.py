@@ -1,0 +1,143 @@
+"""The leases of a worker: renews them until their events are settled, and joins the settlements."""
+
+import threading
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from . import _json
+from ._errors import AqueductError, OutcomeUnknown
+from ._nodes import ATTEMPT_TIMEOUT, log
+from ._runtime import complete
+from ._session import Pin, Request, Session, Unwanted
+from ._threads import Threads
+
+# The API's limit on the tokens of a request.
+TOKENS_MAX = 10_000
+# Settlements with different verdicts that are under way at a time.
+REQUESTS_MAX = 16
+
+
+class Verdict(NamedTuple):
+    """What is to become of an event. Events with the same verdict share a request."""
+
+    action: str
+    delay_ms: int | None = None
+    reason: str | None = None
+
+
+class Leases:
+    """The events that a worker has pulled and not yet settled."""
+
+    def __init__(
+        self,
+        session: Session,
+        path: str,
+        lease_ms: int,
+        pin: Pin,
+        on_settled: Callable[[], None],
+        on_error: Callable[[BaseException], None],
+    ) -> None:
+        self._session = session
+        self._path = f"{path}/settle"
+        self._lease_ms = lease_ms
+        self._pin = pin
+        self._on_settled = on_settled
+        self._lock = threading.Lock()
+        # The sequence of each event, by its token.
+        self._seqs: dict[str, int] = {}
+        # The tokens that have no verdict yet, and those whose lease has ended.
+        self._undecided: set[str] = set()
+        self._lost: set[str] = set()
+        # The tokens that wait for the next request of each verdict that has one under way.
+        self._decided: dict[Verdict, list[str]] = {}
+        self._closed = threading.Event()
+        self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
+        self._renewer = Threads("aqueduct-leases", 1, on_error)
+        self._renewer.run(self._renew)
+
+    def __len__(self) -> int:
+        return len(self._seqs)
+
+    def add(self, token: str, seq: int) -> None:
+        with self._lock:
+            self._seqs[token] = seq
+            self._undecided.add(token)
+
+    def settle(self, token: str, verdict: Verdict) -> None:
+        """Sends the verdict in the background."""
+        with self._lock:
+            self._undecided.discard(token)
+            is_first = verdict not in self._decided
+            self._decided.setdefault(verdict, []).append(token)
+        if is_first:
+            self._threads.run(partial(self._send_all, verdict))
+
+    def close(self) -> None:
+        self._closed.set()
+        self._threads.close()
+        self._renewer.close()
+
+    def _send_all(self, verdict: Verdict) -> None:
+        options = {name: value for name, value in verdict._asdict().items() if value is not None}
+        del options["action"]
+        while True:
+            with self._lock:
+                tokens = self._decided[verdict][:TOKENS_MAX]
+                del self._decided[verdict][:TOKENS_MAX]
+                if not tokens:
+                    del self._decided[verdict]
+                    return
+            for token, error in self._send(verdict.action, tokens, options).items():
+                log.warning("event %d could not be settled: %s", self._seqs[token], error)
+            with self._lock:
+                for token in tokens:
+                    del self._seqs[token]
+                self._lost.difference_update(tokens)
+            self._on_settled()
+
+    def _renew(self) -> None:
+        while not self._closed.wait(self._lease_ms / 4000):
+            with self._lock:
+                tokens = [token for token in self._seqs if token not in self._lost]
+            for at in range(0, len(tokens), TOKENS_MAX):
+                errors = self._send(
+                    "touch", tokens[at : at + TOKENS_MAX], {"lease_ms": self._lease_ms}
+                )
+                for token, error in errors.items():
+                    if not self._session.nodes.is_temporary(error):
+                        self._lose(token, error)
+
+    def _lose(self, token: str, error: AqueductError) -> None:
+        with self._lock:
+            if token not in self._undecided:
+                return
+            self._lost.add(token)
+            seq = self._seqs[token]
+        log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
+
+    def _send(
+        self, action: str, tokens: Sequence[str], options: dict[str, Any]
+    ) -> dict[str, AqueductError]:
+        """Returns the errors by token."""
+        body = _json.dumps({action: tokens, **options}).encode()
+        request = Request("POST", self._path, "results", body, is_urgent=True)
+        # A node that hangs must be left before the lease ends.
+        request.attempt_timeout = min(max(self._lease_ms / 4000, 0.5), ATTEMPT_TIMEOUT)
+        if action == "touch":
+            request.pin = self._pin
+            request.is_unwanted = self._closed.is_set
+        try:
+            answer = complete(self._session.call(request))
+        except Unwanted:
+            return {}
+        except AqueductError as error:
+            return dict.fromkeys(tokens, error)
+        errors = {result["token"]: result.get("error") for result in answer["results"]}
+        return {
+            token: (OutcomeUnknown if error["retryable"] else AqueductError)(
+                error["code"], error["message"], error["hint"]
+            )
+            for token, error in errors.items()
+            if error and error["code"] != "already_settled"
+        }

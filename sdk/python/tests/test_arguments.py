@@ -1,0 +1,131 @@
+"""Options and values, as programs really give them."""
+
+import dataclasses
+import enum
+import time
+import uuid
+from collections.abc import Iterator
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any
+
+import pydantic
+import pytest
+from conftest import Cluster
+
+from aqueduct_client import AqueductError, Client, Delivery, NewEvent
+
+SOMETIME = datetime(2031, 2, 3, 4, 5, 6, tzinfo=timezone.utc)
+
+
+def test_none_means_absent(cluster: Cluster, channel: str) -> None:
+    options = dict.fromkeys(field.name for field in dataclasses.fields(NewEvent)[1:])
+    got: list[Delivery] = []
+    with Client(cluster.urls, **cluster.access, timeout=None) as client:
+        client.ensure_channel(channel, qos={"ack_wait": None}, update=None)
+        client.ensure_proxy(channel, "p", qos=None, start=None, types=None, filter=None)
+        client.publish(channel, 1, **options)
+        client.publish_batch(channel, [NewEvent(2, **options), NewEvent(3, id=None)])
+        client.publish(channel, 4, attributes={"type": None, "region": None})
+        client.work(channel, "p", got.append, concurrency=None, job_timeout=None, until_empty=True)
+    assert [(of.data, of.type) for of in got] == [(n, "event") for n in (1, 2, 3, 4)]
+
+
+def test_a_number_is_an_id(client: Client, channel: str) -> None:
+    assert client.publish(channel, 1, id=17, key=5).id == 17
+    assert client.publish(channel, 1, id="17").duplicate
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"id": uuid.uuid4},
+        {"id": object()},
+        {"id": False},
+        {"id": float("nan")},
+        {"key": object()},
+        {"delay": "5"},
+        {"delay": SOMETIME},
+        {"delay": SOMETIME.timestamp()},
+        {"delay": float("nan")},
+        {"at": SOMETIME.replace(tzinfo=None)},
+        {"at": SOMETIME, "delay": 1},
+        {"expires_in": 0},
+        {"expires_in": 5, "delay": 5},
+        {"typ": "x"},
+        {"data": float("nan")},
+        {"data": {"set": {1}}},
+        {"data": iter([1])},
+    ],
+)
+def test_what_would_lose_or_change_an_event_is_refused(
+    client: Client, options: dict[str, Any]
+) -> None:
+    with pytest.raises((TypeError, ValueError)):
+        client.publish("nowhere", **{"data": 1, **options})
+
+
+def test_a_handler_that_cannot_run_a_job_is_refused(client: Client, channel: str) -> None:
+    def generator(delivery: Delivery) -> Iterator[Delivery]:
+        yield delivery
+
+    client.publish(channel, 1)
+    for handler in (generator, None, lambda: 1, lambda delivery: generator(delivery)):
+        with pytest.raises(TypeError):
+            client.work(channel, "p", handler)
+    assert sum(client.backlog(channel, "p")) == 1
+
+
+def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
+    class Order(pydantic.BaseModel):
+        placed: datetime
+
+    @dataclasses.dataclass
+    class Line:
+        price: Decimal
+        tags: set[str]
+
+    colour = enum.Enum("Colour", {"RED": "red"})
+    some_id = uuid.uuid4()
+    amounts = [Decimal("99999999999999.99"), Decimal("987654321.12345678"), 0.1 + 0.2, 1e-320]
+    pairs = [
+        (amounts, amounts),
+        (SOMETIME, "2031-02-03T04:05:06+00:00"),
+        ({some_id: date(2031, 2, 3), 1: colour.RED}, {str(some_id): "2031-02-03", "1": "red"}),
+        ([Order(placed=SOMETIME)], [{"placed": "2031-02-03T04:05:06Z"}]),
+        (Line(Decimal("2.5"), {"a"}), {"price": 2.5, "tags": ["a"]}),
+    ]
+    got: list[Delivery] = []
+    with Client(cluster.urls, **cluster.access, json_default=sorted) as client:
+        client.publish_batch(channel, [NewEvent(sent) for sent, _ in pairs])
+        client.work(channel, "p", got.append, until_empty=True)
+    assert [delivery.data for delivery in got] == [arrived for _, arrived in pairs]
+
+
+def test_an_event_starts_at_its_time(client: Client, channel: str) -> None:
+    at = datetime.now(timezone(timedelta(hours=-7))) + timedelta(seconds=3)
+    client.publish(channel, 1, at=at)
+    assert client.backlog(channel, "p").delayed == 1
+    began: list[float] = []
+    client.work(channel, "p", lambda _: began.append(time.time()), until_empty=True)
+    assert len(began) == 1 and began[0] > at.timestamp() - 0.1
+
+
+def test_update_changes_the_settings_that_are_given(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    for name in ("a", "b"):
+        settings = {"qos": {"max_deliveries": ord(name)}, "types": name, "filter": f"id = '{name}'"}
+        with pytest.raises(AqueductError, match="proxy_exists"):
+            client.ensure_proxy(channel, "p", **settings)
+        client.ensure_proxy(channel, "p", **settings, update=True)
+        client.ensure_proxy(channel, "p", **settings)
+    assert cluster.api("GET", f"{channel}/proxies/p")["ack_wait_ms"] == 2000
+    client.ensure_channel(channel, qos={"history_age": "1h"}, update=True)
+    client.ensure_channel(channel, qos={"history_age": "1h"})
+
+
+def test_a_delivery_is_made_from_its_data() -> None:
+    delivery = Delivery(data={"at": SOMETIME.date()}, delivery=3)
+    assert (delivery.data, delivery.body) == ({"at": "2031-02-03"}, b'{"at":"2031-02-03"}')
+    assert (delivery.delivery, delivery.type) == (3, "event")
