@@ -1,0 +1,51 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # .ci/run installs Debian's packages as root. The toolchain is one whose rustdoc JSON scripts/exports reads.
+    container:
+      image: rust:1.95-bookworm
+      # As root, the tests make network namespaces and tun devices, and mount file systems. They fail where
+      # that is forbidden. Do not move this job to a runner that outlives it.
+      # --init collects the killed processes whose parents are gone.
+      options: --privileged --init
+      # A container's own /dev lacks the loop devices that are made after its start.
+      volumes:
+        - /dev:/dev
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # Debian 12 has Node.js 18, which is too old for the TypeScript package.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      - name: Own the checkout, or git refuses it
+        run: chown -R root:root .
+      - run: .ci/run
+
+  dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: cargo install --locked cargo-deny@0.19.0
+      - run: cargo deny --workspace --locked check licenses sources
