@@ -45,7 +45,7 @@ pub async fn serve(
     });
     let identity = storage::peek(&context.settings.config.data_dir).ok().flatten();
     let reason = Rejection::new(Code::StorageFailed, &state)
-        .hint("use another node; this one goes on by itself when there is room on its disk");
+        .hint("use another node; this one resumes when its disk has free space");
     let serving = context.serve_unavailable(sockets, reason, identity);
     let outage = async {
         let data = json!({ "full": true, "reason": full.to_string() });

@@ -93,7 +93,7 @@ async fn filter_test_reports_each_event_of_stdin_without_a_server() {
     let output = run_with_input(no_server(), &args, &format!("{eu}\n\n{{}}\n")).await;
     assert_says(&output, 1, "line 1: does not pass: ");
     assert_says(&output, 1, "'eu'");
-    assert_says(&output, 1, "error: line 3: this is no CloudEvent");
+    assert_says(&output, 1, "error: line 3: this is not a CloudEvent");
 }
 
 #[tokio::test]

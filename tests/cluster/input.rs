@@ -80,7 +80,7 @@ async fn cloud_events_are_read_in_any_layout_and_keep_their_data() {
     for command in ["pub", "serve"] {
         cluster.lines(&["channel", "create", command]).await;
         let output = fed(&cluster, &[command, command, "--cloud-event"], input.as_bytes()).await;
-        assert_says(&output, 1, "line 6: this is no CloudEvent 1.0: 'time'");
+        assert_says(&output, 1, "line 6: this is not a CloudEvent 1.0: 'time'");
         assert_eq!(bodies(&cluster, command).await, data.map(str::as_bytes));
     }
 }
@@ -146,8 +146,12 @@ async fn serve_resumes_only_in_the_file_that_it_served() {
     assert_eq!(bodies(&cluster, "default").await, ["one", "tw", "two", "three"].map(str::as_bytes));
 
     cluster.lines(&["pub", "default", "--count", "300", "--quiet"]).await;
-    assert_says(&serve("", &["default"]).await, 1, "it has 0 events, and the lane took 3");
-    assert_says(&serve("uno\ntwo\nthree\nfour\n", &["default"]).await, 1, "line 1 is not what");
+    assert_says(&serve("", &["default"]).await, 1, "it has 0 events, and the lane accepted 3");
+    assert_says(
+        &serve("uno\ntwo\nthree\nfour\n", &["default"]).await,
+        1,
+        "line 1 differs from the event",
+    );
 
     cluster.lines(&["channel", "create", "bare", "--qos", "history_events=0"]).await;
     assert_says(&serve("one\n", &["bare"]).await, 0, "accepted");
@@ -159,7 +163,7 @@ async fn serve_resumes_only_in_the_file_that_it_served() {
     assert_says(&serve(&format!("\n{a}\n{}", &b[..20]), &cloud).await, 1, "line 3: the input ends");
     assert_says(&serve(&format!("\n{a}\n{b}"), &cloud).await, 0, "1 acked");
     let other = cloud_event(1, r#""data":2"#);
-    assert_says(&serve(&format!("{other}\n{b}"), &cloud).await, 1, "line 1 is not what");
+    assert_says(&serve(&format!("{other}\n{b}"), &cloud).await, 1, "line 1 differs from the event");
 }
 
 #[tokio::test]

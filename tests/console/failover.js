@@ -56,9 +56,9 @@ browserTest("a failover can be watched, the loss of a majority, and a node that 
   process.kill(watched.pid, "SIGKILL");
   const stopWaiting = startEmpty(leader, ["--initial-cluster", nodes.map(({ peer }) => peer).join()]);
   context.after(stopWaiting);
-  await atLeader.alerts(new RegExp(`This node does not serve.*${third.peer}`));
+  await atLeader.alerts(new RegExp(`This node is out of service.*${third.peer}`));
   const fresh = await open("", { node: leader, token: null });
-  await fresh.alerts(new RegExp(`This node does not serve yet.*${third.peer}`));
+  await fresh.alerts(new RegExp(`This node is not ready yet.*${third.peer}`));
   await stopWaiting();
   context.after(startEmpty(leader, ["--bootstrap"]));
   await fresh.shows("Overview");

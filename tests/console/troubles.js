@@ -31,7 +31,7 @@ browserTest("a failing webhook is an alarm for those who see its channel, until 
 
 browserTest("clocks are listed, and a wrong one is an alarm", async (open) => {
   const tab = await open("nodes", {});
-  await until(() => tab.find("table", "Nodes").getByText("in step").count(), nodes.length);
+  await until(() => tab.find("table", "Nodes").getByText("in sync").count(), nodes.length);
 
   // `tests/cluster/clock.rs` has nodes whose clocks are wrong.
   const clocks = {

@@ -42,7 +42,7 @@ fn millis(step: i64) -> u64 {
 impl RedeliveryDelays {
     /// The accepted syntax, for help texts and error messages.
     pub const ALLOWED: &str =
-        "up to 7 pauses such as 10/250/45000, each 0 to 3600000 ms with 2 digits before its zeros";
+        "up to 7 delays such as 10/250/45000, each 0 to 3600000 ms with 2 significant digits";
 
     /// Redeliver immediately.
     pub const NONE: RedeliveryDelays = RedeliveryDelays(1);

@@ -41,7 +41,7 @@ fn unsupported(header: &str, coding: &str) -> ApiError {
     ApiError::malformed(format!("the {header} '{coding:.32}' is not supported"))
         .status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
         .hint(
-            "send the body as it is, or packed once with gzip; to store it packed, use a \
+            "send the body as it is, or compressed once with gzip; to store it compressed, use a \
              Content-Type such as application/zstd and no Content-Encoding",
         )
 }
@@ -58,7 +58,9 @@ pub fn unpack(
             Ok(piece) => admit(unpacked.len(), piece)?,
             Err(error) => {
                 return Err(ApiError::malformed(format!("the body is not valid gzip: {error}"))
-                    .hint("pack it with gzip, and send it whole: with curl, --data-binary @FILE"));
+                    .hint(
+                        "compress it with gzip, and send it whole: with curl, --data-binary @FILE",
+                    ));
             }
         }
     }

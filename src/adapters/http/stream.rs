@@ -158,7 +158,8 @@ impl Feed {
             // After a failover the subscriber attaches by name.
             if self.subscriber.channel_id().is_some_and(|id| id != self.channel_id) {
                 let message = "the channel was removed, and another has its name";
-                return Err(Rejection::new(Code::UnknownChannel, message).hint("read it from=all"));
+                return Err(Rejection::new(Code::UnknownChannel, message)
+                    .hint("read the channel with from=all"));
             }
             match received {
                 Ok(received) => self.add(&mut text, received?),

@@ -22,6 +22,7 @@ Only events published from now on are exported. While the remote cluster is unre
 here, as for any durable consumer; --qos sets the queue's limit and its discard policy.")]
     Add(Box<BridgeAdd>),
     /// List bridges
+    #[command(visible_alias = "list")]
     Ls,
     /// Show a bridge and its legs, one per channel and direction
     Show {
@@ -48,6 +49,7 @@ here, as for any durable consumer; --qos sets the queue's limit and its discard 
         name: Name,
     },
     /// Remove a bridge; its queued events are no longer retained for it
+    #[command(visible_alias = "delete")]
     Rm {
         /// Name of the bridge.
         name: Name,

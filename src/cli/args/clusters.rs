@@ -7,6 +7,7 @@ use crate::types::{ChannelSet, Name};
 #[derive(Debug, Subcommand)]
 pub enum Clusters {
     /// List the clusters with their leader, node health and bridge lag (the default)
+    #[command(visible_alias = "list")]
     Ls,
     /// Register a cluster and print its token, which is shown only once
     Add(ClusterAdd),
@@ -22,6 +23,7 @@ pub enum Clusters {
         consume: Option<ChannelSet>,
     },
     /// Remove a cluster and revoke its token
+    #[command(visible_alias = "delete")]
     Rm {
         /// Name of the cluster, as shown by `clusters ls`.
         name: Name,

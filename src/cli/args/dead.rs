@@ -11,6 +11,7 @@ pub enum Dead {
     /// List dead letters, oldest first
     #[command(after_help = "Example:
   aqueduct dead ls orders --limit 20")]
+    #[command(visible_alias = "list")]
     Ls {
         /// The original channel, or its dead-letter channel CHANNEL.dead.
         channel: Name,

@@ -14,6 +14,7 @@ pub enum Events {
   aqueduct events ls orders --from -10m
   aqueduct events ls orders --filter \"customer = 'c-17'\" --output jsonl
   aqueduct events ls orders --proxy billing --max 5")]
+    #[command(visible_alias = "list")]
     Ls(EventsLs),
     /// Show one retained event
     #[command(after_help = "Example:

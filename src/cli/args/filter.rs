@@ -34,6 +34,7 @@ Events that were filtered stay settled; `aqueduct proxy seek` brings back those 
         target: FilterTarget,
     },
     /// List the filters of a channel, with their evaluation errors
+    #[command(visible_alias = "list")]
     Ls {
         /// Name of the channel.
         channel: Name,

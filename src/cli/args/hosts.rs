@@ -7,6 +7,7 @@ use crate::types::Name;
 #[derive(Debug, Subcommand)]
 pub enum Hosts {
     /// List the nodes and the hosts with an agent, with their load and weight (the default)
+    #[command(visible_alias = "list")]
     Ls {
         /// List only the hosts of this pool.
         #[arg(long)]

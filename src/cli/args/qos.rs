@@ -100,6 +100,7 @@ pub enum Admin {
   aqueduct admin create orders sensors --supplier --qos priority=-5,timeout=60s")]
     Create(AdminCreate),
     /// List the consumer and supplier admins of a channel
+    #[command(visible_alias = "list")]
     Ls {
         /// Name of the channel.
         channel: Name,
@@ -107,6 +108,7 @@ pub enum Admin {
     /// Show an admin with its QoS and its proxies or lanes
     Show(AdminName),
     /// Remove an admin with its proxies or lanes; suppliers on those lanes are stopped
+    #[command(visible_alias = "delete")]
     Rm(AdminName),
     /// Add event type patterns to an admin's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
@@ -175,6 +177,7 @@ pub enum Proxy {
   aqueduct proxy create orders audit --qos max_events_per_consumer=1000,discard_policy=fifo")]
     Create(ProxyCreate),
     /// List the proxies and lanes of a channel
+    #[command(visible_alias = "list")]
     Ls {
         /// Name of the channel.
         channel: Name,
@@ -182,6 +185,7 @@ pub enum Proxy {
     /// Show a proxy's delivery settings, QoS and event counts
     Show(ProxyName),
     /// Remove a durable proxy; its unsettled events are no longer retained for it
+    #[command(visible_alias = "delete")]
     Rm(ProxyName),
     /// Add event type patterns to a proxy's subscription
     #[command(after_help = SUBSCRIBE_HELP)]

@@ -147,8 +147,8 @@ pub struct Pull {
     /// ends the lease at once, as a failed delivery [default: the consumer's ack_wait].
     #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
     pub lease: Option<Duration>,
-    /// Take the events only after their leases are committed, so that no change of leader gives them
-    /// to another client. It has no effect on a best-effort channel.
+    /// Return the events only after their leases are committed, so that no change of leader gives
+    /// them to another client. It has no effect on a best-effort channel.
     #[arg(long)]
     pub commit_lease: bool,
     #[command(flatten)]

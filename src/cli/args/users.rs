@@ -43,6 +43,7 @@ user's connections within a second.")]
         rights: UserRights,
     },
     /// List users and their rights (the default)
+    #[command(visible_alias = "list")]
     Ls,
     /// Show one user
     Show {
@@ -67,6 +68,7 @@ Restart the user's clients with the new token before the overlap ends. After a l
         token_out: Option<PathBuf>,
     },
     /// Remove a user, revoke its token and close its connections
+    #[command(visible_alias = "delete")]
     Rm {
         /// Name of the user.
         name: Name,
@@ -74,7 +76,7 @@ Restart the user's clients with the new token before the overlap ends. After a l
         #[arg(long, short)]
         yes: bool,
     },
-    /// Show whose token this command presents, and its rights
+    /// Show the user that the token belongs to, and its rights
     Whoami,
     /// Manage the access keys with which clients of Amazon SQS act as a user
     #[command(subcommand)]
@@ -93,12 +95,14 @@ Clients take the two values as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")]
         name: Name,
     },
     /// List access keys, without their secrets
+    #[command(visible_alias = "list")]
     Ls {
         /// List only the keys of this user.
         name: Option<Name>,
     },
     /// Revoke an access key
     #[command(allow_missing_positional = true)]
+    #[command(visible_alias = "delete")]
     Rm {
         /// The user that the key must belong to.
         name: Option<Name>,
@@ -126,7 +130,7 @@ pub struct UserRights {
     /// Its role in the cluster as a whole.
     #[arg(long, value_enum, ignore_case = true)]
     pub role: Option<RoleChoice>,
-    /// Limit on its connections to one node, or `default`: half of those that the node takes.
+    /// Limit on its connections to one node, or `default`: half of the node's limit.
     #[arg(long, value_name = "N", value_parser = connection_limit)]
     pub max_connections: Option<ConnectionLimit>,
 }
@@ -136,7 +140,7 @@ pub struct UserRights {
 pub enum RoleChoice {
     /// Reads the state of the cluster and of all channels, but no events.
     Monitor,
-    /// Does everything.
+    /// Has all rights.
     Operator,
     /// Has only its rights on channels.
     #[value(alias = "")]
@@ -150,6 +154,7 @@ pub struct ConnectionLimit(pub Option<u32>);
 #[derive(Debug, Subcommand)]
 pub enum Connections {
     /// List the connected clients, with what they publish and consume (the default)
+    #[command(visible_alias = "list")]
     Ls {
         /// List only the connections of this user.
         #[arg(long, value_name = "NAME")]

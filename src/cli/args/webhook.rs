@@ -24,6 +24,7 @@ nothing else changes. Events are posted only while the owner may consume.")]
     /// Remove a proxy's webhook; the proxy stays, with its pending events
     Clear(ProxyName),
     /// List the webhooks of a channel, with their states and last answers
+    #[command(visible_alias = "list")]
     Ls {
         /// Name of the channel.
         channel: Name,
@@ -37,14 +38,14 @@ pub struct WebhookSet {
     /// URL to post the events to. The nodes' setting webhook_allow must list its host.
     #[arg(long, alias = "webhook", value_name = "URL")]
     pub url: Option<String>,
-    /// File with the secret (whsec_...) that signs the requests [default: the present one; for a
+    /// File with the secret (whsec_...) that signs the requests [default: the current one; for a
     /// first webhook a new one, which is printed].
     #[arg(long, alias = "webhook-secret-file", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
     /// Replace the secret by a new one, which is printed once.
     #[arg(long, conflicts_with = "secret_file")]
     pub new_secret: bool,
-    /// Form of the requests [default: the present one; for a first webhook structured].
+    /// Form of the requests [default: the current one; for a first webhook structured].
     #[arg(long, alias = "webhook-mode", value_enum, ignore_case = true)]
     pub mode: Option<ModeChoice>,
 }

@@ -79,8 +79,8 @@ async fn suspend(common: &Common, of: &AdminName, suspended: bool) -> Result<(),
     let answer = connect::admin(common)?.suspend(&target(of), suspended).await?;
     let (what, name) = (level(of.side()), &of.name);
     output::result(common.output, &answer, |_| match (suspended, of.side()) {
-        (true, Side::Consumer) => format!("suspended {what} {name}: its proxies deliver nothing"),
-        (true, Side::Supplier) => format!("suspended {what} {name}: its lanes take nothing"),
+        (true, Side::Consumer) => format!("suspended {what} {name}: its proxies deliver no events"),
+        (true, Side::Supplier) => format!("suspended {what} {name}: its lanes accept no events"),
         (false, _) => format!("resumed {what} {name}"),
     });
     Ok(())
@@ -91,9 +91,9 @@ pub fn subscribed(answer: &Answer<Subscribed>) -> String {
     let Subscribed { channel, level, name, types, cut } = &answer.value;
     let types = output::escape(&types.to_string()).into_owned();
     format!(
-        "{level} {name} of channel {channel} wants {types}\n\n\
-         holds from log index {} on, for all events that are not settled; the first event accepted \
-         after it has sequence {}",
+        "{level} {name} of channel {channel} subscribes to {types}\n\n\
+         applies from log index {} to all unsettled events; the first event accepted after the \
+         change has sequence {}",
         cut.index, cut.next_seq
     )
 }
@@ -116,7 +116,7 @@ fn filter_of<'a>(admin: &AdminReport, filters: &'a ChannelFilters) -> Option<&'a
 
 /// Formats a channel's admins as a table.
 pub fn table(admins: &[AdminReport], filters: &ChannelFilters) -> String {
-    let mut table = output::table(&["side", "admin", "proxies", "state", "types", "set for it"]);
+    let mut table = output::table(&["side", "admin", "proxies", "state", "types", "own QoS"]);
     for admin in admins {
         table.add_row(vec![
             admin.side.to_string(),

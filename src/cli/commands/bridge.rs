@@ -191,12 +191,12 @@ pub fn table(bridges: &[BridgeReport]) -> String {
         "peer",
         "state",
         "lag",
-        "for",
+        "lag time",
         "sent",
         "settled",
-        "again",
-        "echoes",
-        "saved",
+        "duplicates",
+        "looped",
+        "filtered",
         "last error",
     ]);
     for bridge in bridges {
@@ -218,8 +218,16 @@ pub fn table(bridges: &[BridgeReport]) -> String {
 }
 
 fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
-    let mut legs =
-        output::table(&["way", "here", "there", "types", "lag", "for", "saved", "blocked by"]);
+    let mut legs = output::table(&[
+        "direction",
+        "local",
+        "remote",
+        "types",
+        "lag",
+        "lag time",
+        "filtered",
+        "blocked by",
+    ]);
     for leg in &bridge.legs {
         legs.add_row(vec![
             leg.way.to_string(),
@@ -240,14 +248,16 @@ fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
     let errors: String = filters.into_iter().flatten().filter_map(filter_error_line).collect();
     let lost = match bridge.proxies_lost {
         0 => String::new(),
-        n => format!("proxies lost {n} at the peer: what it did not retain meanwhile is missing\n"),
+        n => format!(
+            "proxies lost {n} at the peer: events that it did not retain meanwhile are missing\n"
+        ),
     };
     format!(
         "bridge       {}\nstate        {}{}\npeer         {} at {}\n\
-         sent         {}, of which {} are settled ({} were there before)\n\
-         not sent     {} that had been there, {} addressed elsewhere, {} that had passed too many clusters\n\
-         given up     {} refused for good, dead letters at their source\n\
-         saved        {} of events that were not selected\n{lost}last error   {}\n\n{legs}{errors}",
+         sent         {}, of which {} are settled ({} were duplicates)\n\
+         not sent     {} looped back, {} addressed to other clusters, {} at the hop limit\n\
+         refused      {} permanently; they are dead letters at their source\n\
+         filtered     {} of events that were not selected\n{lost}last error   {}\n\n{legs}{errors}",
         bridge.name,
         bridge.state,
         bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),

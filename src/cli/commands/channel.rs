@@ -102,7 +102,7 @@ fn changes(flags: &ChannelCreate) -> Vec<QosSetting> {
 }
 
 fn list(answer: &Answer<ChannelListing>) -> String {
-    let mut table = output::table(&["channel", "last seq", "retained", "consumers", "events are"]);
+    let mut table = output::table(&["channel", "last seq", "retained", "consumers", "reliability"]);
     for channel in answer.value.channels.iter().chain(&answer.value.system) {
         table.add_row(vec![
             channel.name.to_string(),
@@ -155,12 +155,13 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
     let mut text = format!(
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
          retained     {} events from sequence {}, {}\npending      {} of at most {} (then {when_full})\n\
-         no interest  {} events came while there was no durable consumer\n\
+         no consumer  {} events were accepted while there was no durable consumer\n\
          history      {} events or {}, whichever is less{}\n\
-         {ids}quality      {}\nsubscribers  {} without a name\n",
+         {ids}QoS          {}\nsubscribers  {} without a name\n",
         channel.name,
         match channel.best_effort {
-            true => "best effort: events are in the leader's memory alone, numbers of this tenure",
+            true =>
+                "best effort: events are only in the leader's memory; counts restart with each leader",
             false => "persistent",
         },
         output::count(channel.accepted),
@@ -213,7 +214,7 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
     table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
     if channel.proxies.is_empty() {
         text.push_str(
-            "consumers    none that are durable; `aqueduct sub CHANNEL --name NAME` makes one\n",
+            "consumers    no durable ones; `aqueduct sub CHANNEL --name NAME` creates one\n",
         );
     } else {
         text.push_str(&format!("\n{table}"));

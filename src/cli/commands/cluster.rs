@@ -52,7 +52,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             // The transfer succeeded even if the member list is unavailable.
             let members = admin_client.cluster().await.map(|a| a.value.members).unwrap_or_default();
             let result = TransferResult { answer, members };
-            output::result(common.output, &result, |_| format!("node {leader} leads"));
+            output::result(common.output, &result, |_| format!("node {leader} is the leader"));
         }
     }
     Ok(Exit::Ok)

@@ -33,15 +33,17 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
             let answer = admin.remove_cluster(name).await?;
             output::result(common.output, &answer, |_| {
                 format!(
-                    "removed {name}: a token of its own is void. What its proxies hold stays; for each \
-                     channel it consumed from:\n  aqueduct admin rm CHANNEL cluster.{name}"
+                    "removed {name}: its own token, if any, is revoked. Its proxies keep their events; \
+                     to remove them, run this for each channel that it consumed from:\n  aqueduct admin rm CHANNEL cluster.{name}"
                 )
             });
         }
         Clusters::Reseed { name } => {
             let answer = admin.reseed_cluster(name).await?;
             output::result(common.output, &answer, |_| {
-                format!("{name} is whichever cluster comes next with its token")
+                format!(
+                    "the next cluster that connects with the token of {name} is accepted as {name}"
+                )
             });
         }
     }
@@ -144,7 +146,7 @@ const SILENT_AFTER_MS: u64 = 20_000;
 fn table(answer: &Answer<ClusterList>) -> String {
     let clusters = &answer.value.clusters;
     if clusters.is_empty() {
-        return "no other cluster was heard of; `aqueduct clusters add NAME` lets one in".into();
+        return "no other clusters; `aqueduct clusters add NAME` registers one".into();
     }
     let headings =
         ["cluster", "id", "leader", "nodes", "version", "last seen", "bridges", "refused"];
@@ -154,7 +156,7 @@ fn table(answer: &Answer<ClusterList>) -> String {
     }
     let refusals = clusters.iter().filter_map(|cluster| {
         let why = output::escape(cluster.last_refusal.as_ref()?);
-        Some(format!("\n{} was refused last: {why}", cluster.name))
+        Some(format!("\nlast refusal of {}: {why}", cluster.name))
     });
     format!("{table}{}", refusals.collect::<String>())
 }

@@ -133,7 +133,7 @@ fn show(shown: &DeadLetterDetail) -> Result<(Value, String), Failure> {
     add_event(&mut document, &event);
     let mut readable = format!(
         "letter     {}\nfrom       {}, sequence {} (lane {lane}, sequence {sequence})\n\
-         consumer   {}, after {} deliveries on record\nreason     {}\ngiven up   {}, {} ago\n\
+         consumer   {}, after {} recorded deliveries\nreason     {}\ngiven up   {}, {} ago\n\
          size       {}\n",
         letter.seq,
         origin(letter),
@@ -267,7 +267,7 @@ fn done_text(done: &DeadLettersDone) -> String {
     let counts = [
         (done.replayed, "replayed"),
         (done.dropped, "dropped"),
-        (done.unknown, "not there"),
+        (done.unknown, "not found"),
         (done.refused, "refused"),
     ];
     let counts = counts.iter().filter(|(count, _)| *count > 0);
@@ -293,7 +293,7 @@ fn line(outcome: &DeadLetterOutcome) -> String {
             format!("{letters}: replayed as {seqs}{channel}")
         }
         (DeadLetterResult::Dropped, _) => format!("{letters}: dropped"),
-        (DeadLetterResult::Unknown, _) => format!("{letters}: not there, or not any more"),
+        (DeadLetterResult::Unknown, _) => format!("{letters}: not found"),
         (DeadLetterResult::Refused, None) => format!("{letters}: refused"),
         (DeadLetterResult::Refused, Some(error)) if error.hint.is_empty() => {
             format!("{letters}: refused: {error}")

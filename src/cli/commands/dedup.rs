@@ -20,7 +20,7 @@ pub async fn line(admin: &Admin, channel: &Name) -> Result<String, Failure> {
     }
     let time = |millis| humantime::format_duration(Duration::from_millis(millis));
     let mut text = format!(
-        "ids          {} of at most {} remembered, which came within {}\n",
+        "ids          {} of at most {} remembered, spanning {}\n",
         count(report.ids),
         count(report.ids_max),
         time(report.span_ms),

@@ -65,7 +65,7 @@ fn entry_text(entry: &DumpedEntry) -> String {
         Content::Batch { tenure, stamp, commands } => {
             let lines = commands.iter().map(command_text).map(|text| format!("\n          {text}"));
             format!(
-                "{position}: batch of tenure {tenure} at {stamp}, {bytes} bytes{}",
+                "{position}: batch of the leader since entry {tenure}, at {stamp}, {bytes} bytes{}",
                 lines.collect::<String>()
             )
         }
@@ -120,11 +120,11 @@ fn snapshot_text(snapshot: &DumpedSnapshot) -> Vec<String> {
     let DumpedState { hash, tenure, members, voters, last_node, lanes, live_events, .. } = state;
     let members: Vec<_> = members.iter().map(ToString::to_string).collect();
     lines.push(format!(
-        "  state {hash}, tenure {tenure}, {lanes} lanes, {} live events",
+        "  state {hash}, leader since entry {tenure}, {lanes} lanes, {} live events",
         output::count(*live_events)
     ));
     lines.push(format!(
-        "  voters {voters:?} of {}; last id given out {last_node}",
+        "  voters {voters:?} of {}; last assigned node id {last_node}",
         members.join(", ")
     ));
     state.channels.iter().for_each(|channel| lines.extend(channel_text(channel)));

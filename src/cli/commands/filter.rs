@@ -44,7 +44,7 @@ fn changed(change: &FilterChanged) -> String {
     };
     format!(
         "{level} {name} of channel {channel}\nfilter     {}\nbefore     {}\n\n\
-         holds from log index {} on, for {applies_to}; the next event has sequence {}",
+         applies from log index {} to {applies_to}; the next event has sequence {}",
         output::escape(filter.as_deref().unwrap_or("none")),
         output::escape(old_filter.as_deref().unwrap_or("none")),
         cut.index,

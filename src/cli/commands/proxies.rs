@@ -104,9 +104,9 @@ async fn suspend(common: &Common, flags: &ProxyOrLane, suspended: bool) -> Resul
     let answer = connect::admin(common)?.suspend(&target, suspended).await?;
     output::result(common.output, &answer, |_| match (suspended, flags.lane) {
         (true, false) => {
-            format!("suspended proxy {name}: it delivers nothing, and keeps what comes")
+            format!("suspended proxy {name}: it delivers no events, and new events stay pending")
         }
-        (true, true) => format!("suspended lane {name}: it takes nothing"),
+        (true, true) => format!("suspended lane {name}: it accepts no events"),
         (false, false) => format!("resumed proxy {name}"),
         (false, true) => format!("resumed lane {name}"),
     });
@@ -243,8 +243,8 @@ fn consumers(
     backlogs: &BTreeMap<Name, ProxyBacklog>,
 ) -> String {
     let mut table = output::table(&[
-        "to consumers",
-        "why",
+        "consumer proxy",
+        "kind",
         "admin",
         "durable",
         "clients",
@@ -252,7 +252,7 @@ fn consumers(
         "in flight",
         "state",
         "types",
-        "set for it",
+        "own QoS",
     ]);
     for proxy in &channel.proxies {
         table.add_row(vec![
@@ -293,15 +293,15 @@ fn consumers(
 
 fn suppliers(channel: &ChannelReport) -> String {
     let mut table = output::table(&[
-        "to suppliers",
-        "why",
+        "supplier proxy",
+        "kind",
         "admin",
         "lanes",
         "clients",
         "last sequence",
         "last used",
         "state",
-        "set for it",
+        "own QoS",
     ]);
     let none = || "-".to_string();
     for lane in &channel.suppliers.lanes {

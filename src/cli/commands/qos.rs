@@ -85,7 +85,7 @@ fn properties(all: &PropertyList) -> String {
             line.meaning.to_string(),
         ]);
     }
-    format!("{table}\n\nA property holds for everything below the level where it is set.")
+    format!("{table}\n\nLower levels inherit a property unless they set their own value.")
 }
 
 /// Formats the target and a table of its properties.
@@ -102,8 +102,7 @@ fn report(report: &QosValues) -> String {
 
 /// Formats properties as a table of effective values and their sources.
 pub fn values(properties: &[PropertyValues]) -> String {
-    let mut table =
-        output::table(&["property", "value", "from", "if not set here", "default", "values"]);
+    let mut table = output::table(&["property", "value", "from", "inherited", "default", "values"]);
     for line in properties {
         table.add_row(vec![
             line.property.to_string(),
@@ -121,7 +120,7 @@ fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
     let mut shown = answer.value.clone();
     shown.properties.retain(|line| changes.iter().any(|entry| entry.key() == line.property));
     format!(
-        "{}\n\nholds from log index {} on; the first event accepted after it has sequence {}",
+        "{}\n\napplies from log index {}; the first event accepted after the change has sequence {}",
         report(&shown),
         cut.index,
         cut.next_seq
@@ -130,7 +129,7 @@ fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
 
 fn validation_text(validation: &Validation) -> String {
     if validation.ok {
-        return format!("can be set on {} level; nothing was changed", validation.level);
+        return format!("valid at {} level; nothing was changed", validation.level);
     }
     let mut text = String::from("cannot be set:\n");
     for error in &validation.errors {
@@ -142,7 +141,7 @@ fn validation_text(validation: &Validation) -> String {
         let default = line.default.to_string();
         table.add_row(vec![line.property.to_string(), line.allowed.clone(), default]);
     }
-    format!("{text}\nwhat can be set on {} level:\n\n{table}", validation.level)
+    format!("{text}\nproperties at {} level:\n\n{table}", validation.level)
 }
 
 /// The explicitly set properties on one line; `-` if there are none.

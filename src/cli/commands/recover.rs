@@ -75,7 +75,7 @@ fn recovery_text(recovery: &Recovery) -> String {
     let Recovery { from, known, .. } = recovery;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".into());
     let mut lines = vec![format!(
-        "found     node {} of cluster {}, with members {:?} beside it",
+        "found     node {} of cluster {}, whose other members are {:?}",
         or_unknown(from.node_id.map(|id| id.to_string())),
         or_unknown(from.cluster_id.map(|id| id.to_string())),
         from.other_members.iter().map(|id| id.0).collect::<Vec<_>>(),

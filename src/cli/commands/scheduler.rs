@@ -89,14 +89,12 @@ fn shown(report: &ChannelReport) -> SchedulerReport {
         policy: QosKey::SCHEDULING_POLICY.definition().domain.show(policy),
         aging_ms: of_channel(QosKey::SCHEDULING_AGING),
         bound: match policy {
-            1 => {
-                "while a proxy of weight w waits, another of weight v takes at most a turn * v/w + a turn"
-            }
+            1 => "for a proxy of weight w, v/w + 1 turns of each other proxy of weight v",
             2 => {
-                "(highest priority - its own) * aging, then a turn of each other proxy; aging 0: none"
+                "(highest priority - its own) * aging, then a turn of each other proxy; unbounded if aging is 0"
             }
             3 => {
-                "until a second after its next event ends, or two seconds if none does, then a turn of each other proxy"
+                "until a second after its next event expires, or two seconds if none expires, then a turn of each other proxy"
             }
             _ => "a turn of each other proxy",
         },
@@ -142,15 +140,13 @@ fn supplier_report(report: &ChannelReport) -> SupplierReport {
         policy: QosKey::SUPPLIER_SCHEDULING_POLICY.definition().domain.show(policy),
         aging_ms: of_channel(QosKey::SUPPLIER_SCHEDULING_AGING),
         bound: match policy {
-            _ if report.best_effort => "none: what is published here does not go into the log",
-            1 => {
-                "while a lane of weight w waits, another of weight v takes at most a turn * v/w + a turn"
-            }
+            _ if report.best_effort => "none: best-effort events are not written to the log",
+            1 => "for a lane of weight w, v/w + 1 turns of each other lane of weight v",
             2 => {
-                "(highest priority - its own) * aging, then a turn of each other lane; aging 0: none"
+                "(highest priority - its own) * aging, then a turn of each other lane; unbounded if aging is 0"
             }
             3 => {
-                "until a second after its next event ends, or two seconds if none does, then a turn of each other lane"
+                "until a second after its next event expires, or two seconds if none expires, then a turn of each other lane"
             }
             _ => "a turn of each other lane",
         },
@@ -178,7 +174,7 @@ fn render(report: &ChannelReport) -> String {
 }
 
 fn table(what: &str, contenders: &[Contender]) -> String {
-    let mut head = vec![what, "weight", "priority", "turns", "waits", "longest wait"];
+    let mut head = vec![what, "weight", "priority", "turns", "current wait", "longest wait"];
     let polled = contenders.iter().any(|one| one.poll_interval_ms.is_some());
     head.extend(polled.then_some("polled"));
     let mut table = output::table(&head);

@@ -30,12 +30,12 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let status = &answer.value.status;
     let leader = status.leader.map_or("none".into(), |id| format!("node {id}"));
     let freshness = match answer.linearizable {
-        true => "linearizable".into(),
-        false => format!("stale by {} ms or more", answer.stale_ms),
+        true => "up to date".into(),
+        false => format!("out of date by {} ms or more", answer.stale_ms),
     };
     let head = format!(
-        "cluster {}   leader {leader}   term {}   tenure {}   (answered by node {}, {freshness})",
-        status.cluster_id, status.term, answer.tenure, answer.answered_by
+        "cluster {}   leader {leader}   term {}   (answered by node {}, {freshness})",
+        status.cluster_id, status.term, answer.answered_by
     );
     let bridges = match status.bridges.as_slice() {
         [] => String::new(),
@@ -146,7 +146,7 @@ fn audit_summary(audit: &Audit) -> String {
     match same && answers.iter().all(|node| node.ledger_ok) {
         true if audit.equal => "all nodes agree".into(),
         true => format!(
-            "the {} of {} nodes that answered agree; ask again when all are there",
+            "the {} of {} nodes that answered agree; run the audit again when all nodes are up",
             answers.len(),
             audit.nodes.len()
         ),

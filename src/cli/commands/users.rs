@@ -147,7 +147,7 @@ fn change(flags: &UserRights) -> UserChange {
 fn warn_if_open(common: &Common) {
     if common.token_file.is_none() {
         eprintln!(
-            "warning: this node takes every client without a token for root, so rights protect \
+            "warning: this node treats every client without a token as root, so rights protect \
              nothing; set client_token_file on every node"
         );
     }

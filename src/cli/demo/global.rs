@@ -330,11 +330,11 @@ fn print(common: &Common, report: &Report, passed: bool) {
     };
     output::say(format_args!(
         "\nacknowledged        {}, in both clusters together\n\
-         delivered           {}\nlost                {}\ndoubled             {}\n\
+         delivered           {}\nlost                {}\npublished twice     {}\n\
          delivered again     {} ({} of them unmarked)\nrefused, unknown    {}, {}\n\
          leaders killed      {}, next ack after {}\nlinks cut           {}\n\
-         sent twice          {}, told apart by the other cluster\n\
-         echoes not sent     {}\nnodes' states       {}\n\n{}",
+         sent twice          {}, recognized as duplicates by the other cluster\n\
+         loops prevented     {}\nnodes' states       {}\n\n{}",
         output::count(report.acked),
         delivered.join(", "),
         report.lost,

@@ -82,6 +82,6 @@ fn block(state: &ViewState, tally: &Tally) -> Vec<String> {
     for (name, received) in &tally.received {
         lines.push(format!("  {name:<10} {} events", output::count(received.distinct())));
     }
-    lines.push(format!("  news       {}", state.news));
+    lines.push(format!("  last step  {}", state.news));
     lines
 }

@@ -74,7 +74,9 @@ fn print_result(format: Format, text: &str) {
 /// The remark to print after a channel's name if it is best effort; otherwise empty.
 pub fn best_effort_note(best_effort: bool) -> &'static str {
     match best_effort {
-        true => " (best effort: its events are in the leader's memory alone, and lost with it)",
+        true => {
+            " (best effort: events are only in the leader's memory, so a change of leader loses them)"
+        }
         false => "",
     }
 }

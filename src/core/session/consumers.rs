@@ -109,7 +109,7 @@ impl Session {
             && MemberCluster::has_admin(&admin)
         {
             let message = format!("consumer '{name}' of '{}' is another cluster's", attach.channel);
-            let hint = format!("choose another name; to share its events say --admin {admin}");
+            let hint = format!("choose another name; to share its events, pass --admin {admin}");
             return refuse(Code::ProxyExists, message, &hint);
         }
         // A consumer that resumes or exists has a position already. A bridge's start is an estimate

@@ -315,7 +315,8 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
                 let message = format!(
                     "member cluster '{name}' passes on an event of cluster {origin} (sequence {seq})"
                 );
-                let hint = "a member speaks for itself alone; use the client token to relay others";
+                let hint =
+                    "a member can only act as itself; use the client token to relay other clusters";
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
             // A member could use other suppliers' keys to have their events dropped as duplicates.

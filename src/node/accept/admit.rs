@@ -78,7 +78,7 @@ fn check_version(hello: &Hello) -> Result<(), Rejection> {
     if TokenDigest::of(&hello.token).is_some() && hello.version() < ROUTES_SINCE {
         let message = format!("member clusters speak protocol {ROUTES_SINCE} or later");
         return Err(Rejection::new(Code::VersionMismatch, message)
-            .hint("upgrade both clusters, and lift their protocol_version_max"));
+            .hint("upgrade both clusters, and remove their protocol_version_max"));
     }
     Ok(())
 }

@@ -108,7 +108,7 @@ impl<N: Net> AdminContext<N> {
         match self.env().blocking(read).await {
             Some(Ok(bytes)) => Ok(BackupPiece { base64: BASE64_STANDARD.encode(bytes) }),
             Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
-                "try again when it is repaired, or from another node; and look at this one's disk",
+                "try again after the repair, or from another node, and check this node's disk",
             )),
             None => Err(Rejection::new(Code::ShuttingDown, "the node is stopping")),
         }

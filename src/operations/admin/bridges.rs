@@ -37,7 +37,7 @@ impl<N: Net> AdminContext<N> {
         if self.replica().protocol_version() < ROUTES_SINCE {
             let message = format!("bridges need protocol version {ROUTES_SINCE}");
             return Err(Rejection::new(Code::VersionMismatch, message).hint(
-                "upgrade all nodes, and take protocol_version_max out of their configuration",
+                "upgrade all nodes, and remove protocol_version_max from their configuration",
             ));
         }
         spec.legs.iter().try_for_each(|leg| self.check_filter_of(&leg.types))?;

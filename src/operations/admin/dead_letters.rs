@@ -65,7 +65,7 @@ impl<N: Net> AdminContext<N> {
             Some(payload) => payload,
             None => {
                 let read = self.replica().payloads(vec![key]).await.into_iter().next();
-                let missing = || "storage has no answer for it".to_string();
+                let missing = || "storage returned no result".to_string();
                 let read =
                     read.ok_or_else(missing).and_then(|read| read.map_err(|e| e.to_string()));
                 read.map_err(|why| {
@@ -151,7 +151,7 @@ fn find<'a>(machine: &'a Machine, name: &Name) -> Result<Option<&'a Channel>, Re
     if name.is_system() {
         return Err(Rejection::new(Code::NotAllowed, "channel '@system' keeps no dead letters")
             .hint(
-                "what a consumer gives up counts as discarded, and stays in the channel's history",
+                "an event that a consumer gives up counts as discarded, and stays in the channel's history",
             ));
     }
     match machine.channel_by_name(&dead_name(name)) {

@@ -69,7 +69,7 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
             match self.admin.route_within(left / 2).await? {
                 ClientRoute::Here => self.serve(context, request).await,
                 ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => {
-                    let message = format!("this node does not lead, {leader} does");
+                    let message = format!("this node is not the leader; {leader} is");
                     Err(Rejection::new(Code::NoLeader, message).hint("try again"))
                 }
                 ClientRoute::Elsewhere(leader) => {

@@ -25,7 +25,7 @@ impl<N: Net> AdminContext<N> {
             })
         })?;
         let counted = self.delivery().backlogs(&ids).await.ok_or_else(|| {
-            Rejection::new(Code::NoLeader, "this node does not lead any more").hint("try again")
+            Rejection::new(Code::NoLeader, "this node is no longer the leader").hint("try again")
         })?;
         let mut list = BacklogList::default();
         let found =

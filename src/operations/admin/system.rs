@@ -70,7 +70,7 @@ impl<N: Net> AdminContext<N> {
         }
         let mut published = self.system_publisher().0.lock().await;
         let leadership = self.leadership();
-        let not_leader = || Rejection::new(Code::NoLeader, "this node does not lead any more");
+        let not_leader = || Rejection::new(Code::NoLeader, "this node is no longer the leader");
         let tenure = leadership.tenure.ok_or_else(not_leader)?;
         let elected = (published.elected != Some(tenure))
             .then(|| self.elected(tenure, leadership.term, leadership.handed_over));

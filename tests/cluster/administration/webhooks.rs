@@ -111,7 +111,7 @@ async fn a_secret_is_shown_once_and_bad_input_is_refused_with_its_cause() {
     let (other, short) = (save(&cluster, "other", &other), save(&cluster, "short", "whsec_YWJj"));
     let url = |url: &str| format!("proxy create default new --webhook {url}");
     for (line, exit, part) in [
-        (with_file("made", &own), 0, "is there already"),
+        (with_file("made", &own), 0, "already exists with these settings"),
         (with_file("given", &other), 0, "created proxy given"),
         (with_file("made", &other), 3, "another webhook secret"),
         (with_file("new", &short), 64, "24 to 64"),

@@ -468,7 +468,7 @@ impl Conversation {
 fn too_old(version: u16, what: &str, since: u16) -> Rejection {
     let message = format!("the cluster speaks protocol {version}; {what} from {since} on");
     Rejection::new(Code::VersionMismatch, message)
-        .hint("upgrade its nodes and lift their protocol_version_max")
+        .hint("upgrade its nodes and remove their protocol_version_max")
 }
 
 fn no_lease_terms(version: u16) -> Rejection {

@@ -90,85 +90,85 @@ macro_rules! table {
 // A number is the place of its row. It is stored on disk, so a new row goes at the end.
 table! {
     EVENT_RELIABILITY = 0, since 0, "event_reliability" "EventReliability", RELIABILITY, default 0, CHANNEL,
-        "persistent: an accepted event is on the disks of a majority; best_effort: in the leader's memory alone, lost with it";
+        "where accepted events are stored; persistent: on the disks of a majority of the nodes; best_effort: only in the leader's memory, so a change of leader loses them";
     CONNECTION_RELIABILITY = 1, since 0, "connection_reliability" "ConnectionReliability", CONNECTIONS, default 0, ABOVE_EVENT,
-        "a proxy survives every restart, and so does what it waits for, but for events of best-effort channels";
+        "always persistent: proxies and their pending events are kept across restarts, except the events of best-effort channels";
     PRIORITY = 2, since 0, "priority" "Priority", number(-32_767, 32_767, ""), default 0, SUPPLIED,
-        "greater is more urgent; an event with priority 0 takes that of its lane, supplier admin or channel";
+        "priority of an event; higher is more urgent; 0: inherited from the lane, supplier admin or channel";
     START_TIME = 3, since 0, "start_time" "StartTime", number(0, MOMENT_MS, "ms since 1970"), default 0, EVENT,
-        "not delivered before this moment";
+        "earliest time at which the event is delivered";
     STOP_TIME = 4, since 0, "stop_time" "StopTime", number(0, MOMENT_MS, "ms since 1970"), default 0, EVENT,
-        "expires at this moment; 0: never";
+        "time at which the event expires; 0: never";
     TIMEOUT = 5, since 0, "timeout" "Timeout", number(0, SPAN_MS, "ms"), default 0, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane, Level::Event],
-        "expires so long after it was accepted; 0: never";
+        "time from the acceptance of an event until it expires; 0: never";
     START_TIME_SUPPORTED = 6, since 0, "start_time_supported" "StartTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
-        "whether start times of events are heeded";
+        "whether the start times of events apply";
     STOP_TIME_SUPPORTED = 7, since 0, "stop_time_supported" "StopTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
-        "whether stop times and timeouts that events have from their supplier or channel are heeded";
+        "whether stop times apply, and the timeouts that events get from their supplier or channel";
     MAX_EVENTS_PER_CONSUMER = 8, since 0, "max_events_per_consumer" "MaxEventsPerConsumer", number(0, COUNT_MAX, "events"), default 0, ABOVE_EVENT,
-        "unsettled events of one proxy beyond which its discard policy acts; 0: no limit";
+        "maximum number of pending events of one proxy; above it, discard_policy applies; 0: no limit";
     ORDER_POLICY = 9, since 0, "order_policy" "OrderPolicy", ORDERS, default 0, ABOVE_EVENT,
-        "which event goes first; any: as fifo";
+        "order in which events are delivered; any: same as fifo";
     DISCARD_POLICY = 10, since 0, "discard_policy" "DiscardPolicy", DISCARDS, default 0, ABOVE_EVENT,
-        "which event goes when there are too many; any: as fifo, the oldest";
+        "which events are discarded first when a limit is exceeded; fifo and any: the oldest";
     MAXIMUM_BATCH_SIZE = 11, since 0, "maximum_batch_size" "MaximumBatchSize", number(1, limits::FRAME_EVENTS_MAX as i64, "events"), default limits::FRAME_EVENTS_MAX as i64, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane],
-        "most events handed over at once, or asked of a supplier that is polled";
+        "maximum number of events in one delivered batch, or in one poll of a pull supplier";
     PACING_INTERVAL = 12, since 0, "pacing_interval" "PacingInterval", number(0, 3_600_000, "ms"), default 0, ABOVE_EVENT,
-        "events are collected so long into a batch, unless it is full before; 0: they go at once";
+        "time for which events are collected into a batch; a full batch is delivered at once; 0: no wait";
     MAX_QUEUE_LENGTH = 13, since 0, "max_queue_length" "MaxQueueLength", number(0, COUNT_MAX, "events"), default 0, CHANNEL,
-        "events of the channel that some proxy waits for; 0: no limit but that of bytes";
+        "maximum number of pending events in the channel; 0: only max_queue_bytes applies";
     MAX_CONSUMERS = 14, since 0, "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "consumers"), default 0, CHANNEL,
-        "durable proxies of the channel and its plain subscribers together; 0: no limit of its own";
+        "maximum number of durable proxies and plain subscribers of the channel, together; 0: only the built-in limits apply";
     MAX_SUPPLIERS = 15, since 0, "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "suppliers"), default 0, &[Level::Channel, Level::SupplierAdmin],
-        "suppliers connected at a time to the channel, or to the supplier admin; 0: any number";
+        "maximum number of suppliers connected to the channel or supplier admin; 0: no limit";
     REJECT_NEW_EVENTS = 16, since 0, "reject_new_events" "RejectNewEvents", Domain::Flag, default 1, CHANNEL,
-        "at max_queue_length: whether new events are refused, or the discard policy of the channel acts";
+        "what happens at max_queue_length; true: publishes are refused; false: the channel's discard_policy applies";
     SCHEDULING_POLICY = 17, since 0, "scheduling_policy" "SchedulingPolicy", SCHEDULES, default 0, CHANNEL,
-        "which proxy is served next when there is more to do than at once";
+        "which proxy is served next when several have events to deliver";
     SCHEDULING_AGING = 18, since 0, "scheduling_aging" "SchedulingAging", number(0, 3_600_000, "ms"), default 1000, CHANNEL,
-        "under priority: a proxy rises by 1 for each such span that it waits; 0: never";
+        "with scheduling_policy=priority, the waiting time that raises a proxy's priority by 1; 0: no aging";
     SCHEDULING_WEIGHT = 19, since 0, "scheduling_weight" "SchedulingWeight", number(1, 1000, ""), default 1, SERVED,
-        "under weighted: the share of a proxy or lane against others";
+        "with the scheduling policy weighted, the relative share of a proxy or lane";
     SCHEDULING_PRIORITY = 20, since 0, "scheduling_priority" "SchedulingPriority", number(-32_767, 32_767, ""), default 0, SERVED,
-        "under priority: the priority of a proxy or lane against others";
+        "with the scheduling policy priority, the priority of a proxy or lane; higher is served first";
     RATE_LIMIT = 21, since 0, "rate_limit" "RateLimit", number(0, 1_000_000_000, "events per second"), default 0, ABOVE_EVENT,
-        "most events delivered in a second, redeliveries included; 0: no limit";
+        "maximum number of deliveries per second, including redeliveries; 0: no limit";
     REDELIVERY_DELAY = 22, since 0, "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default RedeliveryDelays::NONE.number(), ABOVE_EVENT,
-        "pauses before an event goes again, after its first failure, the second and so on; the last holds for all after it";
+        "delays before redelivery after the first failed delivery, the second and so on; the last delay repeats";
     ORDER_BY_KEY = 23, since 0, "order_by_key" "OrderByKey", Domain::Flag, default 0, ABOVE_EVENT,
-        "whether an event waits until the one before it with the same key is settled, whoever of the proxy's clients has that";
+        "whether events with the same key are delivered one at a time and in order, across all clients of the proxy";
     ACK_WAIT = 24, since 0, "ack_wait" "AckWait", number(1, 86_400_000, "ms"), default limits::ACK_WAIT_MS as i64, ABOVE_EVENT,
-        "lease of a delivery: not settled by then, the event goes again";
+        "time that a consumer has to settle a delivery before the event is redelivered";
     MAX_DELIVERIES = 25, since 0, "max_deliveries" "MaxDeliveries", number(0, 1_000_000, "deliveries"), default 0, ABOVE_EVENT,
-        "after so many failed deliveries an event is a dead letter; 0: no limit";
+        "number of failed deliveries after which an event becomes a dead letter; 0: no limit";
     MAX_IN_FLIGHT = 26, since 0, "max_in_flight" "MaxInFlight", number(1, limits::CREDIT_EVENTS_MAX as i64, "events"), default limits::PROXY_IN_FLIGHT as i64, ABOVE_EVENT,
-        "events of a proxy that are out or wait to go again, over all its clients";
+        "maximum number of events that are in flight or awaiting redelivery, across all clients of the proxy";
     MAX_QUEUE_BYTES = 27, since 0, "max_queue_bytes" "MaxQueueBytes", number(1, BYTES_MAX, "bytes"), default limits::CHANNEL_BYTES_MAX as i64, CHANNEL,
-        "bytes of events that some proxy waits for; at the limit publishes are refused";
+        "maximum total size of the channel's pending events; at the limit, publishes are refused";
     HISTORY_EVENTS = 28, since 0, "history_events" "HistoryEvents", number(0, COUNT_MAX, "events"), default limits::HISTORY_EVENTS as i64, CHANNEL,
-        "newest events kept whoever has settled them";
+        "number of newest events that are retained for replay, even after all proxies have settled them";
     HISTORY_BYTES = 29, since 0, "history_bytes" "HistoryBytes", number(0, BYTES_MAX, "bytes"), default limits::HISTORY_BYTES as i64, CHANNEL,
-        "the same in bytes; whichever limit comes first counts";
+        "maximum total size of the history; the first history limit that is reached applies";
     HISTORY_AGE = 30, since 0, "history_age" "HistoryAge", number(0, AGE_MS, "ms"), default 0, CHANNEL,
-        "events older than this leave the history, whatever the other limits say; 0: no limit";
+        "maximum age of the events in the history; 0: no limit";
     EXCLUSIVE_CONSUMER = 31, since 0, "exclusive_consumer" "ExclusiveConsumer", Domain::Flag, default 0, CONSUMERS,
-        "whether one of the proxy's clients gets all events, and the others stand by";
+        "whether one client of the proxy receives all events while the others are on standby";
     POLL_INTERVAL = 32, since 0, "poll_interval" "PollInterval", number(1, 3_600_000, "ms"), default 100, SUPPLIERS,
-        "a supplier that is polled is asked so often, and at once again while it gives as many events as asked for";
+        "time between polls of a pull supplier; after a full batch, the next poll follows at once";
     SUPPLIER_SCHEDULING_POLICY = 33, since 0, "supplier_scheduling_policy" "SupplierSchedulingPolicy", SCHEDULES, default 0, CHANNEL,
-        "which lane is served next when more comes in than goes into the log at once";
+        "which lane is served next when publishes arrive faster than the log can store them";
     SUPPLIER_SCHEDULING_AGING = 34, since 0, "supplier_scheduling_aging" "SupplierSchedulingAging", number(0, 3_600_000, "ms"), default 1000, CHANNEL,
-        "under priority: a lane rises by 1 for each such span that it waits; 0: never";
+        "with supplier_scheduling_policy=priority, the waiting time that raises a lane's priority by 1; 0: no aging";
     DEDUP_WINDOW = 35, since 0, "dedup_window" "DedupWindow", number(0, 3_600_000, "ms"), default 120_000, CHANNEL,
-        "a repeat of an event with the same id is no new event for so long after it, among the latest dedup_ids; 0: it is";
+        "time for which an event with a repeated id is recognized as a duplicate, among the latest dedup_ids ids; 0: no deduplication";
     INACTIVITY_EXPIRY = 36, since 0, "inactivity_expiry" "InactivityExpiry", number(0, AGE_MS, "ms"), default 0, ABOVE_EVENT,
-        "a proxy without a client for so long is deleted; 0: never";
+        "time without a client after which a proxy is deleted; 0: never";
     ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
-        "what becomes of an event that a filter fails to evaluate; skip: it is settled as filtered";
+        "what happens to an event for which a filter fails with an error; skip: it is settled as filtered";
     DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_MAX as i64, CHANNEL,
-        "most ids remembered for dedup_window; beyond it the oldest are forgotten early";
+        "maximum number of ids remembered for deduplication; above it, the oldest are forgotten before dedup_window ends";
     DEAD_LETTER_CHANNEL = 39, since 14, "dead_letter_channel" "DeadLetterChannel", CHANNEL_NAMES, default 0, &[Level::Proxy],
-        "the channel that gets the proxy's dead letters, as ordinary events";
+        "channel that receives the proxy's dead letters, as ordinary events";
     START_DELAY = 40, since 14, "start_delay" "StartDelay", number(0, SPAN_MS, "ms"), default 0, CHANNEL,
-        "no event is delivered sooner after it was accepted, by the cluster's clock";
+        "minimum time from the acceptance of an event to its delivery, by the cluster's clock";
 }

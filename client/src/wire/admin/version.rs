@@ -50,7 +50,7 @@ impl Request {
             "{feature} needs protocol version {since}, and the connection to {node} speaks {version}"
         );
         Err(Rejection::new(Code::VersionMismatch, message)
-            .hint("upgrade all nodes, and take protocol_version_max out of their configuration"))
+            .hint("upgrade all nodes, and remove protocol_version_max from their configuration"))
     }
 }
 

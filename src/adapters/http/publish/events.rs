@@ -29,7 +29,7 @@ pub fn read(
     let has_own_id =
         mode != Mode::Plain && (mode != Mode::Binary || request.headers.contains_key("ce-id"));
     if has_own_id && request.headers.contains_key("idempotency-key") {
-        let hint = "a CloudEvent's source and id decide what is a repeat";
+        let hint = "a CloudEvent's source and id identify duplicates";
         warnings.add(Warning::new("the header Idempotency-Key is ignored", hint));
     }
     let event = match mode {
@@ -38,11 +38,11 @@ pub fn read(
             return Err(ApiError::malformed(
                 "the query has attributes that apply only to a plain body",
             )
-            .hint("a CloudEvent has its own: leave out all but keep_headers and field.NAME"));
+            .hint("a CloudEvent has its own attributes: leave out all but keep_headers and field.NAME"));
         }
         Mode::Binary => binary(&request.headers, body)?,
         Mode::Structured => Event::from_cloud_event(&body).map_err(|why| {
-            ApiError::malformed(format!("the body is no CloudEvent 1.0: {why}")).hint(
+            ApiError::malformed(format!("the body is not a CloudEvent 1.0: {why}")).hint(
                 "send one JSON object in UTF-8, or an array as application/cloudevents-batch+json",
             )
         })?,
@@ -58,7 +58,7 @@ fn binary(headers: &HeaderMap, body: Bytes) -> Result<Event, ApiError> {
     let listed = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
     let listed = listed.chain(id.as_ref().map(|id| ("ce-id", id.as_bytes())));
     Event::from_binary_message(listed, body).map_err(|why| {
-        let error = ApiError::malformed(format!("the ce- headers are no CloudEvent 1.0: {why}"));
+        let error = ApiError::malformed(format!("the ce- headers are not a CloudEvent 1.0: {why}"));
         match why {
             CloudEventError::Missing(_) => error.hint(
                 "send ce-specversion: 1.0, ce-id, ce-source and ce-type; or send no ce- header, \
@@ -102,7 +102,7 @@ fn batch_event(
         .status(StatusCode::PAYLOAD_TOO_LARGE)
         .hint("send smaller batches; nothing was published"));
     }
-    let event = event.map_err(|why| ApiError::malformed(format!("no CloudEvent 1.0: {why}")));
+    let event = event.map_err(|why| ApiError::malformed(format!("not a CloudEvent 1.0: {why}")));
     event.and_then(complete).map_err(|error| {
         let message = format!("event {place} of the batch: {}", error.message);
         ApiError { message, ..error }

@@ -130,7 +130,7 @@ pub fn is_without_token(
     let has_token = value.contains(ACCESS_TOKEN) || token.is_some_and(|t| value.contains(&t));
     if has_token {
         let message = format!("the header {header} is not kept, because it has a token");
-        warnings.add(Warning::new(message, "take it out of the query"));
+        warnings.add(Warning::new(message, "remove it from the query"));
     }
     !has_token
 }

@@ -70,7 +70,7 @@ impl Options {
                 return Err(ApiError::malformed(
                     "another parameter than access_token has the token",
                 )
-                .hint("take it out, so that no event has it; parameters are joined by &"));
+                .hint("remove it, so that no event contains it; parameters are joined by &"));
             }
             let given = &mut options.attributes;
             match parameter.name.as_str() {
@@ -117,7 +117,7 @@ fn set<T: FromStr<Err: std::fmt::Display>>(
 fn check_keeping(name: &HeaderName) -> Result<(), ApiError> {
     if ["authorization", "cookie"].iter().any(|word| name.as_str().contains(word)) {
         let message = format!("the header {name} has credentials, and is never kept in an event");
-        return Err(ApiError::malformed(message).hint("take it out of the query"));
+        return Err(ApiError::malformed(message).hint("remove it from the query"));
     }
     Ok(())
 }

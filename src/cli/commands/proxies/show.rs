@@ -74,8 +74,8 @@ fn holder_text(proxy: &ProxyReport) -> String {
         proxy.holder.as_ref().map_or("nobody".to_string(), |holder| format!("client {holder}"));
     let token = proxy.fencing_token.map_or("none".to_string(), |token| token.to_string());
     let standby = match proxy.standby.as_slice() {
-        [] => "nobody stands by".to_string(),
-        clients => format!("{} stand by: {}", clients.len(), clients.join(" ")),
+        [] => "no standby clients".to_string(),
+        clients => format!("{} on standby: {}", clients.len(), clients.join(" ")),
     };
     format!("held by    {holder}, fencing token {token}; {standby}\n")
 }
@@ -84,7 +84,7 @@ fn holder_text(proxy: &ProxyReport) -> String {
 fn delivery(proxy: &ProxyReport) -> String {
     let ProxyReport { ack_wait_ms, max_in_flight, max_deliveries, .. } = proxy;
     let limit = match max_deliveries {
-        0 => "deliveries without limit".to_string(),
+        0 => "unlimited deliveries".to_string(),
         most => format!("{most} deliveries"),
     };
     let end = match proxy.inactivity_expiry_ms {
@@ -105,7 +105,7 @@ fn detail_text(shown: &ProxyDetail) -> String {
     format!(
         "proxy      {} of channel {}{}, admin {}, {}\ndelivery   {}\ntypes      {}{}\n{}{}{}\
          events     {} offered, {} acked, {} pending, {} in flight\n{}\
-         otherwise  {} filtered, {} expired, {} discarded, {} dead-lettered, {} skipped\n\
+         other      {} filtered, {} expired, {} discarded, {} dead-lettered, {} skipped\n\
          clients    {}\n{}\n{}",
         proxy.name,
         shown.channel,
@@ -117,7 +117,7 @@ fn detail_text(shown: &ProxyDetail) -> String {
         match shown.admin_types.is_empty() {
             true => String::new(),
             false => format!(
-                "; of these what its admin wants: {}",
+                "; its admin narrows them to: {}",
                 output::escape(&shown.admin_types.to_string())
             ),
         },

@@ -86,7 +86,7 @@ impl EventFormat {
         let event = match self {
             EventFormat::Body(like) => Event { body: body.into(), ..(**like).clone() },
             EventFormat::CloudEvent => Event::from_cloud_event(&body)
-                .map_err(|why| format!("this is no CloudEvent 1.0: {why}"))?,
+                .map_err(|why| format!("this is not a CloudEvent 1.0: {why}"))?,
         };
         event.encode().map_err(|why| why.to_string())
     }

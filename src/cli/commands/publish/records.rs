@@ -200,7 +200,7 @@ impl Records {
         let line = line_after(&bytes[..read]);
         let found =
             if line == position.line { String::new() } else { format!(" (in line {line})") };
-        Err(position.invalid(format!("this is no CloudEvent 1.0: {why}{found}")))
+        Err(position.invalid(format!("this is not a CloudEvent 1.0: {why}{found}")))
     }
 }
 
@@ -215,7 +215,8 @@ fn encoding_warning(line: &[u8], is_unterminated: bool) -> Option<&'static str> 
     }
 }
 
-const NO_OBJECT: &str = "this is no CloudEvent 1.0: expected a JSON object, or an array of objects";
+const NO_OBJECT: &str =
+    "this is not a CloudEvent 1.0: expected a JSON object, or an array of objects";
 const UTF_16: &str = "the input begins like UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`";
 
 /// A reader that keeps a copy of what was read.

@@ -180,7 +180,7 @@ impl Report {
         // A closed stdout (`| head`) is no reason to stop publishing.
         let _ = match self.format {
             Format::Table => {
-                let note = if duplicate { ", was there already" } else { "" };
+                let note = if duplicate { ", duplicate" } else { "" };
                 writeln!(out, "accepted as {seq} (lane {lane}, sequence {sequence}{note})")
             }
             _ => {

@@ -114,7 +114,7 @@ async fn settle(
     match (common.output, changed, totals.last_already) {
         (Format::Table, Some(true), _) => output::say(format_args!("{token} {done}")),
         (Format::Table, None, _) => {
-            output::say(format_args!("{token} {done}, if it was still out"));
+            output::say(format_args!("{token} {done}, if it was still in flight"));
         }
         (Format::Table, _, Some((_, Some(outcome)))) => {
             output::say(format_args!("{token} was settled before: {outcome}"));

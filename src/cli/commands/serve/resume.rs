@@ -148,7 +148,9 @@ impl Published {
         for sequence in 1..=self.taken {
             let Some(record) = records.next().transpose()? else {
                 let (found, taken) = (sequence - 1, self.taken);
-                return Err(replaced(format!("it has {found} events, and the lane took {taken}")));
+                return Err(replaced(format!(
+                    "it has {found} events, and the lane accepted {taken}"
+                )));
             };
             let Some(sample) = self.samples.get(&sequence) else { continue };
             let is_same = match self.cloud_events {
@@ -165,7 +167,10 @@ impl Published {
             }
             // A run ends in one half-written line at most.
             if self.cloud_events || grown.is_some() || !sample.begins(&record.bytes) {
-                return Err(replaced(format!("{} is not what the lane took", record.position)));
+                return Err(replaced(format!(
+                    "{} differs from the event that the lane accepted",
+                    record.position
+                )));
             }
             grown = Some((record, key));
         }

@@ -29,7 +29,7 @@ pub fn created(made: &ProxyCreated) -> String {
              sequence {}",
             made.start_seq
         ),
-        false => format!("proxy {name} of channel {channel} is there already, as asked for"),
+        false => format!("proxy {name} of channel {channel} already exists with these settings"),
     }
 }
 

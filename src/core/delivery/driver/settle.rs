@@ -188,5 +188,5 @@ fn with_seek(
     }
     let code = if by_token { Code::LeaseEnded } else { refusal.code };
     Rejection::new(code, "a seek has moved the proxy since this delivery, and ended its lease")
-        .hint("go on consuming: the event comes again, marked, unless the seek passed over it")
+        .hint("keep consuming: the event is redelivered, unless the seek skipped it")
 }

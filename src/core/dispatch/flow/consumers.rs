@@ -124,7 +124,7 @@ impl Consumers {
             .hint("wait for one to end"),
             RequestError::Duplicate => {
                 Rejection::new(Code::BadRequest, format!("{}: its number is in use", what()))
-                    .hint("number pull requests distinctly")
+                    .hint("give each pull request its own number")
             }
         })?;
         self.deadlines.insert((pull.deadline, key, pull.request));

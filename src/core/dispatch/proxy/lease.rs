@@ -76,5 +76,5 @@ impl Dispatcher {
 
 fn delivered_again(seq: Seq) -> Rejection {
     Rejection::new(Code::LeaseEnded, format!("event {seq} was delivered again since"))
-        .hint("leave it to whoever has it now; an ack would still count")
+        .hint("leave the event to its current consumer; an ack would still count")
 }

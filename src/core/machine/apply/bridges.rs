@@ -67,7 +67,7 @@ impl Machine {
         } else if let Some(other) = &bridge.spec.standby_for {
             format!("it stands by for '{other}' itself")
         } else if let Some(other) = self.standby_of(first) {
-            format!("'{}' does already", other.name)
+            format!("'{}' is already its standby", other.name)
         } else if !bridge.spec.legs.iter().any(|leg| exports(&leg)) {
             "it exports nothing".into()
         } else {

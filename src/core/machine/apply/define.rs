@@ -178,12 +178,12 @@ impl Machine {
         if let Some((property, value)) = request.qos.entries().find(differs) {
             let has = property.show(Some(property.resolve(&levels)));
             let asked = property.show(Some(value));
-            return other(format!("quality: its {property} is {has}; the request has {asked}"));
+            return other(format!("QoS: its {property} is {has}; the request has {asked}"));
         }
         if let Some(asked) = request.qos.dead_letter_channel()
             && proxy.qos().dead_letter_channel() != Some(asked)
         {
-            return other(format!("quality: its dead_letter_channel is not '{asked}'"));
+            return other(format!("QoS: its dead_letter_channel is not '{asked}'"));
         }
         check_same_subscription(proxy, request.types)?;
         Ok(Reply::ProxyReady {
@@ -200,7 +200,7 @@ fn check_same_subscription(proxy: &Proxy, asked: &Subscription) -> Result<(), Re
     let (name, has) = (proxy.name(), proxy.types());
     if asked.has_patterns() && !asked.iter().eq(has.iter()) {
         let message = format!(
-            "proxy '{name}' exists with other types: it wants {has}; the request has {asked}"
+            "proxy '{name}' exists with other types: it subscribes to {has}; the request has {asked}"
         );
         return Err(Rejection::new(Code::ProxyExists, message).hint(
             "attach with its current settings, or change it with `proxy subscribe` and `unsubscribe`",

@@ -144,8 +144,8 @@ impl Machine {
         let (unset, name) = (Admin::default(), lane.admin());
         let admin = channel.admins.written(Side::Supplier, name).unwrap_or(&unset);
         let suspended = |what: String| {
-            Rejection::new(Code::Suspended, format!("{what} is suspended: it takes no events"))
-                .hint("nothing is lost: what is sent again after `resume` is taken")
+            Rejection::new(Code::Suspended, format!("{what} is suspended: it accepts no events"))
+                .hint("no event is lost: send the events again after `resume`")
         };
         match (lane.is_suspended(), admin.suspended) {
             (true, _) => Err(suspended(label(lane))),
@@ -172,7 +172,7 @@ impl Machine {
         // The request came over a connection that the client has left. Nobody reads the answer, and
         // the same client now uses the lane.
         if lane.opener().overtakes(opener) {
-            let message = "this opening was overtaken by a later one of the same supplier";
+            let message = "the same supplier has opened the lane again since this request";
             return Err(Rejection::new(Code::LaneFenced, message));
         }
         // An automatic reopen must not take the lane from another client.

@@ -208,9 +208,10 @@ impl Machine {
 }
 
 fn tenure_lost(proposed: Tenure, current: Tenure) -> Rejection {
-    Rejection::new(
-        Code::TenureLost,
-        format!("proposed in tenure {proposed}, but tenure {current} has begun"),
-    )
-    .hint("the request had no effect; send it again to the current leader")
+    let message = format!(
+        "the leader changed at log entry {current}; the request was for the leader since entry \
+         {proposed}"
+    );
+    Rejection::new(Code::TenureLost, message)
+        .hint("the request had no effect; send it again to the current leader")
 }

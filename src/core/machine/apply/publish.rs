@@ -192,7 +192,7 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
             let (name, max) = (channel.name(), channel.admission().max_queue_bytes);
             let message = format!("channel '{name}' takes {max} bytes at most (max_queue_bytes)");
             Rejection::new(Code::EventTooLarge, message)
-                .hint("it would not fit if all consumers had caught up")
+                .hint("the publish would not fit even if all consumers had caught up")
         }
         ExceededLimit::Room => channel_full(channel),
         ExceededLimit::Types => {
@@ -200,8 +200,7 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
             let message =
                 format!("the events of channel '{name}' have {types} types, which is the limit");
             Rejection::new(Code::TooManyTypes, message).hint(
-                "resend when events of some types were consumed; put what differs from event to \
-                 event in the name or the fields, not in domain or type",
+                "resend when events of some types were consumed; put values that vary per event in the name or the fields, not in domain or type",
             )
         }
     }

@@ -152,7 +152,7 @@ impl Machine {
             return Ok(());
         }
         let name = channel.name();
-        let message = format!("channel '{name}' is in use: event_reliability stays as it is");
+        let message = format!("channel '{name}' is in use: event_reliability cannot be changed");
         Err(Rejection::new(Code::NotAllowed, message)
             .hint("create another channel with the reliability you want"))
     }

@@ -95,7 +95,7 @@ impl<N: Net> AdminContext<N> {
             return Err("the event was not read".into());
         }
         let read = self.events_cluster().payloads(vec![slot.key()]).await.pop();
-        let read = read.unwrap_or_else(|| Err("storage has no answer for it".into()));
+        let read = read.unwrap_or_else(|| Err("storage returned no result".into()));
         read.map(|payload| payload.event).map_err(|why| format!("the event cannot be read: {why}"))
     }
 }

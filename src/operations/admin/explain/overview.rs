@@ -41,8 +41,8 @@ impl Case<'_> {
         let parts = [
             (live.in_flight, "in flight"),
             (live.delayed, "delayed"),
-            (live.waiting_for_key, "behind their key"),
-            (live.unstarted, "before their start time"),
+            (live.waiting_for_key, "waiting for an earlier event with the same key"),
+            (live.unstarted, "waiting for their start time"),
             (live.unevaluated.min(live.pending), "not evaluated"),
         ];
         let parts = parts.iter().filter(|(number, _)| *number > 0);

@@ -115,14 +115,14 @@ impl Case<'_> {
             Wait::Resume if self.proxy.suspended => (
                 "suspended",
                 format!(
-                    "a resume, because the proxy is suspended. Run `aqueduct proxy resume {channel} \
+                    "the proxy to be resumed: it is suspended. Run `aqueduct proxy resume {channel} \
                      {proxy}`."
                 ),
             ),
             Wait::Resume => (
                 "suspended",
                 format!(
-                    "a resume, because admin '{0}' is suspended. Run `aqueduct admin resume \
+                    "admin '{0}' to be resumed: it is suspended. Run `aqueduct admin resume \
                      {channel} {0}`.",
                     self.proxy.admin
                 ),
@@ -153,14 +153,14 @@ impl Case<'_> {
                 "in_flight_limit",
                 format!(
                     "settlements, because the limit of {} in flight is reached. Make the consumers \
-                     settle theirs, or raise max_in_flight.",
+                     settle their events, or raise max_in_flight.",
                     count(max.into(), "event")
                 ),
             ),
             Wait::Demand => (
                 "no_demand",
-                "a consumer to ask for more. Those attached are busy or are not pulling; if that \
-                 lasts, check them or add one."
+                "a consumer to ask for more events. The attached consumers are busy or are not \
+                 pulling; if that continues, check them or add one."
                     .into(),
             ),
             Wait::RateLimit(rate) => (

@@ -81,9 +81,10 @@ impl Case<'_> {
                     self.how_to_seek(seq)
                 ),
             ),
-            Selection::Unknown(why) => {
-                ("subscription", format!("by a type pattern or a filter. Which is unknown: {why}."))
-            }
+            Selection::Unknown(why) => (
+                "subscription",
+                format!("by a type pattern or a filter. It is unknown which: {why}."),
+            ),
         };
         self.say(EventState::Filtered, cause, format!("The event was filtered {why}"))
     }
@@ -164,8 +165,7 @@ impl Case<'_> {
                      those that are retained."
                 ),
                 None => {
-                    "The event became a dead letter, which has since been replayed, dropped or \
-                         pushed out. A replayed event has a new sequence."
+                    "The event became a dead letter, which has since been replayed, dropped or pushed out. A replayed event has a new sequence."
                         .into()
                 }
             },

@@ -228,7 +228,7 @@ fn a_filtered_event_names_the_part_that_decided() {
             (|_| (), "filtered/earlier_subscription: `aqueduct proxy seek c p --from seq:7`"),
             (
                 |f| (f.proxy.interest.own, f.channel.slot) = (filter("x = 1"), None),
-                "filtered/subscription: Which is unknown: it is gone.",
+                "filtered/subscription: It is unknown which: it is gone.",
             ),
         ],
     );

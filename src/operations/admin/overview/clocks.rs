@@ -70,7 +70,7 @@ fn warnings(offsets: &[ClockOffset], leader: NodeId) -> Vec<ClockWarning> {
         let (node, apart) = (clock.node, apart(clock.offset_ms.saturating_sub(right)));
         let hint = match node == leader {
             true => {
-                "it leads, so the cluster's time drifts towards it by 6 minutes an hour; set \
+                "it is the leader, so the cluster's time drifts towards it by 6 minutes an hour; set \
                      that clock, or run `aqueduct cluster transfer`"
             }
             false => "set that clock before the node becomes the leader",
@@ -147,7 +147,7 @@ mod tests {
                 &[2 * HOUR, -HOUR, -HOUR],
                 &[
                     &["ahead of the clocks of nodes 2 and 3"],
-                    &["node 1 is 3 hours ahead", "it leads"],
+                    &["node 1 is 3 hours ahead", "it is the leader"],
                 ],
             ),
             (&[0, 9_000], &[&["node 2 is 9 seconds ahead of the cluster's time"]]),

@@ -73,7 +73,7 @@ export function alarms({
   hasLeader = true,
 }) {
   const all = [
-    !hasLeader && alarm("bad", "No leader", "Counts are those that this node last knew.", []),
+    !hasLeader && alarm("bad", "No leader", "The counts may be out of date.", []),
     ...nodes.map(ofNode),
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),

@@ -14,7 +14,7 @@ const EVENTS_PAGE = ["channels", SYSTEM_CHANNEL, "events"];
 /** For each type: its tone, and a sentence in which % stands for the subject. */
 const WORDS = {
   "aqueduct.leader.elected": ["accent", "Node % became the leader"],
-  "aqueduct.leader.overloaded": ["warn", "Node % is overloaded and hands over"],
+  "aqueduct.leader.overloaded": ["warn", "Node % is overloaded and hands over leadership"],
   "aqueduct.node.joined": ["good", "Node % joined"],
   "aqueduct.node.left": ["plain", "Node % left"],
   "aqueduct.node.quarantined": ["bad", "Node % is quarantined"],

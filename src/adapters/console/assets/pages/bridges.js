@@ -15,7 +15,7 @@ import { lagText } from "./cluster-map.js";
 export function addBridge() {
   ask({
     title: "Add a bridge",
-    text: "This cluster dials the other one, and copies events between channels of the same name.",
+    text: "This cluster connects to the other one, and copies events between channels of the same name.",
     fields: [
       nameField(),
       textField("Servers", "servers", {
@@ -46,7 +46,7 @@ export function addBridge() {
 function removeBridge({ name }) {
   ask({
     title: `Remove ${name}?`,
-    text: "Its proxies are deleted, so the events that wait for it never cross. This cannot be undone.",
+    text: "Its proxies are deleted, so their pending events are never transferred. This cannot be undone.",
     verb: "Remove",
     danger: true,
     async run() {

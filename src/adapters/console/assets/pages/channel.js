@@ -70,7 +70,7 @@ export function channelPage(channel, tabName = "proxies", visit) {
           {},
           empty(
             "Not available",
-            "There is no such tab, or it needs the right consume on this channel.",
+            "There is no such tab, or it needs the consume right on this channel.",
           ),
         ),
   ];

@@ -99,7 +99,7 @@ export function clusterMap(members, bridges) {
     return card(
       {},
       empty(
-        "This cluster stands alone",
+        "No other clusters",
         "Add a member to make it a global channel, or a bridge to join one.",
       ),
     );

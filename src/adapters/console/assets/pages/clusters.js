@@ -11,7 +11,7 @@ import { addMember, membersCard } from "./members.js";
 
 export function clustersPage({ query, signal }) {
   const about =
-    "Members dial this cluster as their global channel. Bridges dial other clusters from here.";
+    "Members connect to this cluster as their global channel. Bridges connect it to other clusters.";
   return [
     pageHead(
       { title: "Clusters", about },

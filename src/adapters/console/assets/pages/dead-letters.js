@@ -22,7 +22,7 @@ function summary(done, verb, key) {
     const { message, hint } = done.outcomes.find(({ error }) => error).error;
     throw Object.assign(new Error(`${text} ${count(done.refused)} refused: ${message}`), { hint });
   }
-  return done.unknown > 0 ? `${text} ${count(done.unknown)} had gone already.` : text;
+  return done.unknown > 0 ? `${text} ${count(done.unknown)} no longer existed.` : text;
 }
 
 /** `which` is `{seqs}` or `{all}`, and `what` says it in words. */
@@ -75,7 +75,7 @@ async function letterDetails(channel, seq, close) {
   const origin = `event ${origin_seq}`;
   return [
     part(
-      "Why it is here",
+      "Cause",
       facts([
         ["Reason", visible(letter.reason)],
         [
@@ -98,7 +98,7 @@ async function letterDetails(channel, seq, close) {
           button("Replay", () => replay(...target), { kind: "primary" }),
           button("Drop", () => drop(...target), { kind: "danger" }),
         ),
-      !mayRead && detail("Its event needs the right consume."),
+      !mayRead && detail("You need the consume right to see its event."),
     ),
     mayRead && eventView(letter),
   ];
@@ -141,7 +141,7 @@ export function deadLettersTab(channel, { query, signal }) {
       isChosen: ({ seq }) => seq === panel.seq,
       none: empty(
         "No dead letters",
-        "An event comes here when a consumer gives up on it, or has failed too often.",
+        "An event becomes a dead letter when a consumer gives up on it, or at max_deliveries.",
       ),
       columns: [
         ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],

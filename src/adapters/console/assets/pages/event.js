@@ -62,5 +62,5 @@ export async function eventDetails(channel, seq, signal, listed) {
     eventView,
     (error) => (listed ? eventView(listed) : padded(errorNote({ message: error.message }))),
   );
-  return [view, part("What became of it", explanation(channel, seq, signal))];
+  return [view, part("Outcome by proxy", explanation(channel, seq, signal))];
 }

@@ -20,13 +20,13 @@ const TAIL_EVERY_MS = 250;
 
 function eventTable({ events, older }, { filter, isLive }, panel) {
   const searched = older
-    ? `None passes the filter back to event ${count(older)}. Older ones may.`
+    ? `No event back to ${count(older)} passes the filter. Older events were not searched.`
     : "No retained event passes the filter.";
   const advice = isLive
     ? "New events appear here as they come."
     : filter
       ? searched
-      : "The channel retains none here.";
+      : "The channel retains no events in this range.";
   return table({
     label: "Events",
     rows: events,

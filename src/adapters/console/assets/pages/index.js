@@ -47,6 +47,6 @@ export function findPage([first = "", channel, tab, proxy]) {
 
   const section = sections.find(({ path }) => path === first);
   if (!section) return deadEnd("Not found", "The console has no page at this address");
-  if (!section.allowed()) return deadEnd(section.title, "This page needs the role monitor");
+  if (!section.allowed()) return deadEnd(section.title, "This page needs the monitor role");
   return section.page;
 }

@@ -46,7 +46,7 @@ export function labelsTab(channel, { signal }) {
     return card(
       { title: "Labels", aside },
       rows.length === 0
-        ? empty("No labels", "Labels are notes for people and programs. Events ignore them.")
+        ? empty("No labels", "Labels are notes for people and programs. They do not affect events.")
         : table({
             label: "Labels",
             rows,

@@ -29,7 +29,7 @@ const channelsOf = ({ publish, consume }) => ({
 export function addMember() {
   ask({
     title: "Add a member cluster",
-    text: "It gets a token of its own, with which its bridge dials this cluster.",
+    text: "It gets a token of its own, with which its bridge connects to this cluster.",
     fields: [nameField(), channelFields()],
     verb: "Add",
     async run(values) {
@@ -62,7 +62,7 @@ function editMember(member) {
 function removeMember({ name }) {
   ask({
     title: `Remove ${name}?`,
-    text: "Its token stops working, and no more events cross to it or from it. This cannot be undone.",
+    text: "Its token stops working, and no more events are sent to it or received from it. This cannot be undone.",
     verb: "Remove",
     danger: true,
     async run() {
@@ -95,7 +95,7 @@ function stateCell(member) {
 }
 
 export function membersCard(members, offset) {
-  const channels = (right) => (row) => (row.member ? chips(row[right]) : muted("as its token"));
+  const channels = (right) => (row) => (row.member ? chips(row[right]) : muted("set by its token"));
   return card(
     { title: "Members" },
     pagedTable({

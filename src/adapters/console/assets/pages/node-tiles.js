@@ -29,7 +29,7 @@ function tile(node) {
     h("div", { class: "toolbar" }, h("strong", {}, `Node ${id}`), roleBadge(node)),
     state(node.state.split(":")[0], nodeTone(node)),
     detail(addr),
-    detail(role === "down" ? "takes no part" : `applied ${count(applied)}`),
+    detail(role === "down" ? "not participating" : `applied ${count(applied)}`),
   );
 }
 

@@ -49,7 +49,7 @@ function removeNode({ id }) {
   askByName({
     title: `Remove node ${id}?`,
     text: [
-      "It leaves the cluster for good, and can only join again with an empty data directory.",
+      "It leaves the cluster permanently, and can only join again with an empty data directory.",
       servesPage && " It also serves this page.",
     ],
     label: "Id of the node",
@@ -76,7 +76,7 @@ function nameCell(node) {
 function clockCell({ id }) {
   const ms = cluster.status.clocks?.offsets.find(({ node }) => node === id)?.offset_ms;
   if (ms === undefined) return muted("–");
-  if (Math.abs(ms) < 1000) return muted("in step");
+  if (Math.abs(ms) < 1000) return muted("in sync");
   // An offset of two hours is measured as a little more or less, and `duration` rounds down.
   return `${duration(Math.abs(ms) * 1.01)} ${ms > 0 ? "ahead" : "behind"}`;
 }

@@ -89,7 +89,7 @@ export function toggleSuspension({ channel, name, suspended }) {
 export function seekProxy({ channel, name }) {
   ask({
     title: `Move ${name}?`,
-    text: "Every retained event from the position on becomes pending, in a new ledger. Pending events before it are skipped for good.",
+    text: "Every retained event from the position on becomes pending, in a new ledger. Pending events before it are skipped permanently.",
     fields: textField("Position", "from", {
       required: true,
       help: "all, new, a sequence, or a time such as time:-1h.",

@@ -25,7 +25,7 @@ function parseAttributes(text) {
     const match = line.match(/^\s*([a-z0-9]+)\s*[=:](.*)$/);
     if (!match)
       throw new Error(
-        `cannot read \`${line}\`: write name=value, with a name of small letters and digits`,
+        `cannot read \`${line}\`: write name=value, with a name of lowercase letters and digits`,
       );
     return [match[1], match[2].trim()];
   };
@@ -87,7 +87,7 @@ export function publish(channel) {
       const event = may("consume", channel)
         ? link(label, ["channels", channel, "events"], { seq })
         : label;
-      return [duplicate ? "The channel had it already, as " : "Published as ", event, "."];
+      return [duplicate ? "Duplicate of " : "Published as ", event, "."];
     },
   });
 }

@@ -40,7 +40,7 @@ function edit(route, row) {
     title: `Set ${row.property}`,
     text: [
       prose(sentence(row.meaning)),
-      " A lower limit also applies to the events that are there.",
+      " A lower limit also applies to existing events.",
     ],
     fields: valueField(row),
     verb: "Save",

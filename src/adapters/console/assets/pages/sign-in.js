@@ -16,8 +16,8 @@ const UNKNOWN_TOKEN = {
 const EXPIRED = { message: "your token is no longer valid", hint: "sign in with a new one" };
 
 function waitNote(reason) {
-  const text = [prose(sentence(reason)), " This page goes on by itself."];
-  const title = h("strong", {}, "This node does not serve yet.");
+  const text = [prose(sentence(reason)), " This page retries automatically."];
+  const title = h("strong", {}, "This node is not ready yet.");
   return h("div", { role: "alert" }, note("warn", title, " ", text));
 }
 

@@ -12,7 +12,7 @@ import { searchable } from "../ui/searchable.js";
 const ROLES = [
   ["", "None"],
   ["monitor", "Monitor: sees all state"],
-  ["operator", "Operator: does everything"],
+  ["operator", "Operator: has all rights"],
 ];
 const OVERLAPS = [
   ["3600000", "For an hour"],

@@ -29,13 +29,13 @@ function frame(tone, title, text, links) {
 export function banner() {
   if (!cluster.reachable) {
     const links = otherNodes();
-    const advice = links.length > 0 ? "The other nodes may still serve." : "Try another node.";
-    const text = `The page shows what it last knew, and goes on when the node is back. ${advice}`;
+    const advice = links.length > 0 ? "The other nodes may still be available." : "Try another node.";
+    const text = `The page shows the last known state, and updates when the node is back. ${advice}`;
     if (!cluster.problem?.isUnavailable) {
       return frame("bad", "This node does not answer.", text, links);
     }
     const reason = sentence(cluster.reason || cluster.problem.message);
-    return frame("bad", "This node does not serve.", `${reason} ${text}`, links);
+    return frame("bad", "This node is out of service.", `${reason} ${text}`, links);
   }
   if (!cluster.hasLeader) {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
