@@ -31,7 +31,7 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let leader = status.leader.map_or("none".into(), |id| format!("node {id}"));
     let freshness = match answer.linearizable {
         true => "up to date".into(),
-        false => format!("out of date by {} ms or more", answer.stale_ms),
+        false => format!("may be out of date; heard from a leader within {} ms", answer.stale_ms),
     };
     let head = format!(
         "cluster {}   leader {leader}   term {}   (answered by node {}, {freshness})",
