@@ -92,7 +92,7 @@ export class Leases {
 
   #renewUnlessRenewing(): void {
     this.#checkedAt = now();
-    if (this.#held.size > 0) this.#renewal ??= this.#renew(this.leaseMs).finally(() => (this.#renewal = undefined));
+    if (this.#held.size > 0) this.#renewal ??= this.#renew(this.leaseMs, this.pin).finally(() => (this.#renewal = undefined));
   }
 
   /**
@@ -103,14 +103,15 @@ export class Leases {
     const running = this.#held.size - this.#settling.size;
     if (running <= 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
     this.#checkedAt = now();
+    // It is not pinned, because the pin may have no idle connection.
     void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX));
   }
 
-  async #renew(leaseMs: number): Promise<void> {
+  async #renew(leaseMs: number, pin?: Pin): Promise<void> {
     const tokens = [...this.#held.keys()];
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
-      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin: this.pin };
+      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin };
       try {
         const { results } = await call<Settled>(this.nodes, request, { signal: this.#closed.signal });
         for (const { token, error } of results) {

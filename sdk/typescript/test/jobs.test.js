@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate, setTimeout } from "node:timers/promises";
+import { setTimeout } from "node:timers/promises";
 import { Client, GiveUp, Retry } from "aqueduct-client";
 import { access, api, block, events, gate, order, runProgram, setUp, until, WITH_CLIENT } from "./cluster.js";
 import { forward, serve } from "./servers.js";
@@ -44,20 +44,24 @@ test("settlements share a request only if their action, delay and reason agree",
   assert.deepEqual(summary.sort(), ["2 60000", "2 70000", "2 a", "2 ack", "2 b"]);
 });
 
+const lastJob = gate();
+
 for (const [when, handle] of Object.entries({
   "at once": () => block(450),
-  "before they wait": async () => setImmediate(block(450)),
+  "before they wait": ({ seq }) => {
+    if (seq <= 3) block(1100);
+    return seq === 8 ? lastJob.open() : lastJob.opened;
+  },
   "after a timer": () => setTimeout(100).then(() => block(450)),
 })) {
   test(`short jobs keep their leases although they block the event loop ${when}`, async () => {
     const { client, channel, logged } = await setUp();
+    // An event whose lease ends becomes a dead letter. The first renewal of an exclusive worker needs a new connection.
+    await client.ensureProxy(channel, "q", { qos: { ack_wait: "2s", max_deliveries: 1, exclusive_consumer: true } });
     await client.publishBatch(channel, events(Array(8).keys()));
-    const deliveries = [];
-    const report = () => api("GET", `${channel}/proxies/p`);
-    // An event whose lease ends becomes a dead letter.
-    await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
-    await client.work(channel, "p", (job) => deliveries.push(job.delivery) && handle(), { concurrency: 8, untilEmpty: true });
-    assert.deepEqual([deliveries, (await report()).dead_lettered, logged], [Array(8).fill(1), 0, []]);
+    await client.work(channel, "q", handle, { concurrency: 8, untilEmpty: true });
+    const { acked, dead_lettered } = await api("GET", `${channel}/proxies/q`);
+    assert.deepEqual([acked, dead_lettered, logged], [8, 0, []]);
   });
 }
 
