@@ -120,7 +120,9 @@ def test_update_changes_the_settings_that_are_given(
             client.ensure_proxy(channel, "p", **settings)
         client.ensure_proxy(channel, "p", **settings, update=True)
         client.ensure_proxy(channel, "p", **settings)
-    assert cluster.api("GET", f"{channel}/proxies/p")["ack_wait_ms"] == 2000
+    client.ensure_proxy(channel, "p", types=[], filter="", update=True)
+    report = cluster.api("GET", f"{channel}/proxies/p")
+    assert (report["ack_wait_ms"], report["types"], report["filter"]) == (2000, [], None)
     client.ensure_channel(channel, qos={"history_age": "1h"}, update=True)
     client.ensure_channel(channel, qos={"history_age": "1h"})
 

@@ -57,14 +57,13 @@ pub fn typescript() -> Option<&'static Path> {
         let script = r#"
             export npm_config_offline=true npm_config_audit=false npm_config_update_notifier=false
             mkdir build installed
-            cp -r "$ROOT"/sdk/typescript/{src,test,*.json,*.js,README.md} build
+            cp -r "$ROOT"/sdk/typescript/{src,test,*.json,*.js,README.md,LICENSE-*} build
             ln -s "$MODULES" build/node_modules
             (cd build && npm pack --pack-destination ..)
-            cp -r "$MODULES/undici" package && tar cf undici.tar package
             cd installed
             echo '{"type": "module"}' >package.json
-            npm install --ignore-scripts ../undici.tar ../aqueduct-client-*.tgz
-            test -e node_modules/aqueduct-client/dist/index.d.ts"#;
+            npm install --ignore-scripts ../aqueduct-client-*.tgz
+            test -e node_modules/aqueduct-client/dist/cjs/index.d.ts"#;
         shell(&dir, &[("MODULES", &modules)], script);
         dir.join("installed")
     }))

@@ -36,20 +36,27 @@ async def ensure_proxy(
     session: Session, path: str, settings: Mapping[str, Any], update: bool
 ) -> None:
     """Creates a proxy unless it exists. `settings` has `qos`, `from`, `types` and `filter`."""
-    settings = {**settings, "qos": _present(settings["qos"]), "types": type_list(settings["types"])}
+    qos = _present(settings["qos"])
+    types = type_list(settings["types"])
+    filter = settings["filter"]
+    differs = False
     try:
-        await _call(session, "PUT", path, "created", settings)
+        wanted = {"qos": qos, "types": types, "filter": (filter or None) if update else filter}
+        await _call(session, "PUT", path, "created", {**settings, **wanted})
     except AqueductError as error:
         if not (update and error.code == "proxy_exists"):
             raise
-        if settings["qos"]:
-            await _call(session, "PATCH", f"{path}/qos", "cut", settings["qos"])
-        if settings["types"]:
-            former = (await session.call(describe(path)))["types"]
-            change = {"remove": former, "add": settings["types"]}
-            await _call(session, "PATCH", f"{path}/types", "cut", change)
-        if settings["filter"]:
-            await _call(session, "PUT", f"{path}/filter", "cut", {"filter": settings["filter"]})
+        differs = True
+    if differs and qos:
+        await _call(session, "PATCH", f"{path}/qos", "cut", qos)
+    # For a node, no types and no filter match any proxy.
+    if update and settings["types"] is not None and (differs or not types):
+        former = (await session.call(describe(path)))["types"]
+        await _call(session, "PATCH", f"{path}/types", "cut", {"remove": former, "add": types})
+    if differs and filter:
+        await _call(session, "PUT", f"{path}/filter", "cut", {"filter": filter})
+    elif update and filter == "":
+        await _call(session, "DELETE", f"{path}/filter", "cut", {})
 
 
 def describe(path: str) -> Request:

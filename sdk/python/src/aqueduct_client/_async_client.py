@@ -74,7 +74,7 @@ class AsyncClient:
         *,
         qos: Qos | None = None,
         start: str | int | None = "new",
-        types: str | Sequence[str] | None = (),
+        types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
     ) -> None:
@@ -147,7 +147,7 @@ class AsyncClient:
         channel: str,
         *,
         start: str | int | None = "new",
-        types: str | Sequence[str] | None = (),
+        types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> AsyncGenerator[Event | Gap, None]:
         """Reads a channel without consuming it, from `start`: "new", "all" or a sequence.

@@ -67,7 +67,7 @@ class Client:
         *,
         qos: Qos | None = None,
         start: str | int | None = "new",
-        types: str | Sequence[str] | None = (),
+        types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
     ) -> None:
@@ -117,7 +117,7 @@ class Client:
         channel: str,
         *,
         start: str | int | None = "new",
-        types: str | Sequence[str] | None = (),
+        types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> Generator[Event | Gap, None, None]:
         """Reads a channel without consuming it: see `AsyncClient.stream`."""
