@@ -46,6 +46,11 @@ pub mod machine {
     pub use crate::core::machine::{
         Batch, Bridge, Channel, Command, Machine, Proxy, Reply, Target,
     };
+
+    /// Whether some chunk has dropped the slots that nobody waits for.
+    pub fn has_thin_chunks(machine: &Machine) -> bool {
+        machine.channels().any(Channel::has_thin_chunks)
+    }
 }
 
 pub mod planted {
@@ -68,6 +73,10 @@ pub mod storage {
 
 pub mod tls {
     pub use crate::support::tls::{NodeTls, Port, TlsFiles, TlsMode, init_certificates};
+}
+
+pub mod version {
+    pub use crate::support::version::set_commit;
 }
 
 pub mod webhook {

@@ -107,7 +107,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(duplicates_justified::DuplicatesJustified::new(rules)),
         Box::new(lease_kept::LeaseKept::new(rules)),
         Box::new(order_at_dequeue::OrderAtDequeue::default()),
-        Box::new(within_its_time::WithinItsTime::default()),
+        Box::new(within_its_time::WithinItsTime::new(rules)),
         Box::new(suspended_silent::SuspendedSilent::default()),
         Box::new(judged_rightly::JudgedRightly::new(rules)),
         Box::new(filter_exact::FilterExact::default()),

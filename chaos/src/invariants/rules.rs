@@ -12,6 +12,8 @@ pub struct Rules {
     /// What slow disks and long links add to a commit. A proxy with a shorter `timeout` can deliver
     /// nothing.
     pub commit_delay: Duration,
+    /// The `start_delay` of the load's channel.
+    pub start_delay: Duration,
     /// Each fault is wholly undone at its end, so `stuck_after` applies between faults too.
     pub heals_between_faults: bool,
     /// The longest delay between sending a delivery and its client recording it. Unread deliveries
@@ -63,6 +65,7 @@ impl Default for Rules {
         Rules {
             stuck_after: Duration::from_secs(3),
             commit_delay: Duration::ZERO,
+            start_delay: Duration::ZERO,
             heals_between_faults: false,
             delivery_lag: Duration::from_secs(15),
             observe_lag: Duration::from_secs(2),

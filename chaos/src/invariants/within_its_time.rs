@@ -16,9 +16,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Invariant;
 use super::definitions::{Definitions, Moment};
 use super::publishes::{Publish, Publishes};
+use super::rules::micros;
+use super::{Invariant, Rules};
 use crate::history::{Record, What};
 use crate::table::entry;
 
@@ -28,6 +29,7 @@ const TENURES: usize = 4;
 
 #[derive(Default)]
 pub(super) struct WithinItsTime {
+    start_delay: u64,
     definitions: Definitions,
     publishes: Publishes,
     /// By tenure: when an event with a start time was delivered, and the latest start time so far.
@@ -47,6 +49,10 @@ struct Client {
 }
 
 impl WithinItsTime {
+    pub fn new(rules: &Rules) -> WithinItsTime {
+        WithinItsTime { start_delay: micros(rules.start_delay), ..WithinItsTime::default() }
+    }
+
     fn delivered(&mut self, record: &Record) -> Result<(), String> {
         let What::Delivered { consumer, seq, event, delivery, marked, tenure, accepted_us, .. } =
             &record.what
@@ -59,7 +65,8 @@ impl WithinItsTime {
         if *delivery == 1 && !marked {
             self.check_starts(*tenure, publish.at, *accepted_us)?;
         }
-        self.note_start(*tenure, record.at, publish.asks.start_us());
+        let delayed = if self.start_delay > 0 { accepted_us + self.start_delay } else { 0 };
+        self.note_start(*tenure, record.at, publish.asks.start_us().max(delayed));
         let client = entry(entry(&mut self.consumers, consumer), &record.by);
         client.sent_after = client.sent_after.max(publish.at);
         if *tenure > client.tenure {
@@ -126,7 +133,8 @@ impl Invariant for WithinItsTime {
     }
 
     fn judges(&self, what: &What) -> bool {
-        matches!(what, What::Publish { asks, .. } if asks.ends() || asks.start_ms > 0)
+        let is_delayed = self.start_delay > 0;
+        matches!(what, What::Publish { asks, .. } if is_delayed || asks.ends() || asks.start_ms > 0)
     }
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
@@ -182,6 +190,15 @@ mod tests {
             .asking(1, EventQos { start_ms: 900, ..EventQos::default() });
         let early = listener.delivered_in(7, 1, 1, 100).publish(2).delivered_in(7, 2, 2, 200);
         catches(one(), early, "before its start");
+    }
+
+    #[test]
+    fn the_start_delay_of_the_channel_is_a_start_time() {
+        let rules =
+            Rules { start_delay: std::time::Duration::from_millis(400), ..Rules::default() };
+        let story = starts_at(0).delivered_in(7, 1, 1, 100).publish(2);
+        holds(WithinItsTime::new(&rules), story.clone().delivered_in(7, 2, 2, 500));
+        catches(WithinItsTime::new(&rules), story.delivered_in(7, 2, 2, 499), "before its start");
     }
 
     fn ends(asks: EventQos, qos: &[(&str, &str)]) -> HistoryBuilder {

@@ -41,6 +41,12 @@ pub fn add_filters(mut plan: Plan) -> Plan {
         }
     }
     plan.steps.sort_by_key(|timed| timed.at_ms);
+    // The leader joins the settlements of proxies whose filters exclude the same events.
+    if let [first, second, ..] = &mut load.consumers[..]
+        && rng.u8(..4) == 0
+    {
+        second.filter.clone_from(&first.filter);
+    }
     plan
 }
 

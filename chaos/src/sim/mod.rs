@@ -32,6 +32,7 @@ mod placement;
 pub mod plan;
 mod plan_file;
 mod probe;
+mod properties;
 mod recorder;
 mod run;
 mod shrink;

@@ -3,11 +3,12 @@
 
 use aqueduct::types::{Outcome, PayloadKey, ProxyId, SeqRanges};
 use aqueduct::unstable::consensus::Replica;
-use aqueduct::unstable::machine::{Batch, Command, Machine};
+use aqueduct::unstable::machine::{Batch, Command, Machine, has_thin_chunks};
 use bytes::Bytes;
 
 use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
+use super::properties::diverted_letters;
 use crate::history::{DropReason, Ending, NodeView, What, body};
 
 /// Bytes of log looked at in one go.
@@ -62,6 +63,9 @@ impl Cluster {
         let (index, hash) = replica.read(|machine| (machine.applied(), machine.hash()));
         if self.set_seen(slot, last, index) != Some(index) {
             self.record(&by, What::StateHash { node, index, hash, ledger_ok: true });
+            if replica.read(has_thin_chunks) {
+                self.note("thin_chunks", "");
+            }
         }
     }
 
@@ -70,6 +74,9 @@ impl Cluster {
         // Entries of consensus itself are no batches.
         let Ok(batch) = Batch::decode(entry) else { return };
         let (tenure, stamp_us) = (batch.tenure.0, batch.stamp.0);
+        if batch.commands.iter().any(|command| matches!(command, Command::SettleUnwanted(_))) {
+            self.note("settlements_joined", "");
+        }
         for (proxy, cause, seqs) in batch.commands.iter().flat_map(drops) {
             let name = |machine: &Machine| Some(machine.proxy(proxy)?.name().to_string());
             let Some(consumer) = replica.read(name) else { continue };
@@ -108,8 +115,12 @@ impl Cluster {
         let Some(replica) = self.replica(slot) else { return };
         let node = self.id(slot);
         let (index, hash, kept, ledger) = replica.read(|machine| {
-            (machine.applied(), machine.recompute_hash(), machine.hash(), machine.check_ledger())
+            let ledger = machine.check_ledger().and_then(|()| diverted_letters(machine));
+            (machine.applied(), machine.recompute_hash(), machine.hash(), ledger)
         });
+        if ledger.as_ref().is_ok_and(|diverted| *diverted > 0) {
+            self.note("letters_diverted", "");
+        }
         if let Err(reason) = &ledger {
             self.note("broken_ledgers", &format!("node {node} at {index}: {reason}"));
         }

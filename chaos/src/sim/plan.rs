@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::filters::add_filters;
 use super::link_profile::LinkProfile;
 use super::placement::{Placement, place};
+use super::properties::{Properties, add_properties};
 use crate::history::Definition;
 use crate::workloads::{
     Behaviour, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span,
@@ -30,6 +31,8 @@ pub struct Plan {
     pub cluster: Founding,
     pub weather: LinkProfile,
     pub load: Load,
+    #[serde(default)]
+    pub properties: Properties,
     pub steps: Vec<Timed>,
 }
 
@@ -248,13 +251,14 @@ pub fn draw(seed: u64) -> Plan {
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
     };
-    place(add_filters(Plan {
+    place(add_properties(add_filters(Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
         load: with_jobs(exclusive(qualified(load(rng), seed), seed), seed),
+        properties: Properties::default(),
         steps: steps(rng),
-    }))
+    })))
 }
 
 /// A cluster of so many nodes.

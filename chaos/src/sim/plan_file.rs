@@ -51,6 +51,8 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("clients", 1.0, 16.0),
     ("ack_wait_ms", 100.0, 3_000.0),
     ("max_in_flight", 1.0, 4_096.0),
+    ("history_events", 0.0, 1e6),
+    ("start_delay_ms", 0.0, 1_000.0),
     ("credit", 1.0, 4_096.0),
     ("behaviour.nack", 0.0, 1.0),
     ("behaviour.hold", 0.0, 1.0),

@@ -154,7 +154,9 @@ impl Simulation for Plan {
     fn rules(&self) -> Rules {
         let stuck_after = rules().stuck_after + self.cluster.placement.commits(DELIVERY_COMMITS);
         // An entry that arrives during a sync waits for two.
-        Rules { stuck_after, commit_delay: self.cluster.placement.commits(2), ..rules() }
+        let commit_delay = self.cluster.placement.commits(2);
+        let start_delay = Duration::from_millis(self.properties.start_delay_ms.into());
+        Rules { stuck_after, commit_delay, start_delay, ..rules() }
     }
 
     async fn play(&self, scribe: SimRecorder) -> Ended {
@@ -229,7 +231,10 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
         token: String::new(),
         recorder: Arc::new(scribe.clone()),
     };
-    plan.load.clone().start(load, plan.seed).await
+    plan.properties.set_on_channel(cluster).await?;
+    let running = plan.load.clone().start(load, plan.seed).await?;
+    plan.properties.set_on_consumers(cluster).await?;
+    Ok(running)
 }
 
 async fn look(cluster: Cluster) {

@@ -146,6 +146,37 @@ fn an_event_that_its_consumer_does_not_claim_goes_again_at_once() {
     assert_eq!(rig.run().0, [(2, 1, 2)]);
 }
 
+/// With one attempt, every failure that is counted makes a dead letter.
+#[test]
+fn under_max_deliveries_only_a_lease_that_ends_without_a_claim_is_a_failed_attempt() {
+    let once = || Qos::from([(Property::MaxDeliveries, 1)]);
+    let letters = |rig: &Rig, proxy| {
+        let counts =
+            |machine: &crate::core::machine::Machine| *machine.proxy(proxy).unwrap().counts();
+        rig.cluster.read(counts).get(crate::types::Outcome::DeadLettered)
+    };
+
+    let (mut rig, proxy, lease) = crashed_after(RECORDED_MS, once());
+    rig.run();
+    rig.claim(1, proxy, lease, &[1]);
+    assert_eq!(rig.after(2 * limits::CLAIM_WAIT_MS), []);
+    assert_eq!(letters(&rig, proxy), 0, "the claimed lease goes on");
+    rig.settle(nack(proxy));
+    assert_eq!(rig.run().0, []);
+    assert_eq!(letters(&rig, proxy), 1, "its failure counts");
+
+    let (mut rig, proxy, lease) = crashed_after(RECORDED_MS, once());
+    rig.run();
+    rig.claim(1, proxy, lease, &[]);
+    assert_eq!(rig.run().0, [(2, 1, 2)], "the delivery never arrived");
+    assert_eq!(letters(&rig, proxy), 0);
+
+    let (mut rig, proxy, _) = crashed_after(RECORDED_MS, once());
+    rig.run();
+    assert_eq!(rig.after(limits::CLAIM_WAIT_MS), []);
+    assert_eq!(letters(&rig, proxy), 1, "the consumer is gone");
+}
+
 #[test]
 fn a_lease_without_a_record_stays_with_a_consumer_that_claims_it_first() {
     let (mut rig, proxy, lease) = crashed_after(0, Qos::default());

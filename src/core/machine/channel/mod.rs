@@ -346,6 +346,10 @@ impl Channel {
         self.dedup.insert(self.id, key, seq, (self.dedup_retention(), now));
     }
 
+    pub(crate) fn has_thin_chunks(&self) -> bool {
+        self.slots.thin_chunks().next().is_some()
+    }
+
     /// The effective value of the QoS property `dedup_ids`.
     pub(crate) fn dedup_ids(&self) -> u64 {
         QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
