@@ -8,5 +8,17 @@ mod heap;
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     heap::tune();
+    aqueduct::unstable::version::set_commit(commit());
     aqueduct::cli::run(std::env::args_os())
+}
+
+/// The commit that the builder names, or that of the cargo package or the checkout. Only this file is
+/// compiled again when it changes.
+fn commit() -> &'static str {
+    #[cfg(checkout)]
+    let found =
+        git_version::git_version!(args = ["--always", "--abbrev=12", "--exclude=*"], fallback = "");
+    #[cfg(not(checkout))]
+    let found = env!("AQUEDUCT_PACKAGED_COMMIT");
+    option_env!("AQUEDUCT_COMMIT").filter(|named| !named.is_empty()).unwrap_or(found)
 }

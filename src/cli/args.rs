@@ -59,7 +59,7 @@ use crate::types::{Name, QosSetting};
 #[derive(Debug, Parser)]
 #[command(
     name = "aqueduct",
-    version = crate::support::version::LONG,
+    version = crate::support::version::long(),
     after_help = "Exit codes: 0 success, 1 a check or the command failed, 2 outcome unknown, \
                   3 refused by the cluster, 4 no node or no leader reachable, 64 usage error."
 )]
@@ -102,7 +102,7 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// List and show a channel's retained events without consuming them
     #[command(subcommand)]
     Events(Events),
-    /// Say what became of an event for each proxy, or why a proxy is idle or behind
+    /// Show the outcome of an event for each proxy, or why a proxy is idle or behind
     #[command(after_help = "Examples:
   aqueduct explain orders 4211
   aqueduct explain orders --proxy billing
@@ -335,6 +335,7 @@ pub struct Cluster {
 #[derive(Debug, Subcommand)]
 pub enum ClusterAction {
     /// List the members (the default)
+    #[command(visible_alias = "list")]
     Ls,
     /// Print how to create a cluster; changes nothing
     Init,
@@ -369,6 +370,7 @@ pub enum Channel {
     /// Create a channel
     Create(ChannelCreate),
     /// List channels
+    #[command(visible_alias = "list")]
     Ls,
     /// Show one channel and its consumers
     Show {
@@ -381,6 +383,7 @@ pub enum Channel {
         name: Name,
     },
     /// Remove a channel with its events and consumers
+    #[command(visible_alias = "delete")]
     Rm {
         /// Name of the channel.
         name: Name,
@@ -428,4 +431,32 @@ pub struct ChannelCreate {
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::Cli;
+
+    /// Checks `command` and every command below it, and returns the number of aliases checked.
+    fn check_aliases(command: &clap::Command, path: &str) -> usize {
+        let mut checked = 0;
+        for (name, alias) in [("ls", "list"), ("rm", "delete")] {
+            if command.find_subcommand(name).is_some() {
+                let found = command.find_subcommand(alias).map(clap::Command::get_name);
+                assert_eq!(found, Some(name), "{path} {alias}");
+                checked += 1;
+            }
+        }
+        for inner in command.get_subcommands() {
+            checked += check_aliases(inner, &format!("{path} {}", inner.get_name()));
+        }
+        checked
+    }
+
+    #[test]
+    fn list_and_delete_are_aliases_of_every_ls_and_rm() {
+        assert!(check_aliases(&Cli::command(), "aqueduct") > 0);
+    }
 }

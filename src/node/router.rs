@@ -391,7 +391,7 @@ pub fn unavailable_router(
         store_bytes: 0,
         rss_bytes: super::process::usage().rss_bytes,
         free_bytes: 0,
-        release: version::RELEASE.into(),
+        release: version::release().into(),
         protocol,
         snapshots: SnapshotReport::default(),
     };

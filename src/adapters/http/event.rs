@@ -67,7 +67,9 @@ impl CloudEvent {
             // JSON is never longer than the body, and text has gained its quotes.
             Some(data) if data.len() <= event.body().len() => DataFormat::Json,
             Some(data) if data.starts_with('"') => DataFormat::Text,
-            _ => DataFormat::None,
+            // A `null` without a body.
+            Some(_) => return None,
+            None => DataFormat::None,
         };
         self.0 = serde_json::value::to_raw_value(&members).ok()?;
         Some(format)

@@ -94,9 +94,9 @@ struct PulledEvent {
 /// How an answer has the bodies of its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bodies {
-    AsData,
-    AsBytes,
-    AsBoth,
+    Data,
+    Bytes,
+    Both,
 }
 
 /// Pull events from a proxy
@@ -135,9 +135,9 @@ async fn pull(
     let until = Instant::now() + Duration::from_millis(wait_ms);
     let worker = request.consumer;
     let bodies = match request.body_base64 {
-        Some(true) if preference(&headers, "body-once").is_some() => Bodies::AsBytes,
-        Some(true) => Bodies::AsBoth,
-        _ => Bodies::AsData,
+        Some(true) if preference(&headers, "body-once").is_some() => Bodies::Bytes,
+        Some(true) => Bodies::Both,
+        _ => Bodies::Data,
     };
     let (leased, known) =
         Poll { caller: &caller, channel, proxy, worker, max, terms, until }.run().await?;
@@ -168,7 +168,7 @@ where
 fn pulled((token, delivery): (String, Delivery), source: &str, bodies: Bodies) -> PulledEvent {
     let mut event = CloudEvent::new(&delivery.event, delivery.seq, source);
     let data_format =
-        if bodies == Bodies::AsBytes { event.remove_data(&delivery.event) } else { None };
+        if bodies == Bodies::Bytes { event.remove_data(&delivery.event) } else { None };
     PulledEvent {
         token,
         seq: delivery.seq,
@@ -176,7 +176,7 @@ fn pulled((token, delivery): (String, Delivery), source: &str, bodies: Bodies) -
         maybe_redelivered: delivery.maybe_redelivered,
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
         event,
-        body_base64: (bodies != Bodies::AsData).then(|| body_base64(&delivery.event)),
+        body_base64: (bodies != Bodies::Data).then(|| body_base64(&delivery.event)),
         data_format,
         dead_letter: delivery.dead_letter.map(|letter| *letter),
     }

@@ -470,8 +470,8 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| View::places(machine, channel))
     }
 
-    fn supplier_limit(&self, open: &OpenLane) -> Option<SupplierLimitView> {
-        self.cluster.read(|machine| View::supplier_limit(machine, open))
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView> {
+        self.cluster.read(|machine| View::seating(machine, open))
     }
 
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {

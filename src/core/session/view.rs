@@ -66,14 +66,11 @@ pub trait View {
     fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView>;
 
     /// The admin and limits that apply to opening this lane; `None` if the channel does not exist.
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView>;
+
+    /// The same as [`View::seating`], which is the one to implement.
     fn supplier_limit(&self, open: &OpenLane) -> Option<SupplierLimitView> {
         self.seating(open)
-    }
-
-    /// The name of [`View::supplier_limit`] in release 11c9717. An implementation has one of the two.
-    #[doc(hidden)]
-    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView> {
-        self.supplier_limit(open)
     }
 
     /// The QoS for polling a lane. Fails if the lane should not be polled now, or does not exist.
@@ -118,7 +115,7 @@ pub(super) fn check_version(version: u16, since: u16, feature: &str) -> Result<(
     }
     let message = format!("{feature} needs protocol version {since}, and {version} is in use");
     Err(Rejection::new(Code::VersionMismatch, message)
-        .hint("upgrade the client and all nodes, and lift protocol_version_max"))
+        .hint("upgrade the client and all nodes, and remove protocol_version_max"))
 }
 
 /// The filter that a lane's events must pass.
@@ -245,7 +242,7 @@ impl View for Machine {
         (max > 0).then(|| ConsumerLimitView { max, proxies: channel.proxies().count() as u64 })
     }
 
-    fn supplier_limit(&self, open: &OpenLane) -> Option<SupplierLimitView> {
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView> {
         let channel = self.channel_by_name(&open.channel)?;
         let lane = match &open.target {
             LaneTarget::Fresh => None,

@@ -1,6 +1,5 @@
-//! Executes one request, by the `run` of its row in the table of operations.
+//! One request in execution, and the steps that its handlers share.
 
-use futures::future::BoxFuture;
 use tarpc::context::Context;
 
 use super::context::AdminContext;
@@ -26,36 +25,14 @@ pub(super) struct Call<'a, N> {
     pub handler: &'a dyn RequestHandler,
 }
 
-macro_rules! execute {
-    (|$admin:ident, $call:ident| $(
-        $(#[$doc:meta])*
-        $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
-            -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr, run: $run:expr }
-    )*) => {
-        impl<N: Net> Call<'_, N> {
-            pub fn execute(&self, request: Request) -> BoxFuture<'_, Response> {
-                let ($admin, $call) = (self.admin, self);
-                match request {
-                    $(Request::$variant { $($arg $(: $alias)?),* } => {
-                        Box::pin(async move { Response::$variant($run) })
-                    })*
-                }
-            }
-        }
-    };
-}
-
-aqueduct_client::admin_operations!(execute);
-
 impl<N: Net> Call<'_, N> {
     /// Confirms leadership with a majority, then runs `read`, which makes it linearizable.
-    async fn read<T>(&self, read: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
+    pub async fn read<T>(&self, read: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
         self.read_unless(false, read).await
     }
 
     /// Like [`Self::read`], but a `stale` answer is not confirmed.
-    async fn read_unless<T>(
+    pub async fn read_unless<T>(
         &self,
         stale: bool,
         read: impl Future<Output = Result<T, Rejection>>,
@@ -65,18 +42,18 @@ impl<N: Net> Call<'_, N> {
     }
 
     /// Wraps the result of a change that this node has just committed, and is thus linearizable.
-    fn changed<T>(&self, result: Result<T, Rejection>) -> Answered<T> {
+    pub fn changed<T>(&self, result: Result<T, Rejection>) -> Answered<T> {
         let value = result?;
         Ok(self.admin.answer(Some(self.admin.replica().status().applied), value))
     }
 
-    fn whoami(&self) -> CallerReport {
+    pub fn whoami(&self) -> CallerReport {
         let principal = self.principal;
         CallerReport::new(principal.name().to_string(), principal.kind().into(), principal.rights())
     }
 
     /// Has the leader remove this node, then lets the node stop.
-    async fn leave(&self) -> Answered<Members> {
+    pub async fn leave(&self) -> Answered<Members> {
         let request = Request::Remove { node: self.admin.me() };
         let Response::Remove(removed) = self.handler.handle(self.context, request).await? else {
             return Err(mismatched_response());
@@ -84,7 +61,7 @@ impl<N: Net> Call<'_, N> {
         removed.inspect(|_| self.admin.has_left())
     }
 
-    async fn begin_backup(&self) -> Answered<BackupBegun> {
+    pub async fn begin_backup(&self) -> Answered<BackupBegun> {
         // Any linearizable read returns an index that covers everything acknowledged so far.
         let Response::Cluster(read) =
             self.handler.handle(self.context, Request::Cluster {}).await?

@@ -29,6 +29,7 @@ mod connections;
 mod context;
 mod dead_letters;
 mod dedup;
+mod dispatch;
 mod events;
 mod explain;
 mod filters;

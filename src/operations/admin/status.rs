@@ -43,7 +43,7 @@ impl<N: Net> AdminContext<N> {
             store_bytes: status.store_bytes,
             rss_bytes: self.local().rss_bytes(),
             free_bytes: status.room.free,
-            release: version::RELEASE.into(),
+            release: version::release().into(),
             protocol: self.replica().protocol_version(),
             snapshots: report::snapshots(status.snapshots),
         }

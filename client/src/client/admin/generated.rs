@@ -7,11 +7,11 @@ use crate::types::{BridgeSpec, Name, NodeId, Seq, Side, Start};
 use crate::wire::admin::*;
 
 macro_rules! methods {
-    (|$admin:ident, $call:ident| $(
+    ($(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr, run: $run:expr }
+        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr }
     )*) => {
         impl<N: Net> AdminClient<N> {
             $(method! { $client $(#[$doc])* fn $name -> $value = $variant {

@@ -1,5 +1,5 @@
-//! The table of admin operations. The protocol, the client's methods, and the server's rights and
-//! dispatch are all expanded from it.
+//! The table of admin operations. The protocol, the client's methods, and the server's rights
+//! are expanded from it. The server calls their handlers in its `operations/admin/dispatch.rs`.
 //!
 //! | part of a row | meaning | its names are those of |
 //! |---|---|---|
@@ -9,545 +9,460 @@
 //! | `kind`, `on` | whether a client may repeat it, and the node that executes it | `service.rs` |
 //! | `since` | the protocol version that it needs, and the feature that an error names | `version.rs` |
 //! | `needs` | the right or role of the caller | the server's `core/access/need.rs` |
-//! | `run` | the handler | the server's `operations/admin/call.rs` |
 //!
 //! The names of operations and arguments are part of the wire format. A new row goes at the end.
 
 /// Passes the table to the macro `$expand`.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call|
+macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Reports the nodes, channels, ledgers and bridges. With `stale`, the receiving node answers
     /// from its own state, even without a leader.
     pub fn status(stale: bool) -> Answer<ClusterStatus> = Status {
-        kind: Read, on: leader_unless(*stale), since: ALWAYS, needs: Monitor,
-        run: call.read_unless(stale, async { Ok(admin.cluster_status().await) }).await
+        kind: Read, on: leader_unless(*stale), since: ALWAYS, needs: Monitor
     }
 
     /// Reports the receiving node alone. Never forwarded.
     pub fn node_status() -> NodeReport = NodeStatus {
-        kind: Read, on: Receiver, since: ALWAYS, needs: Monitor,
-        run: Ok(admin.node_report())
+        kind: Read, on: Receiver, since: ALWAYS, needs: Monitor
     }
 
     /// Commits a checkpoint and compares the state of all nodes at it.
     pub fn audit() -> Answer<Audit> = Audit {
-        kind: Read, on: Leader, since: ALWAYS, needs: Monitor,
-        run: call.changed(admin.audit().await)
+        kind: Read, on: Leader, since: ALWAYS, needs: Monitor
     }
 
     /// Commits a checkpoint and returns its log index.
     pub fn checkpoint() -> u64 = Checkpoint {
-        kind: Read, on: Leader, since: ALWAYS, needs: Monitor,
-        run: admin.checkpoint().await
+        kind: Read, on: Leader, since: ALWAYS, needs: Monitor
     }
 
     /// Returns the receiving node's audit result for the checkpoint at log index `index`, once it
     /// has applied that entry. Never forwarded.
     pub fn node_audit(index: u64) -> NodeAudit = NodeAudit {
-        kind: Read, on: Receiver, since: ALWAYS, needs: Monitor,
-        run: admin.node_audit(index).await
+        kind: Read, on: Receiver, since: ALWAYS, needs: Monitor
     }
 
     /// Lists the members and their roles.
     pub fn cluster() -> Answer<Members> = Cluster {
-        kind: Read, on: Leader, since: ALWAYS, needs: Monitor,
-        run: call.read(async { Ok(admin.members()) }).await
+        kind: Read, on: Leader, since: ALWAYS, needs: Monitor
     }
 
     /// Returns the cluster's id and members as the receiving node knows them. Without the role `monitor`,
     /// their peer and admin addresses are empty.
     pub fn cluster_info() -> ClusterInfo = ClusterInfo {
-        kind: Read, on: Receiver, since: ALWAYS, needs: Nothing,
-        run: Ok(admin.cluster_info())
+        kind: Read, on: Receiver, since: ALWAYS, needs: Nothing
     }
 
     /// Adds a node as a learner. If `member.id` is 0 the answer has a new id; otherwise it must be
     /// the id from an earlier join, and the member's addresses are updated. Requires the cluster
     /// token.
     pub fn join(member: Member) -> Joined = Join {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: Node,
-        run: admin.join(member).await
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: Node
     }
 
     /// Promotes a learner that has caught up to voter. Requires the cluster token.
     pub fn promote(node: NodeId) -> Answer<Members> = Promote {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: Node,
-        run: call.changed(admin.promote(node).await)
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: Node
     }
 
     /// Removes a member. Its id is never used again.
     pub fn remove(node: NodeId) -> Answer<Members> = Remove {
-        kind: Change, on: Leader, since: ALWAYS, needs: Operator,
-        run: call.changed(admin.remove(node).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: Operator
     }
 
     /// Makes the receiving node leave the cluster and stop. Never forwarded.
     pub fn leave() -> Answer<Members> = Leave {
-        kind: Change, on: Receiver, since: ALWAYS, needs: Operator,
-        run: call.leave().await
+        kind: Change, on: Receiver, since: ALWAYS, needs: Operator
     }
 
     /// Transfers leadership to the voter `to`, or to the most up-to-date one. If no other node leads in
     /// time, the outcome is unknown, because the transfer may still complete.
     pub fn transfer(to: Option<NodeId>) -> Answer<Transferred> = Transfer {
-        kind: Change, on: Leader, since: ALWAYS, needs: Operator,
-        run: call.changed(admin.transfer(to).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: Operator
     }
 
     /// Lists all channels, sorted by name.
     pub fn channels() -> Answer<ChannelList> = Channels {
-        kind: Read, on: Leader, since: ALWAYS, needs: AnyUser,
-        run: call.read(async { Ok(admin.channel_list().await) }).await
+        kind: Read, on: Leader, since: ALWAYS, needs: AnyUser
     }
 
     /// Reports one channel with its ledger and proxies.
     pub fn channel(&name: Name) -> Answer<ChannelReport> = Channel {
-        kind: Read, on: Leader, since: ALWAYS, needs: View(name),
-        run: call.read(admin.channel(&name)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: View(name)
     }
 
     /// Creates a channel with the given QoS properties.
     priv fn create_channel(name: Name, qos: QosSpec) -> Answer<ChannelReport> = CreateChannel {
-        kind: Change, on: Leader, since: of_qos(qos), needs: manage(name),
-        run: call.changed(admin.create_channel(&name, &qos).await)
+        kind: Change, on: Leader, since: of_qos(qos), needs: manage(name)
     }
 
     /// Removes a channel with all its events and proxies, and returns its last report.
     pub fn remove_channel(&name: Name) -> Answer<ChannelReport> = RemoveChannel {
-        kind: Change, on: Leader, since: ALWAYS, needs: manage(name),
-        run: call.changed(admin.remove_channel(&name).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: manage(name)
     }
 
     /// Removes a durable proxy, and returns the channel's new report. Its unsettled events are no longer
     /// kept for it.
     pub fn remove_proxy(&channel: Name, &proxy: Name) -> Answer<ChannelReport> = RemoveProxy {
-        kind: Change, on: Leader, since: ALWAYS, needs: of_removal(channel, proxy),
-        run: call.changed(admin.remove_proxy(&channel, &proxy).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: of_removal(channel, proxy)
     }
 
     /// Reports the own and inherited QoS properties of a channel, an admin, a proxy or a lane.
     pub fn qos(&target: Target) -> Answer<QosReport> = Qos {
-        kind: Read, on: Leader, since: ALWAYS, needs: View(target.channel()),
-        run: call.read(admin.qos(&target)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: View(target.channel())
     }
 
     /// Sets or unsets QoS properties. If one change is invalid, none is applied.
     priv fn set_qos(target: Target, wish as spec: QosSpec) -> Answer<QosSet> = SetQos {
-        kind: Change, on: Leader, since: of_qos(spec), needs: manage(target.channel()),
-        run: call.changed(admin.set_qos(&target, &spec).await)
+        kind: Change, on: Leader, since: of_qos(spec), needs: manage(target.channel())
     }
 
     /// Checks whether `set_qos` would succeed, and changes nothing.
     pub fn validate_qos(&target: Target, &wish as spec: QosSpec) -> Answer<QosValidation> = ValidateQos {
-        kind: Read, on: Leader, since: of_qos(spec), needs: View(target.channel()),
-        run: call.read(admin.validate_qos(&target, &spec)).await
+        kind: Read, on: Leader, since: of_qos(spec), needs: View(target.channel())
     }
 
     /// Lists the consumer and supplier admins of a channel.
     pub fn admins(&channel: Name) -> Answer<AdminList> = Admins {
-        kind: Read, on: Leader, since: ALWAYS, needs: View(channel),
-        run: call.read(admin.admins(&channel)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: View(channel)
     }
 
     /// Creates a consumer or supplier admin.
     priv fn create_admin(channel: Name, side: Side, name: Name, qos: QosSpec, types: Subscription)
         -> Answer<AdminChanged> = CreateAdmin {
-        kind: Change, on: Leader, since: of_filter(types).max(of_qos(qos)), needs: manage(channel),
-        run: call.changed(admin.create_admin(&channel, side, &name, &qos, types).await)
+        kind: Change, on: Leader, since: of_filter(types).max(of_qos(qos)), needs: manage(channel)
     }
 
     /// Removes an admin with its proxies or lanes, and returns its last report.
     pub fn remove_admin(&channel: Name, side: Side, &name: Name) -> Answer<AdminChanged> = RemoveAdmin {
-        kind: Change, on: Leader, since: ALWAYS, needs: manage(channel),
-        run: call.changed(admin.remove_admin(&channel, side, &name).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: manage(channel)
     }
 
     /// Creates a durable proxy, or returns the existing one if it matches the request.
     pub fn create_proxy(&channel: Name, &wish as spec: ProxySpec) -> Answer<ProxyCreated> = CreateProxy {
-        kind: Idempotent, on: Leader, since: of_filter(&spec.types).max(of_qos(&spec.qos)), needs: of_creation(channel, spec),
-        run: call.changed(admin.create_proxy(&channel, spec).await)
+        kind: Idempotent, on: Leader, since: of_filter(&spec.types).max(of_qos(&spec.qos)), needs: of_creation(channel, spec)
     }
 
     /// Suspends or resumes an admin, a proxy or a lane. A suspended proxy delivers nothing, and a
     /// suspended lane accepts nothing.
     pub fn suspend(&target: Target, suspended: bool) -> Answer<Suspension> = Suspend {
-        kind: Change, on: Leader, since: ALWAYS, needs: manage(target.channel()),
-        run: call.changed(admin.suspend(&target, suspended).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: manage(target.channel())
     }
 
     /// Changes the event types that an admin or a proxy receives (OMG `subscription_change`).
     priv fn subscribe(target: Target, add: Vec<TypePattern>, remove: Vec<TypePattern>)
         -> Answer<Subscribed> = Subscribe {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(target.channel()),
-        run: call.changed(admin.subscribe(&target, add, remove).await)
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(target.channel())
     }
 
     /// Lists the types of a channel's retained events (OMG `obtain_offered_types`).
     pub fn offered_types(&channel: Name) -> Answer<OfferedTypes> = OfferedTypes {
-        kind: Read, on: Leader, since: ALWAYS, needs: View(channel),
-        run: call.read(admin.offered_types(&channel)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: View(channel)
     }
 
     /// Begins a backup of everything acknowledged before this request. The receiving node asks the
     /// leader for its applied index and takes the backup itself, so the other backup requests must
     /// go to the same node.
     pub fn backup_begin() -> Answer<BackupBegun> = BackupBegin {
-        kind: Read, on: Receiver, since: ALWAYS, needs: Operator,
-        run: call.begin_backup().await
+        kind: Read, on: Receiver, since: ALWAYS, needs: Operator
     }
 
     /// Lists the files of a backup. Returns `None` after a short wait if its snapshot is still
     /// being built.
     pub fn backup_plan(backup: u64) -> Option<BackupPlan> = BackupPlan {
-        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator,
-        run: admin.backup_plan(backup).await
+        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator
     }
 
     /// Reads a piece of a backup's file, starting at `offset`.
     priv fn backup_piece(backup: u64, file: String, offset: u64) -> BackupPiece = BackupPiece {
-        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator,
-        run: admin.backup_piece(backup, file, offset).await
+        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator
     }
 
     /// Ends a backup and releases its snapshot.
     pub fn backup_end(backup: u64) -> () = BackupEnd {
-        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator,
-        run: admin.backup_end(backup)
+        kind: FollowUp, on: Receiver, since: ALWAYS, needs: Operator
     }
 
     /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
     /// [`crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX`]. In all dead-letter operations, `channel`
     /// names the original channel or its dead-letter channel.
     pub fn dead_letters(&channel: Name, from: Seq, limit: u32) -> Answer<DeadLetterList> = DeadLetters {
-        kind: Read, on: Leader, since: ALWAYS, needs: consume_or_manage(channel),
-        run: call.read(admin.dead_letters(&channel, from, limit)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: consume_or_manage(channel)
     }
 
     /// Returns a dead letter with its event.
     pub fn dead_letter(&channel: Name, seq: Seq) -> Answer<DeadLetterDetail> = DeadLetter {
-        kind: Read, on: Leader, since: ALWAYS, needs: consume(channel),
-        run: call.read(admin.dead_letter(&channel, seq)).await
+        kind: Read, on: Leader, since: ALWAYS, needs: consume(channel)
     }
 
     /// Republishes dead letters on their original channel, for the proxy that dead-lettered them
     /// or, with `to_all`, for all proxies.
     priv fn replay_letters(channel: Name, sequences: SeqRanges, to_all: bool)
         -> Answer<DeadLettersDone> = ReplayLetters {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(channel),
-        run: call.changed(admin.replay_letters(&channel, sequences, to_all).await)
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(channel)
     }
 
     /// Defines a bridge to another cluster.
     pub fn define_bridge(&name: Name, &wish as spec: BridgeSpec) -> Answer<BridgeReport> = DefineBridge {
-        kind: Change, on: Leader, since: of_bridge(spec), needs: Operator,
-        run: call.changed(admin.define_bridge(&name, spec).await)
+        kind: Change, on: Leader, since: of_bridge(spec), needs: Operator
     }
 
     /// Lists all bridges, sorted by name.
     pub fn bridges() -> Answer<BridgeList> = Bridges {
-        kind: Read, on: Leader, since: ALWAYS, needs: Monitor,
-        run: call.read(async { Ok(admin.bridges()) }).await
+        kind: Read, on: Leader, since: ALWAYS, needs: Monitor
     }
 
     /// Pauses, resumes or reseeds a bridge. Pausing and resuming are idempotent.
     pub fn change_bridge(&name: Name, change: BridgeChange) -> Answer<BridgeReport> = ChangeBridge {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: Operator,
-        run: call.changed(admin.change_bridge(&name, change).await)
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: Operator
     }
 
     /// Removes a bridge and its proxies. The answer names those that may remain at the peer.
     pub fn remove_bridge(&name: Name) -> Answer<BridgeRemoved> = RemoveBridge {
-        kind: Change, on: Leader, since: ALWAYS, needs: Operator,
-        run: call.changed(admin.remove_bridge(&name).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: Operator
     }
 
     /// Deletes dead letters.
     priv fn drop_letters(channel: Name, sequences: SeqRanges) -> Answer<DeadLettersDone> = DropLetters {
-        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(channel),
-        run: call.changed(admin.drop_letters(&channel, sequences).await)
+        kind: Idempotent, on: Leader, since: ALWAYS, needs: manage(channel)
     }
 
     /// Lists the clusters that exchange events through this one.
     pub fn clusters() -> Answer<ClusterList> = Clusters {
-        kind: Read, on: Leader, since: ALWAYS, needs: Monitor,
-        run: call.read(async { Ok(admin.clusters().await) }).await
+        kind: Read, on: Leader, since: ALWAYS, needs: Monitor
     }
 
     /// Adds, changes or removes a member cluster, and returns the new list.
     priv fn change_clusters(change: ClusterChange) -> Answer<ClusterList> = ChangeClusters {
-        kind: Change, on: Leader, since: ALWAYS, needs: Operator,
-        run: call.changed(admin.change_clusters(change).await)
+        kind: Change, on: Leader, since: ALWAYS, needs: Operator
     }
 
     /// Records the status report of the caller's cluster. `member` is trusted only in a request
     /// that another node forwards; otherwise the connection's token identifies the caller.
     priv fn report_cluster(report: ClusterReport, member: Option<TokenDigest>) -> () = ReportCluster {
-        kind: Read, on: Leader, since: ALWAYS, needs: Report,
-        run: admin.record_cluster_report(report, member).await
+        kind: Read, on: Leader, since: ALWAYS, needs: Report
     }
 
     /// Replaces or removes the filter of a proxy, a consumer admin or a supplier admin.
     priv fn set_filter(target: Target, filter: Option<String>) -> Answer<FilterChanged> = SetFilter {
-        kind: Idempotent, on: Leader, since: FILTERS, needs: manage(target.channel()),
-        run: call.changed(admin.set_filter(&target, filter.as_deref()).await)
+        kind: Idempotent, on: Leader, since: FILTERS, needs: manage(target.channel())
     }
 
     /// Reports the filters of a channel's admins and proxies, with their errors.
     pub fn filters(&channel: Name) -> Answer<ChannelFilters> = Filters {
-        kind: Read, on: Leader, since: FILTERS, needs: View(channel),
-        run: call.read(admin.filters(&channel)).await
+        kind: Read, on: Leader, since: FILTERS, needs: View(channel)
     }
 
     /// Reports the filters of the legs of all bridges.
     pub fn bridge_filters() -> Answer<BridgeFilters> = BridgeFilters {
-        kind: Read, on: Leader, since: FILTERS, needs: Monitor,
-        run: call.read(async { Ok(admin.bridge_filters()) }).await
+        kind: Read, on: Leader, since: FILTERS, needs: Monitor
     }
 
     /// Says for each durable proxy, or for one, what became of the event `seq`, or without `seq`
     /// why the proxy is idle or behind.
     priv fn explain(channel: Name, seq: Option<Seq>, proxy: Option<Name>) -> Answer<ExplainReport> = Explain {
-        kind: Read, on: Leader, since: Some((13, "`explain`")), needs: of_explanation(channel, *seq),
-        run: call.read(admin.explain(&channel, seq, proxy.as_ref())).await
+        kind: Read, on: Leader, since: Some((13, "`explain`")), needs: of_explanation(channel, *seq)
     }
 
     /// Returns one page of a channel's retained events, without consuming them.
     priv fn events(channel: Name, query: EventQuery) -> Answer<EventPage> = Events {
-        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel),
-        run: call.read(admin.events(&channel, &query)).await
+        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel)
     }
 
     /// Returns one retained event. The rejection says why there is none.
     pub fn event(&channel: Name, seq: Seq) -> Answer<RetainedEvent> = Event {
-        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel),
-        run: call.read(admin.event(&channel, seq)).await
+        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel)
     }
 
     /// Settles pending events of a proxy as `skipped`: all, or those that pass `filter`. The work of
     /// one request is bounded, and the answer has the `cursor` for the next one.
     priv fn purge(channel: Name, proxy: Name, filter: Option<String>, cursor: Option<PurgeCursor>)
         -> Answer<Purged> = Purge {
-        kind: Change, on: Leader, since: Some((13, "`purge`")), needs: manage(channel),
-        run: call.changed(admin.purge(&channel, &proxy, filter.as_deref(), cursor).await)
+        kind: Change, on: Leader, since: Some((13, "`purge`")), needs: manage(channel)
     }
 
     /// Moves a proxy back into history or forward, so that every retained event from `start` on is pending.
     /// The proxy gets a new id and a new ledger.
     pub fn seek(&channel: Name, &proxy: Name, start: Start) -> Answer<ProxyMoved> = Seek {
-        kind: Change, on: Leader, since: Some((13, "`seek`")), needs: manage(channel),
-        run: call.changed(admin.seek(&channel, &proxy, start).await)
+        kind: Change, on: Leader, since: Some((13, "`seek`")), needs: manage(channel)
     }
 
     /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
     priv fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport> = AddUser {
-        kind: Idempotent, on: Leader, since: USERS, needs: Operator,
-        run: call.changed(admin.add_user(name, rights, token).await)
+        kind: Idempotent, on: Leader, since: USERS, needs: Operator
     }
 
     /// Changes a user's rights. If they become narrower, the user's connections are closed.
     pub fn change_user(&name: Name, &change: UserChange) -> Answer<UserReport> = ChangeUser {
-        kind: Idempotent, on: Leader, since: USERS, needs: Operator,
-        run: call.changed(admin.change_user(name, change).await)
+        kind: Idempotent, on: Leader, since: USERS, needs: Operator
     }
 
     /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
     /// digest changes nothing.
     priv fn rotate_user(name: Name, token: TokenDigest, overlap_ms: u64) -> Answer<UserReport> = RotateUser {
-        kind: Idempotent, on: Leader, since: USERS, needs: Operator,
-        run: call.changed(admin.rotate_user(name, token, overlap_ms).await)
+        kind: Idempotent, on: Leader, since: USERS, needs: Operator
     }
 
     /// Removes a user, which revokes its tokens, and returns its last report.
     pub fn remove_user(&name: Name) -> Answer<UserReport> = RemoveUser {
-        kind: Change, on: Leader, since: USERS, needs: Operator,
-        run: call.changed(admin.remove_user(name).await)
+        kind: Change, on: Leader, since: USERS, needs: Operator
     }
 
     /// Lists the users, sorted by name.
     pub fn users() -> Answer<UserList> = Users {
-        kind: Read, on: Leader, since: USERS, needs: Monitor,
-        run: call.read(async { Ok(admin.users()) }).await
+        kind: Read, on: Leader, since: USERS, needs: Monitor
     }
 
     /// Reports who the caller is and what it may do, as the receiving node sees it.
     pub fn whoami() -> CallerReport = Whoami {
-        kind: Read, on: Receiver, since: USERS, needs: AnyUser,
-        run: Ok(call.whoami())
+        kind: Read, on: Receiver, since: USERS, needs: AnyUser
     }
 
     /// Lists the connections of all clients to all nodes, and the nodes that did not answer.
     pub fn connections() -> Answer<ConnectionList> = Connections {
-        kind: Read, on: Leader, since: CONNECTIONS, needs: Monitor,
-        run: call.read(admin.connections(call.context.deadline)).await
+        kind: Read, on: Leader, since: CONNECTIONS, needs: Monitor
     }
 
     /// Lists the clients that the receiving node serves. Never forwarded.
     priv fn node_connections() -> Vec<ConnectionReport> = NodeConnections {
-        kind: Read, on: Receiver, since: CONNECTIONS, needs: Monitor,
-        run: admin.node_connections().await
+        kind: Read, on: Receiver, since: CONNECTIONS, needs: Monitor
     }
 
     /// Closes a client's connection, and returns its last report.
     priv fn close_connection(id: String) -> Answer<ConnectionReport> = CloseConnection {
-        kind: Change, on: Leader, since: CONNECTIONS, needs: Operator,
-        run: call.changed(admin.close_connection(id, call.context.deadline).await)
+        kind: Change, on: Leader, since: CONNECTIONS, needs: Operator
     }
 
     /// Closes a connection of the receiving node. Never forwarded.
     priv fn close_node_connection(id: String) -> ConnectionReport = CloseNodeConnection {
-        kind: Change, on: Receiver, since: CONNECTIONS, needs: Operator,
-        run: admin.close_node_connection(id).await
+        kind: Change, on: Receiver, since: CONNECTIONS, needs: Operator
     }
 
     /// Creates a durable proxy whose events are posted to a URL, or returns the existing one if it matches
     /// the request. The caller needs `consume` and `manage`, and owns the new webhook.
     pub fn create_webhook(&channel: Name, wish as spec: ProxySpec, webhook: WebhookSpec)
         -> Answer<WebhookCreated> = CreateWebhook {
-        kind: Idempotent, on: Leader, since: WEBHOOKS, needs: Webhook(channel),
-        run: call.changed(admin.create_webhook(call.principal, &channel, spec, webhook).await)
+        kind: Idempotent, on: Leader, since: WEBHOOKS, needs: Webhook(channel)
     }
 
     /// Changes the webhook of a proxy, or gives it one. Pending events stay. The caller needs `consume` and
     /// `manage`, and becomes the owner.
     pub fn set_webhook(&channel: Name, &proxy: Name, webhook: WebhookChange)
         -> Answer<WebhookReport> = SetWebhook {
-        kind: Idempotent, on: Leader, since: WEBHOOKS, needs: Webhook(channel),
-        run: call.changed(admin.set_webhook(call.principal, &channel, &proxy, webhook).await)
+        kind: Idempotent, on: Leader, since: WEBHOOKS, needs: Webhook(channel)
     }
 
     /// Removes the webhook of a proxy, and returns its last report. The proxy stays.
     pub fn remove_webhook(&channel: Name, &proxy: Name) -> Answer<WebhookReport> = RemoveWebhook {
-        kind: Change, on: Leader, since: WEBHOOKS, needs: manage(channel),
-        run: call.changed(admin.remove_webhook(&channel, &proxy).await)
+        kind: Change, on: Leader, since: WEBHOOKS, needs: manage(channel)
     }
 
     /// Reports the webhooks of a channel, with their last answers.
     pub fn webhooks(&channel: Name) -> Answer<WebhookList> = Webhooks {
-        kind: Read, on: Leader, since: WEBHOOKS, needs: View(channel),
-        run: call.read(admin.webhooks(&channel)).await
+        kind: Read, on: Leader, since: WEBHOOKS, needs: View(channel)
     }
 
     /// Reports how many ids a channel remembers, and how many it has forgotten early.
     pub fn dedup(&channel: Name) -> Answer<DedupReport> = Dedup {
-        kind: Read, on: Leader, since: Some((13, "the report of remembered ids")), needs: View(channel),
-        run: call.read(async { admin.dedup(&channel) }).await
+        kind: Read, on: Leader, since: Some((13, "the report of remembered ids")), needs: View(channel)
     }
 
     /// Reports the totals and one page of the channels that the caller may see.
     pub fn overview(&query: OverviewQuery) -> Answer<Overview> = Overview {
-        kind: Read, on: leader_unless(query.stale), since: OVERVIEW, needs: AnyUser,
-        run: call.read_unless(query.stale, async { Ok(admin.overview(call.principal, &query).await) }).await
+        kind: Read, on: leader_unless(query.stale), since: OVERVIEW, needs: AnyUser
     }
 
     /// Reports all nodes with their HTTP addresses, even while there is no leader.
     pub fn nodes() -> Answer<NodeList> = Nodes {
-        kind: Read, on: Receiver, since: OVERVIEW, needs: Monitor,
-        run: Ok(admin.answer(None, admin.node_list().await))
+        kind: Read, on: Receiver, since: OVERVIEW, needs: Monitor
     }
 
     /// Returns where the receiving node serves HTTP. Never forwarded.
     priv fn http_url() -> Option<String> = HttpUrl {
-        kind: Read, on: Receiver, since: OVERVIEW, needs: Monitor,
-        run: Ok(admin.http_url())
+        kind: Read, on: Receiver, since: OVERVIEW, needs: Monitor
     }
 
     /// Records a host's load and health. The first report adds the host. Give the client a patience of
     /// about a second, so that it leaves a leader that hangs before the next one counts the host as down.
     pub fn report_host(&report: HostReport) -> HostReported = ReportHost {
-        kind: Read, on: Leader, since: HOSTS, needs: Host(&report.name),
-        run: admin.report_host(report).await
+        kind: Read, on: Leader, since: HOSTS, needs: Host(&report.name)
     }
 
     /// Records the load of a member, and returns all hosts. Requires the cluster token.
     priv fn report_node(node: NodeId, load: HostLoad) -> HostList = ReportNode {
-        kind: Read, on: Leader, since: HOSTS, needs: Node,
-        run: admin.report_node(node, load)
+        kind: Read, on: Leader, since: HOSTS, needs: Node
     }
 
     /// Lists the nodes and the hosts with an agent.
     pub fn hosts() -> Answer<HostList> = Hosts {
-        kind: Read, on: Leader, since: HOSTS, needs: Monitor,
-        run: call.read(async { admin.hosts() }).await
+        kind: Read, on: Leader, since: HOSTS, needs: Monitor
     }
 
     /// Drains a host, or ends its drain.
     priv fn drain_host(name: Name, drained: bool) -> Answer<HostEntry> = DrainHost {
-        kind: Idempotent, on: Leader, since: HOSTS, needs: Operator,
-        run: call.changed(admin.drain_host(name, drained).await)
+        kind: Idempotent, on: Leader, since: HOSTS, needs: Operator
     }
 
     /// Forgets a host and its drain, and returns its last entry. If its agent runs, it joins again.
     pub fn forget_host(&name: Name) -> Answer<HostEntry> = ForgetHost {
-        kind: Change, on: Leader, since: HOSTS, needs: Operator,
-        run: call.changed(admin.forget_host(name).await)
+        kind: Change, on: Leader, since: HOSTS, needs: Operator
     }
 
     /// Returns the weights of a pool: the leader's, or without one the receiving node's last, whose age is
     /// the answer's `stale_ms`.
     pub fn traffic(&pool: Name) -> Answer<PoolWeights> = Traffic {
-        kind: Read, on: Receiver, since: HOSTS, needs: Monitor,
-        run: admin.traffic(&pool, call.is_forwarded).await
+        kind: Read, on: Receiver, since: HOSTS, needs: Monitor
     }
 
     /// Reports the channel `@system`. With `stale`, the receiving node answers from its own state.
     priv fn system(stale: bool) -> Answer<SystemReport> = System {
-        kind: Read, on: leader_unless(*stale), since: SYSTEM, needs: AnyUser,
-        run: call.read_unless(stale, async { Ok(admin.system_report(call.principal).await) }).await
+        kind: Read, on: leader_unless(*stale), since: SYSTEM, needs: AnyUser
     }
 
     /// Publishes a node's events in `@system`. Repeats are dropped by their ids. Requires the cluster
     /// token.
     priv fn announce(events: Vec<SystemEvent>) -> () = Announce {
-        kind: Read, on: Leader, since: SYSTEM, needs: Node,
-        run: admin.announce(&events).await
+        kind: Read, on: Leader, since: SYSTEM, needs: Node
     }
 
     /// Like `filters`, for one proxy. The answer lists no admin and no other proxy.
     pub fn proxy_filters(&channel: Name, &proxy: Name) -> Answer<ChannelFilters> = ProxyFilters {
-        kind: Read, on: Leader, since: PROXY_FILTERS, needs: View(channel),
-        run: call.read(async { admin.proxy_filters(&channel, &proxy) }).await
+        kind: Read, on: Leader, since: PROXY_FILTERS, needs: View(channel)
     }
 
     /// Returns the labels of a channel.
     pub fn labels(&channel: Name) -> Answer<ChannelLabels> = Labels {
-        kind: Read, on: Leader, since: LABELS, needs: View(channel),
-        run: call.read(async { admin.labels(&channel) }).await
+        kind: Read, on: Leader, since: LABELS, needs: View(channel)
     }
 
     /// Sets and removes labels of a channel, all or none, and returns all its labels.
     pub fn change_labels(&channel: Name, &labels: LabelChanges) -> Answer<ChannelLabels> = ChangeLabels {
-        kind: Idempotent, on: Leader, since: LABELS, needs: manage(channel),
-        run: call.changed(admin.change_labels(&channel, labels).await)
+        kind: Idempotent, on: Leader, since: LABELS, needs: manage(channel)
     }
 
     /// Counts the pending events of a channel's proxies by state, or those of one proxy.
     pub fn backlogs(&channel: Name, proxy: Option<Name>) -> Answer<BacklogList> = Backlogs {
-        kind: Read, on: Leader, since: BACKLOGS, needs: View(channel),
-        run: call.read(admin.backlogs(&channel, proxy.as_ref())).await
+        kind: Read, on: Leader, since: BACKLOGS, needs: View(channel)
     }
 
     /// Lists one page of the proxies that match, in the channels that the caller may see.
     pub fn find_proxies(&search: ProxySearch) -> Answer<ProxiesFound> = FindProxies {
-        kind: Read, on: Leader, since: Some((14, "a search for proxies")), needs: AnyUser,
-        run: call.read(async { Ok(admin.find_proxies(call.principal, search).await) }).await
+        kind: Read, on: Leader, since: Some((14, "a search for proxies")), needs: AnyUser
     }
 
     /// Gives a user an access key. A repeat with the same key succeeds.
     priv fn add_access_key(name: Name, key: AccessKey) -> Answer<AccessKeyReport> = AddAccessKey {
-        kind: Idempotent, on: Leader, since: ACCESS_KEYS, needs: Operator,
-        run: call.changed(admin.add_access_key(name, key).await)
+        kind: Idempotent, on: Leader, since: ACCESS_KEYS, needs: Operator
     }
 
     /// Lists the access keys of one user, or of all.
     pub fn access_keys(name: Option<Name>) -> Answer<AccessKeyList> = AccessKeys {
-        kind: Read, on: Leader, since: ACCESS_KEYS, needs: Monitor,
-        run: call.read(async { admin.access_keys(name.as_ref()) }).await
+        kind: Read, on: Leader, since: ACCESS_KEYS, needs: Monitor
     }
 
     /// Revokes an access key, and returns its last report. With `name`, it must be that user's.
     pub fn remove_access_key(name: Option<Name>, id: String) -> Answer<AccessKeyReport> = RemoveAccessKey {
-        kind: Change, on: Leader, since: ACCESS_KEYS, needs: Operator,
-        run: call.changed(admin.remove_access_key(name.as_ref(), id).await)
+        kind: Change, on: Leader, since: ACCESS_KEYS, needs: Operator
     }
 }}}

@@ -48,11 +48,11 @@ fn leader_unless(stale: bool) -> RunsOn {
 /// Expands to the tarpc service `AdminService`, the properties of each request, and an implementation
 /// of `AdminService` for every `RequestHandler`.
 macro_rules! service {
-    (|$admin:ident, $call:ident| $(
+    ($(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr, run: $run:expr }
+        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr }
     )*) => {
         /// tarpc's expansion. Its trait has no default methods, so it could not grow.
         mod generated {

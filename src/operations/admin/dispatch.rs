@@ -1,0 +1,137 @@
+//! Calls the handler of each admin operation. The client's `wire/admin/operations.rs` describes them.
+
+use futures::future::BoxFuture;
+
+use super::call::Call;
+use crate::transport::Net;
+use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
+
+/// Matches a request, and wraps its handler's result in the response of the same name.
+macro_rules! respond {
+    ($request:ident, $($variant:ident { $($fields:tt)* } => $handler:expr,)*) => {
+        match $request {
+            $(Request::$variant { $($fields)* } => Box::pin(async move { Response::$variant($handler) }),)*
+        }
+    };
+}
+
+impl<N: Net> Call<'_, N> {
+    pub fn execute(&self, request: Request) -> BoxFuture<'_, Response> {
+        let admin = self.admin;
+        let call = self;
+        respond! { request,
+            Status { stale } =>
+                call.read_unless(stale, async { Ok(admin.cluster_status().await) }).await,
+            NodeStatus {} => Ok(admin.node_report()),
+            Audit {} => call.changed(admin.audit().await),
+            Checkpoint {} => admin.checkpoint().await,
+            NodeAudit { index } => admin.node_audit(index).await,
+            Cluster {} => call.read(async { Ok(admin.members()) }).await,
+            ClusterInfo {} => Ok(admin.cluster_info()),
+            Join { member } => admin.join(member).await,
+            Promote { node } => call.changed(admin.promote(node).await),
+            Remove { node } => call.changed(admin.remove(node).await),
+            Leave {} => call.leave().await,
+            Transfer { to } => call.changed(admin.transfer(to).await),
+            Channels {} => call.read(async { Ok(admin.channel_list().await) }).await,
+            Channel { name } => call.read(admin.channel(&name)).await,
+            CreateChannel { name, qos } => call.changed(admin.create_channel(&name, &qos).await),
+            RemoveChannel { name } => call.changed(admin.remove_channel(&name).await),
+            RemoveProxy { channel, proxy } =>
+                call.changed(admin.remove_proxy(&channel, &proxy).await),
+            Qos { target } => call.read(admin.qos(&target)).await,
+            SetQos { target, wish: spec } => call.changed(admin.set_qos(&target, &spec).await),
+            ValidateQos { target, wish: spec } =>
+                call.read(admin.validate_qos(&target, &spec)).await,
+            Admins { channel } => call.read(admin.admins(&channel)).await,
+            CreateAdmin { channel, side, name, qos, types } =>
+                call.changed(admin.create_admin(&channel, side, &name, &qos, types).await),
+            RemoveAdmin { channel, side, name } =>
+                call.changed(admin.remove_admin(&channel, side, &name).await),
+            CreateProxy { channel, wish: spec } =>
+                call.changed(admin.create_proxy(&channel, spec).await),
+            Suspend { target, suspended } => call.changed(admin.suspend(&target, suspended).await),
+            Subscribe { target, add, remove } =>
+                call.changed(admin.subscribe(&target, add, remove).await),
+            OfferedTypes { channel } => call.read(admin.offered_types(&channel)).await,
+            BackupBegin {} => call.begin_backup().await,
+            BackupPlan { backup } => admin.backup_plan(backup).await,
+            BackupPiece { backup, file, offset } => admin.backup_piece(backup, file, offset).await,
+            BackupEnd { backup } => admin.backup_end(backup),
+            DeadLetters { channel, from, limit } =>
+                call.read(admin.dead_letters(&channel, from, limit)).await,
+            DeadLetter { channel, seq } => call.read(admin.dead_letter(&channel, seq)).await,
+            ReplayLetters { channel, sequences, to_all } =>
+                call.changed(admin.replay_letters(&channel, sequences, to_all).await),
+            DefineBridge { name, wish: spec } =>
+                call.changed(admin.define_bridge(&name, spec).await),
+            Bridges {} => call.read(async { Ok(admin.bridges()) }).await,
+            ChangeBridge { name, change } => call.changed(admin.change_bridge(&name, change).await),
+            RemoveBridge { name } => call.changed(admin.remove_bridge(&name).await),
+            DropLetters { channel, sequences } =>
+                call.changed(admin.drop_letters(&channel, sequences).await),
+            Clusters {} => call.read(async { Ok(admin.clusters().await) }).await,
+            ChangeClusters { change } => call.changed(admin.change_clusters(change).await),
+            ReportCluster { report, member } => admin.record_cluster_report(report, member).await,
+            SetFilter { target, filter } =>
+                call.changed(admin.set_filter(&target, filter.as_deref()).await),
+            Filters { channel } => call.read(admin.filters(&channel)).await,
+            BridgeFilters {} => call.read(async { Ok(admin.bridge_filters()) }).await,
+            Explain { channel, seq, proxy } =>
+                call.read(admin.explain(&channel, seq, proxy.as_ref())).await,
+            Events { channel, query } => call.read(admin.events(&channel, &query)).await,
+            Event { channel, seq } => call.read(admin.event(&channel, seq)).await,
+            Purge { channel, proxy, filter, cursor } =>
+                call.changed(admin.purge(&channel, &proxy, filter.as_deref(), cursor).await),
+            Seek { channel, proxy, start } =>
+                call.changed(admin.seek(&channel, &proxy, start).await),
+            AddUser { name, rights, token } =>
+                call.changed(admin.add_user(name, rights, token).await),
+            ChangeUser { name, change } => call.changed(admin.change_user(name, change).await),
+            RotateUser { name, token, overlap_ms } =>
+                call.changed(admin.rotate_user(name, token, overlap_ms).await),
+            RemoveUser { name } => call.changed(admin.remove_user(name).await),
+            Users {} => call.read(async { Ok(admin.users()) }).await,
+            Whoami {} => Ok(call.whoami()),
+            Connections {} => call.read(admin.connections(call.context.deadline)).await,
+            NodeConnections {} => admin.node_connections().await,
+            CloseConnection { id } =>
+                call.changed(admin.close_connection(id, call.context.deadline).await),
+            CloseNodeConnection { id } => admin.close_node_connection(id).await,
+            CreateWebhook { channel, wish: spec, webhook } =>
+                call.changed(admin.create_webhook(call.principal, &channel, spec, webhook).await),
+            SetWebhook { channel, proxy, webhook } =>
+                call.changed(admin.set_webhook(call.principal, &channel, &proxy, webhook).await),
+            RemoveWebhook { channel, proxy } =>
+                call.changed(admin.remove_webhook(&channel, &proxy).await),
+            Webhooks { channel } => call.read(admin.webhooks(&channel)).await,
+            Dedup { channel } => call.read(async { admin.dedup(&channel) }).await,
+            Overview { query } =>
+                call.read_unless(query.stale, async { Ok(admin.overview(call.principal, &query).await) }).await,
+            Nodes {} => Ok(admin.answer(None, admin.node_list().await)),
+            HttpUrl {} => Ok(admin.http_url()),
+            ReportHost { report } => admin.report_host(report).await,
+            ReportNode { node, load } => admin.report_node(node, load),
+            Hosts {} => call.read(async { admin.hosts() }).await,
+            DrainHost { name, drained } => call.changed(admin.drain_host(name, drained).await),
+            ForgetHost { name } => call.changed(admin.forget_host(name).await),
+            Traffic { pool } => admin.traffic(&pool, call.is_forwarded).await,
+            System { stale } =>
+                call.read_unless(stale, async { Ok(admin.system_report(call.principal).await) }).await,
+            Announce { events } => admin.announce(&events).await,
+            ProxyFilters { channel, proxy } =>
+                call.read(async { admin.proxy_filters(&channel, &proxy) }).await,
+            Labels { channel } => call.read(async { admin.labels(&channel) }).await,
+            ChangeLabels { channel, labels } =>
+                call.changed(admin.change_labels(&channel, labels).await),
+            Backlogs { channel, proxy } =>
+                call.read(admin.backlogs(&channel, proxy.as_ref())).await,
+            FindProxies { search } =>
+                call.read(async { Ok(admin.find_proxies(call.principal, search).await) }).await,
+            AddAccessKey { name, key } => call.changed(admin.add_access_key(name, key).await),
+            AccessKeys { name } => call.read(async { admin.access_keys(name.as_ref()) }).await,
+            RemoveAccessKey { name, id } =>
+                call.changed(admin.remove_access_key(name.as_ref(), id).await),
+        }
+    }
+}
