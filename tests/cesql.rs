@@ -62,8 +62,9 @@ fn every_case_of_the_test_kit_passes() {
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/cesql-tck");
     if named.is_none() && !beside.exists() {
         // Not `eprintln`, which the test harness hides when a test passes.
-        let note =
-            "skipped: set AQUEDUCT_CESQL_TCK to the directory of the CloudEvents SQL test kit";
+        let note = "skipped: the test kit of CloudEvents SQL was not found. Clone \
+                    https://github.com/cloudevents/spec, check out c2845a4, and set \
+                    AQUEDUCT_CESQL_TCK to its directory cesql/cesql_tck";
         return writeln!(std::io::stderr(), "{note}").unwrap();
     }
     let kit = named.unwrap_or(beside);

@@ -65,6 +65,13 @@ fn seeds_hold_and_are_the_same_runs_in_another_process() {
     assert_ne!(again[0], again[1]);
 }
 
+/// `scripts/test` runs this one.
+#[test]
+fn two_further_seeds_hold() {
+    let failed = run_all(&[SEEDS, SEEDS + 1].map(plan::draw)).failed;
+    assert!(failed.is_empty(), "again with `aqueduct-chaos sim --seed S`:\n{}", failed.join("\n"));
+}
+
 #[test]
 fn events_cross_between_simulated_clusters() {
     let plans: Vec<_> = (0..WORLD_SEEDS).map(|seed| draw_world(seed, None)).collect();
