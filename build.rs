@@ -15,6 +15,9 @@ fn main() -> io::Result<()> {
     let packaged = packaged_commit().unwrap_or_default();
     println!("cargo::rustc-env=AQUEDUCT_PACKAGED_COMMIT={packaged}");
 
+    // Set by scripts/fuzz.
+    println!("cargo::rustc-check-cfg=cfg(fuzzing)");
+
     println!("cargo::rerun-if-changed={ASSETS}");
     let mut names = Vec::new();
     list(Path::new(ASSETS), "", &mut names)?;

@@ -25,6 +25,15 @@ pub mod filter {
     pub use crate::core::filter::{Filter, Origin, Subject, limits};
 }
 
+/// For the targets in `fuzz/`.
+#[cfg(fuzzing)]
+pub mod fuzz {
+    pub use crate::adapters::http::sqs::fuzz::{check_sqs_parameters, is_sqs_request_signed};
+    pub use crate::core::consensus::offline::fuzz::restore_in_memory;
+    pub use crate::core::filter::fuzz::find_in_json;
+    pub use crate::core::filter::{Members, Selector, SelectorSet};
+}
+
 pub mod http {
     pub use crate::adapters::http::limits;
 }

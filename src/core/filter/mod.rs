@@ -22,6 +22,8 @@
 mod eval;
 mod explain;
 mod functions;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod header;
 mod hints;
 mod index;

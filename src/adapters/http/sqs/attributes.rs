@@ -125,7 +125,7 @@ fn normalize(domain: Domain, text: &str, default: &str) -> std::result::Result<S
 }
 
 /// A redrive policy.
-struct Redrive {
+pub struct Redrive {
     target: Address,
     receives_max: u64,
     /// The policy as it is read back: as it was written, unless its count was no JSON number.
@@ -133,7 +133,7 @@ struct Redrive {
 }
 
 impl Redrive {
-    fn parse(text: &str, account: &str) -> Option<Redrive> {
+    pub fn parse(text: &str, account: &str) -> Option<Redrive> {
         let mut policy: Value = serde_json::from_str(text).ok()?;
         let target = Address::of_arn(policy["deadLetterTargetArn"].as_str()?, account)?;
         let receives_max = match &policy["maxReceiveCount"] {

@@ -18,6 +18,8 @@ mod admit;
 mod attributes;
 mod batch;
 mod error;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod manage;
 mod message;
 mod message_attributes;

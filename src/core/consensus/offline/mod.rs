@@ -14,6 +14,8 @@
 
 mod backup;
 mod dump;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod recover;
 mod reinit;
 mod replay;
