@@ -71,6 +71,16 @@ impl Counts {
 
     /// The sum over all outcomes.
     pub fn total(&self) -> u64 {
-        self.0.iter().sum()
+        self.0.into_iter().fold(0, u64::saturating_add)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_total_of_decoded_counts_does_not_overflow() {
+        assert_eq!(Counts([u64::MAX, 2, 0, 0, 0, 0]).total(), u64::MAX);
     }
 }

@@ -453,13 +453,17 @@ impl Slots {
         }
     }
 
-    /// One more proxy waits for these events; all of them are in present chunks.
+    /// One more proxy waits for these events. Only present chunks are visited, because a damaged
+    /// snapshot may name any range.
     pub fn wait(&mut self, range: SeqRange) {
         let mut first = range.first;
-        while first <= range.last {
-            let (number, offset) = place(first);
+        while let Some((&number, _)) = self.chunks.range(place(first).0..).next() {
+            first = first.max(first_of(number));
+            if first > range.last {
+                return;
+            }
             let last = range.last.min(last_of(number));
-            self.wait_in(number, offset, (last - first) as usize + 1);
+            self.wait_in(number, place(first).1, (last - first) as usize + 1);
             first = last + 1;
         }
     }
@@ -663,6 +667,13 @@ mod tests {
         });
         slots.append((PayloadKey::default(), Timestamp(0)), 0, room, arrivals);
         slots
+    }
+
+    #[test]
+    fn waiting_for_a_huge_range_visits_only_present_chunks() {
+        let mut slots = settled_history();
+        slots.wait(SeqRange { first: 71, last: u64::MAX / 2 });
+        assert_eq!(slots.pending().events, 10);
     }
 
     #[test]

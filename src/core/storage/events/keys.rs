@@ -49,7 +49,9 @@ impl Keys {
     /// Appends a run, merging it with the last one if they are adjacent.
     fn push_run(&mut self, run: Run) {
         match self.0.last_mut() {
-            Some(last) if last.index == run.index && last.end() == run.first => last.len += run.len,
+            Some(last) if last.index == run.index && last.end() == run.first => {
+                last.len = last.len.saturating_add(run.len);
+            }
             _ => self.0.push(run),
         }
     }
@@ -243,6 +245,12 @@ mod tests {
 
     fn set() -> impl Strategy<Value = BTreeSet<PayloadKey>> {
         prop::collection::btree_set((0u64..6, 0u32..12).prop_map(key), 0..60)
+    }
+
+    #[test]
+    fn adjacent_runs_of_a_damaged_set_join_without_overflow() {
+        let runs = [(key((1, 0)), 5), (key((1, 5)), u32::MAX)];
+        assert_eq!(Keys::of_runs(runs).count(), u64::from(u32::MAX));
     }
 
     proptest! {
