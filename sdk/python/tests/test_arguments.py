@@ -51,6 +51,7 @@ def test_a_number_is_an_id(client: Client, channel: str) -> None:
         {"at": SOMETIME.replace(tzinfo=None)},
         {"at": SOMETIME, "delay": 1},
         {"expires_in": 0},
+        {"expires_in": -5},
         {"expires_in": 5, "delay": 5},
         {"typ": "x"},
         {"data": float("nan")},
@@ -78,7 +79,7 @@ def test_a_handler_that_cannot_run_a_job_is_refused(client: Client, channel: str
 
 def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
     class Order(pydantic.BaseModel):
-        placed: datetime
+        placed: datetime = pydantic.Field(serialization_alias="placedAt")
 
     @dataclasses.dataclass
     class Line:
@@ -92,7 +93,7 @@ def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
         (amounts, amounts),
         (SOMETIME, "2031-02-03T04:05:06+00:00"),
         ({some_id: date(2031, 2, 3), 1: colour.RED}, {str(some_id): "2031-02-03", "1": "red"}),
-        ([Order(placed=SOMETIME)], [{"placed": "2031-02-03T04:05:06Z"}]),
+        ([Order(placed=SOMETIME)], [{"placedAt": "2031-02-03T04:05:06Z"}]),
         (Line(Decimal("2.5"), {"a"}), {"price": 2.5, "tags": ["a"]}),
     ]
     got: list[Delivery] = []
@@ -100,6 +101,13 @@ def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
         client.publish_batch(channel, [NewEvent(sent) for sent, _ in pairs])
         client.work(channel, "p", got.append, until_empty=True)
     assert [delivery.data for delivery in got] == [arrived for _, arrived in pairs]
+
+
+def test_a_stream_selects_by_the_value_of_an_enum(client: Client, channel: str) -> None:
+    kind = enum.Enum("Kind", {"PLACED": "order.placed"}, type=str).PLACED
+    client.publish(channel, 1, type=kind)
+    client.publish(channel, 2, type="last")
+    assert next(client.stream(channel, start="all", types=[kind, "last"])).data == 1
 
 
 def test_an_event_starts_at_its_time(client: Client, channel: str) -> None:

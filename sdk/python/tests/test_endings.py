@@ -210,3 +210,49 @@ began.wait()"""
     with python("-c", PRELUDE + script, channel) as process:
         assert process.wait(SOON) == 0
     assert client.backlog(channel, "p") == (0, 0, 0) and time.monotonic() > began + 1
+
+
+def test_a_process_whose_event_loop_has_stopped_exits(client: Client, channel: str) -> None:
+    script = """
+import asyncio
+from aqueduct_client import AsyncClient
+async def handle(_):
+    loop.stop()
+    await asyncio.Event().wait()
+other = AsyncClient(os.environ["NODE_URLS"], os.environ["TOKEN"], ca=os.environ["CA_FILE"])
+loop = asyncio.new_event_loop()
+worker = loop.create_task(other.work(sys.argv[1], "p", handle))
+loop.run_forever()"""
+    client.publish(channel, 0)
+    with python("-c", PRELUDE + script, channel) as process:
+        assert process.wait(SOON) == 0
+    assert client.backlog(channel, "p").leased == 0
+
+
+def test_a_client_works_after_gevent_has_patched_a_fork(client: Client, channel: str) -> None:
+    script = """
+client.publish(sys.argv[1], "before")
+if os.fork() == 0:
+    import gevent.monkey
+    gevent.monkey.patch_all()
+    print(client.publish(sys.argv[1], "after").seq)
+else:
+    os.wait()"""
+    with python("-W", "ignore", "-c", PRELUDE + script, channel) as process:
+        assert process.communicate(timeout=SOON)[0] == "2\n"
+
+
+def test_a_signal_handler_may_call_the_one_that_it_found(client: Client, channel: str) -> None:
+    script = """
+import asyncio
+from aqueduct_client import AsyncClient
+other = AsyncClient(os.environ["NODE_URLS"], os.environ["TOKEN"], ca=os.environ["CA_FILE"])
+async def install(_):
+    found = signal.getsignal(signal.SIGTERM)
+    signal.signal(signal.SIGTERM, lambda *arguments: print("own") or found(*arguments))
+asyncio.run(other.work(sys.argv[1], "p", install, until_empty=True))
+client.publish(sys.argv[1], 1)
+work(lambda _: os.kill(os.getpid(), signal.SIGTERM))"""
+    client.publish(channel, 0)
+    with python("-c", PRELUDE + script, channel) as process:
+        assert (process.communicate(timeout=SOON)[0], process.returncode) == ("own\n", 0)

@@ -95,6 +95,38 @@ def test_an_exclusive_worker_works_behind_a_load_balancer(
     assert len({delivery.fencing for delivery in got}) == 1
 
 
+def test_the_next_exclusive_worker_begins_at_once(client: Client, channel: str) -> None:
+    client.ensure_proxy(channel, "one", qos={"exclusive_consumer": True, "ack_wait": "40s"})
+    began = time.monotonic()
+    for number in range(2):
+        client.publish(channel, number)
+        client.work(channel, "one", id, until_empty=True)
+    assert time.monotonic() - began < 20
+
+
+def test_a_lease_outlasts_renewals_that_reach_a_hung_node(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    client.ensure_proxy(channel, "long", qos={"ack_wait": "8s"})
+    client.publish(channel, 1)
+    hangs = iter([True] * 3)
+    done = threading.Event()
+    taken_meanwhile: list[object] = []
+
+    def handle(_: Delivery) -> None:
+        answer = cluster.api("POST", f"{channel}/proxies/long/pull", json={"wait_ms": 9000})
+        taken_meanwhile.extend(answer["deliveries"])
+        done.set()
+
+    def hang_three_renewals(body: bytes) -> int | None:
+        return 502 if b"touch" in body and next(hangs, False) and done.wait(SOON) else None
+
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as balanced:
+        gateway.own_status = hang_three_renewals
+        balanced.work(channel, "long", handle, until_empty=True)
+    assert taken_meanwhile == []
+
+
 def test_no_secret_is_in_a_log_or_an_error(caplog: pytest.LogCaptureFixture) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

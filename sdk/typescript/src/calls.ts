@@ -67,7 +67,7 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
 }
 
 /** Makes one attempt, and cancels it after a time or at the abort. */
-async function within<T>(ms: number, attempt: Attempt<T>, signal?: AbortSignal): Promise<Outcome<T>> {
+export async function within<T>(ms: number, attempt: Attempt<T>, signal?: AbortSignal): Promise<Outcome<T>> {
   const cancellation = new Cancellation();
   let cancel = () => {};
   const outcome = new Promise<Outcome<T>>((resolve, reject) => {

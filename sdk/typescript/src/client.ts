@@ -43,12 +43,12 @@ export class Client {
 
   /** `urls` are the `http` addresses of the nodes, as a list or with commas. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    const { token, ca, timeoutMs = 60_000, log, toJson } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
+    const { token, ca, timeoutMs: timeout = 60_000, log, toJson } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
     checkType("token", token || undefined, "string");
-    checkType("timeoutMs", timeoutMs, "number");
     checkType("log", log, "function");
     checkType("toJson", toJson, "function");
-    if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be 0 or more, not ${timeoutMs}`);
+    const timeoutMs = Number(timeout); // it may come from the environment
+    if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be 0 or more, not ${timeout}`);
     this.#nodes = new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
     this.#publisher = new Publisher(this.#nodes, this.#slots);
     this.#toJson = toJson;

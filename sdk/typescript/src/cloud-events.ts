@@ -51,7 +51,7 @@ export function encode(data: unknown, options: Partial<NewEvent> | undefined, to
     source: event.source ?? DEFAULT_SOURCE,
     type: event.type ?? DEFAULT_TYPE,
     subject: event.subject,
-    partitionkey: event.key === undefined ? undefined : distinctText("key", event.key),
+    partitionkey: event.key === undefined ? undefined : keyText(event.key),
     aqpriority: event.priority,
     ...times(event),
     ...body(data, event.contentType),
@@ -61,6 +61,10 @@ export function encode(data: unknown, options: Partial<NewEvent> | undefined, to
   const taken = Object.entries(members).find(([name, value]) => value !== undefined && name in attributes);
   if (taken) throw new TypeError(`'${taken[0]}' cannot be in attributes, because an option sets it`);
   return { id, json: stringify({ ...members, ...attributes }, toJson) };
+}
+
+function keyText(key: unknown): string {
+  return typeof key === "boolean" ? String(key) : distinctText("key", key);
 }
 
 function times(event: Partial<NewEvent>): { aqstartms?: string; aqtimeoutms?: number } {

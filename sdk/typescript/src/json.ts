@@ -43,6 +43,8 @@ export function stringify(root: unknown, toJson?: ToJson): string {
     const value = toJson ? converted(original, toJson) : original;
     const text = exactText(value);
     if (text !== undefined) return MARK + (texts.push(text) - 1);
+    // A method is left out as usual. The event's own `data` is no method.
+    if (typeof value === "function" && key !== "" && this !== root && !Array.isArray(this)) return undefined;
     check(value);
     return value;
   });

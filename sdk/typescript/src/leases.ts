@@ -111,11 +111,12 @@ export class Leases {
     const tokens = [...this.#held.keys()];
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
-      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin };
+      // A renewal takes effect also if its answer is not awaited.
+      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin, isImpatient: true };
       try {
         const { results } = await call<Settled>(this.nodes, request, { signal: this.#closed.signal });
         for (const { token, error } of results) {
-          if (error && !error.retryable && error.code !== "already_settled") this.#lose(token, error);
+          if (error && !error.retryable) this.#lose(token, error);
         }
       } catch (error) {
         if (this.#closed.signal.aborted) return;
@@ -146,8 +147,8 @@ export class Leases {
   }
 
   #request(body: object): Request {
-    // A node that hangs must be left before the lease ends.
-    const silenceMs = Math.max(this.#periodMs, 500);
+    // A load balancer may pick a node that hangs several times before the lease ends.
+    const silenceMs = Math.max(this.#periodMs / 2, 500);
     return { method: "POST", path: `${this.path}/settle`, body: JSON.stringify(body), expects: "results", silenceMs };
   }
 }

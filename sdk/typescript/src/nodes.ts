@@ -17,6 +17,8 @@ export interface Request extends Message {
   waitMs?: number;
   /** Leaves a silent node sooner than the client otherwise does. */
   silenceMs?: number;
+  /** Keeps to `silenceMs` also while the cluster is slow. */
+  isImpatient?: boolean;
   /** Keeps the request at the node of an exclusive proxy's worker. */
   pin?: Pin;
 }
@@ -54,7 +56,7 @@ export class Nodes {
 
   /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
   noteSilence(address: Address, limitMs: number): void {
-    this.#floorMs = Math.min(2 * limitMs, FLOOR_MS_MAX);
+    this.#floorMs = Math.min(Math.max(2 * limitMs, this.#floorMs), FLOOR_MS_MAX);
     this.log.warn({ message: `${address.name}: no answer in time`, hint: "trying again" });
     this.#leave(address);
   }
@@ -87,7 +89,7 @@ export class Nodes {
   /** Sends a request, and learns from the time that it took. */
   async #sendTo<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
     const { waitMs = 0, silenceMs } = request;
-    const limitMs = this.limitMs(silenceMs);
+    const limitMs = request.isImpatient ? this.#usualLimitMs(silenceMs) : this.limitMs(silenceMs);
     const began = now();
     const answer = await exchange(address, agent, request, waitMs + limitMs, cancellation);
     if ("code" in answer) {
@@ -105,7 +107,7 @@ export class Nodes {
   }
 
   #usualLimitMs(silenceMs = SILENCE_MS): number {
-    return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 2), SILENCE_MS_MIN);
+    return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 4), SILENCE_MS_MIN);
   }
 
   /** Moves on from a node that has failed, unless another request has done so. */

@@ -34,15 +34,36 @@ export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): 
   const { start = "new", types, filter = "", signal } = given(options, ["start", "types", "filter", "signal"]);
   const query = new URLSearchParams({ from: String(start), filter });
   typeList(types).forEach((type) => query.append("type", type));
-  return read<T>(nodes, path, `${path}/events?${query}`, signal);
+  const ended = new AbortController();
+  const items = read<T>(nodes, path, `${path}/events?${query}`, ended, signal);
+  // A generator's own `return` and `throw` would wait for the next event of a quiet channel.
+  const { return: end, throw: fail } = items;
+  items.return = (value) => (ended.abort(), end.call(items, value));
+  items.throw = (error) => (ended.abort(), fail.call(items, error));
+  return items;
 }
 
-async function* read<T>(nodes: Nodes, path: string, eventsPath: string, signal?: AbortSignal): AsyncGenerator<Event<T> | Gap> {
+async function* read<T>(
+  nodes: Nodes,
+  path: string,
+  eventsPath: string,
+  ended: AbortController,
+  signal?: AbortSignal,
+): AsyncGenerator<Event<T> | Gap> {
+  const endListening = onAbort(signal, () => ended.abort());
+  try {
+    yield* readUntil<T>(nodes, path, eventsPath, ended.signal);
+  } finally {
+    endListening();
+  }
+}
+
+async function* readUntil<T>(nodes: Nodes, path: string, eventsPath: string, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
   const patience = { signal, isEndless: true };
   const currentId = async () => (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
   let channelId: number | undefined;
   let position = "";
-  while (!signal?.aborted) {
+  while (!signal.aborted) {
     let response: IncomingMessage | undefined;
     const endListening = onAbort(signal, () => response?.destroy());
     try {
@@ -63,7 +84,7 @@ async function* read<T>(nodes: Nodes, path: string, eventsPath: string, signal?:
       if ((await currentId()) !== channelId) continue;
       const silenceMs = response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
       for await (const { event, id, data } of messages(response, silenceMs, () => nodes.noteSilence(address, nodes.limitMs()))) {
-        if (event === "end" || signal?.aborted) break;
+        if (event === "end" || signal.aborted) break;
         position = id ?? position;
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
         if (event === "gap") yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
@@ -73,7 +94,7 @@ async function* read<T>(nodes: Nodes, path: string, eventsPath: string, signal?:
         }
       }
     } catch (error) {
-      if (signal?.aborted) return;
+      if (signal.aborted) return;
       const wasRemoved = error instanceof AqueductError && error.code === "unknown_channel" && channelId !== undefined;
       if (!wasRemoved) throw error;
       nodes.log.warn({ message: error.message, hint: "the stream keeps trying" });

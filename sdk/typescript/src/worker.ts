@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import { checkType, given, typeName } from "./arguments.js";
-import { call } from "./calls.js";
+import { call, within } from "./calls.js";
 import { readDelivery, type Pulled } from "./cloud-events.js";
 import { GiveUp, Retry } from "./errors.js";
 import type { Delivery } from "./events.js";
@@ -35,6 +35,7 @@ type Ending = { returned: unknown } | { thrown: unknown };
 /** A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short. */
 const PULL_WAIT_MS = 2_000;
 const PULL_SILENCE_MS = 3_000;
+const LEAVE_MS = 2_000;
 /** With `untilEmpty`, the backlog is read at this interval while no event comes. */
 const EMPTY_WAIT_MS = 250;
 /** A pull that is younger than this may be bringing events, so a stop waits for it. */
@@ -104,6 +105,7 @@ export class Worker<T> {
     } finally {
       while (this.#jobs > 0) await this.#change();
       leases?.close();
+      await this.#leave();
       this.#pin.close();
       endListening();
     }
@@ -148,6 +150,14 @@ export class Worker<T> {
       pin: this.#pin,
     });
     return answer?.deliveries ?? [];
+  }
+
+  /** Gives up an exclusive proxy, which a node would keep for a lease's time. */
+  async #leave(): Promise<void> {
+    if (!this.#pin.target()) return;
+    const body = JSON.stringify({ consumer: this.#name, leave: true });
+    const request = { method: "POST", path: `${this.path}/pull`, body, expects: "deliveries", pin: this.#pin };
+    await within(LEAVE_MS, (cancellation) => this.nodes.attempt(request, cancellation));
   }
 
   async #isEmpty(): Promise<boolean> {

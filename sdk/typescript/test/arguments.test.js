@@ -44,16 +44,23 @@ test("ids and keys that have a text of their own keep it", async (context) => {
   assert.equal((await sent(1, { expiresInMs: "5000" })).aqtimeoutms, 5000);
 });
 
+test("a method is left out of the data, a key may be a boolean, and a timeout text", async (context) => {
+  const { sent } = await recorder(context, { timeoutMs: "5000" });
+  const { data, partitionkey } = await sent({ total: 42, describe: () => "" }, { key: true });
+  assert.deepEqual([data, partitionkey], [{ total: 42 }, "true"]);
+});
+
 test("what would lose or change an event is refused before anything is sent", async (context) => {
   const { node, client } = await recorder(context);
   const later = new Date(Date.now() + 60_000);
-  const collapsing = [{}, [{}], Object.create(null), () => 1, Promise.resolve(1), true, NaN, new Date(1), Buffer.from([255])];
+  const collapsing = [{}, [{}], Object.create(null), () => 1, Promise.resolve(1), NaN, new Date(1), Buffer.from([255])];
   const options = [
     ...collapsing.flatMap((value) => [{ id: value }, { key: value }]),
     ...["1000", NaN, Infinity, Date.now()].map((delayMs) => ({ delayMs })),
     ...[0, -1, NaN].map((expiresInMs) => ({ expiresInMs })),
     ...[new Date(NaN), Date.now(), "tomorrow"].map((at) => ({ at })),
     { id: "" },
+    { id: true },
     { delayMs: 1000, expiresInMs: 1000 },
     { at: later, expiresInMs: 1000 },
     { at: later, delayMs: 1 },
@@ -76,7 +83,7 @@ test("what would lose or change an event is refused before anything is sent", as
   for (const jobTimeoutMs of [0, NaN, "5"]) await assert.rejects(client.work("c", "p", () => {}, { jobTimeoutMs }), isRefusal);
   await assert.rejects(client.publish(undefined, 1), TypeError);
   await assert.rejects(client.ensureProxy("c", undefined), TypeError);
-  assert.throws(() => new Client(node.url, { timeoutMs: "5000" }), TypeError);
+  assert.throws(() => new Client(node.url, { timeoutMs: "soon" }), RangeError);
   assert.equal(node.requests.length, 0);
 });
 

@@ -189,3 +189,29 @@ test("credentials go to their node, and into no log or error", async (context) =
   }
   assert.doesNotMatch(inspect(seen, { depth: null, showHidden: true }), /sesame/);
 });
+
+test("the next exclusive worker begins at once", async () => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "only", { qos: { exclusive_consumer: true, ack_wait: "40s" } });
+  const began = Date.now();
+  for (const n of [1, 2]) {
+    await client.publish(channel, n);
+    await client.work(channel, "only", () => {}, { untilEmpty: true });
+  }
+  assert.ok(Date.now() - began < 20_000);
+});
+
+test("a lease outlasts renewals that reach a hung node", async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "long", { qos: { ack_wait: "8s" } });
+  await client.publish(channel, 1);
+  const [leader] = await nodeUrls();
+  let hangs = 3;
+  const gateway = await serve(context, (request, response) => {
+    if (!request.body.includes("touch") || hangs-- <= 0) forward(leader, request, response);
+  });
+  const takenMeanwhile = [];
+  const handle = async () => takenMeanwhile.push(...(await api("POST", `${channel}/proxies/long/pull`, JSON.stringify({ wait_ms: 9000 }))).deliveries);
+  await new Client(gateway.url, { token: access.token, ...quiet }).work(channel, "long", handle, { untilEmpty: true });
+  assert.deepEqual(takenMeanwhile, []);
+});

@@ -44,3 +44,12 @@ test("a stream reports a channel that was made anew", async () => {
   }
   await stream.return();
 });
+
+test("a stream of a quiet channel ends at its return", async () => {
+  const { client, channel } = await setUp();
+  await client.publish(channel, 1);
+  const stream = client.stream(channel, { start: "all" });
+  await stream.next();
+  const waiting = stream.next();
+  assert.deepEqual([(await stream.return()).done, (await waiting).done], [true, true]);
+});

@@ -16,6 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::poll::Poll;
+use self::pool::{PollKey, Pool};
 use super::error::ErrorBody;
 use super::event::{CloudEvent, DataFormat, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
 use super::extract::{Json, Path};
@@ -52,9 +53,11 @@ struct PullRequest {
     consumer: Option<Name>,
     /// Add the exact bytes of each event's body, as for checking its sender's signature. Default: false.
     body_base64: Option<bool>,
+    /// Pull nothing, and give up the exclusive proxy that `consumer` holds at this node. Default: false.
+    leave: Option<bool>,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 struct Pulled {
     /// Empty if no event could be delivered in time.
     deliveries: Vec<PulledEvent>,
@@ -134,6 +137,11 @@ async fn pull(
     terms.length_ms = lease_ms(request.lease_ms)?;
     let until = Instant::now() + Duration::from_millis(wait_ms);
     let worker = request.consumer;
+    if request.leave == Some(true) {
+        proxies::recent(&caller, &channel, &proxy).await?;
+        caller.account().state::<Pool>().leave(&PollKey { channel, proxy, worker });
+        return Ok(Json(Pulled::default()));
+    }
     let bodies = match request.body_base64 {
         Some(true) if preference(&headers, "body-once").is_some() => Bodies::Bytes,
         Some(true) => Bodies::Both,

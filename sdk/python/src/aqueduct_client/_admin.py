@@ -1,6 +1,7 @@
 """Defines channels and proxies, and reads a proxy's backlog."""
 
 from collections.abc import Mapping, Sequence
+from enum import Enum
 from typing import Any, NamedTuple
 
 from . import _json
@@ -73,7 +74,8 @@ def read_backlog(report: Mapping[str, Any]) -> Backlog:
 
 def type_list(types: str | Sequence[str] | None) -> list[str]:
     """The option `types` as a list."""
-    return [types] if isinstance(types, str) else list(types or ())
+    listed = [types] if isinstance(types, str) else types or ()
+    return [name.value if isinstance(name, Enum) else name for name in listed]
 
 
 def _present(qos: Qos | None) -> dict[str, str | int | bool]:

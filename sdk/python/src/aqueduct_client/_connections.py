@@ -4,6 +4,7 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from ._address import Address
 from ._http import Response
@@ -77,7 +78,8 @@ class Pool:
 
     def __del__(self) -> None:
         for _, socket, _ in self._idle:
-            socket.close()
+            with suppress(AttributeError, TypeError):  # modules are emptied at exit
+                socket.close()
 
     def close(self) -> None:
         """Closes the idle connections, and the others when their requests end."""

@@ -213,7 +213,7 @@ def _times(event: NewEvent) -> dict[str, str | int]:
         times["aqstartms"] = str(round((now + delay) * 1000))
     if event.expires_in is not None:
         lifetime = seconds(event.expires_in)
-        if 0 <= lifetime <= max(delay, 0):
+        if lifetime <= max(delay, 0):
             message = "the event would expire before its start: `expires_in` counts from now"
             raise ValueError(f"{message}, and None means never")
         times["aqtimeoutms"] = max(1, round(lifetime * 1000))

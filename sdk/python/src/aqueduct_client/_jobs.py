@@ -44,6 +44,10 @@ def check_handler(handler: Handler) -> None:
         raise TypeError(f"the handler must take the delivery as its argument: {error}") from None
 
 
+def _has_ended(loop: asyncio.AbstractEventLoop, is_exiting: bool) -> bool:
+    return loop.is_closed() or (is_exiting and not loop.is_running())
+
+
 @dataclass(eq=False)
 class Job:
     """One delivery, from its pull to the end of its handler."""
@@ -107,11 +111,11 @@ class Jobs:
     def close(self) -> None:
         self._threads.close()
 
-    def watch(self) -> None:
+    def watch(self, is_exiting: bool) -> None:
         """Fails the jobs that are beyond their time limit, or whose event loop is gone."""
         for job in self._running.copy():
-            if job.is_on_loop and self._loop().is_closed():
-                self._abandon(job, RuntimeError("the handler's event loop is closed"))
+            if job.is_on_loop and _has_ended(self._loop(), is_exiting):
+                self._abandon(job, RuntimeError("the handler's event loop has ended"))
             elif self._timeout and job.began and time.monotonic() > job.began + self._timeout:
                 self._time_out(job)
 

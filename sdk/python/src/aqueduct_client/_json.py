@@ -63,8 +63,8 @@ def _converted(value: Any, default: Default | None) -> Any:
         return str(value)
     if isinstance(value, enum.Enum):
         return value.value
-    if hasattr(type(value), "model_dump_json"):  # pydantic
-        return Text(value.model_dump_json())
+    if hasattr(type(value), "model_dump"):  # pydantic
+        return value.model_dump(mode="json", by_alias=True)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     converted = value if default is None else default(value)

@@ -122,9 +122,10 @@ class Leases:
         """Returns the errors by token."""
         body = _json.dumps({action: tokens, **options}).encode()
         request = Request("POST", self._path, "results", body, is_urgent=True)
-        # A node that hangs must be left before the lease ends.
-        request.attempt_timeout = min(max(self._lease_ms / 4000, 0.5), ATTEMPT_TIMEOUT)
+        # A load balancer may pick a node that hangs several times before the lease ends.
+        request.attempt_timeout = min(max(self._lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         if action == "touch":
+            request.is_patient = False  # it takes effect also if its answer is not awaited
             request.pin = self._pin
             request.is_unwanted = self._closed.is_set
         try:
@@ -139,5 +140,5 @@ class Leases:
                 error["code"], error["message"], error["hint"]
             )
             for token, error in errors.items()
-            if error and error["code"] != "already_settled"
+            if error and (action == "touch" or error["code"] != "already_settled")
         }

@@ -104,8 +104,8 @@ class Nodes:
         self._quiet_until: dict[str, float] = {}
 
     def tls(self) -> ssl.SSLContext:
-        """Made at the first use, so that it follows gevent's patching of `ssl`."""
-        if self._tls is None:
+        """The settings of TLS. They are made again after gevent has replaced their class."""
+        if self._tls is None or type(self._tls) is not ssl.SSLContext:
             context = ssl.create_default_context(cafile=self._ca_file)
             if self._ca_file is None and not {"SSL_CERT_FILE", "SSL_CERT_DIR"} & os.environ.keys():
                 import certifi  # some builds of Python trust no authority
@@ -115,8 +115,8 @@ class Nodes:
         return self._tls
 
     def silence_max(self, usual: float) -> float:
-        """How long an attempt waits without progress. It leaves time for another node."""
-        return max(min(usual, self.timeout / 2), min(self._slowness, ATTEMPT_TIMEOUT_MAX), 0.1)
+        """How long an attempt waits without progress. It leaves time for two more."""
+        return max(min(usual, self.timeout / 4), min(self._slowness, ATTEMPT_TIMEOUT_MAX), 0.1)
 
     def answered(self, silence: float) -> None:
         """Records an answer of the cluster, which took so long to begin."""

@@ -70,6 +70,8 @@ class Request:
     body: bytes = b""
     headers: str = JSON
     attempt_timeout: float = ATTEMPT_TIMEOUT
+    is_patient: bool = True
+    """Whether an attempt gets more time after slow answers."""
     wait: float = 0
     """The time for which a healthy node may hold it. Such a request has no deadline."""
     is_urgent: bool = False
@@ -179,6 +181,8 @@ class Session:
         self.check(request.is_unwanted)
         address = self.nodes.addresses[node]
         silence_max = self.nodes.silence_max(request.attempt_timeout)
+        if not request.is_patient:
+            silence_max = min(silence_max, request.attempt_timeout)
         deadline = max(deadline, time.monotonic() + 0.1)
         try:
             socket = await self.pool.take(address, min(silence_max, deadline - time.monotonic()))

@@ -14,6 +14,7 @@ _listeners: list[Callable[[], object]] = []
 _catchers = 0
 # The handlers that `_notify` has replaced.
 _replaced: dict[int, Any] = {}
+_passing_on: set[int] = set()
 _forking = threading.local()
 
 
@@ -51,8 +52,13 @@ def _notify(number: int, frame: FrameType | None) -> None:
     for caught, former in _replaced.items():
         if signal.getsignal(caught) is _notify:
             signal.signal(caught, former if _is_programs(former) else signal.SIG_DFL)
-    if _is_programs(former := _replaced.get(number)):
-        former(number, frame)  # type: ignore[misc]
+    # The program's handler may call the one that it found, which can be this one.
+    if number not in _passing_on and _is_programs(former := _replaced.get(number)):
+        _passing_on.add(number)
+        try:
+            former(number, frame)
+        finally:
+            _passing_on.discard(number)
 
 
 def _is_programs(handler: Any) -> bool:

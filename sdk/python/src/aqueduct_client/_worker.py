@@ -13,7 +13,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Protocol
@@ -24,7 +24,7 @@ from ._errors import AqueductError, Closed, seconds
 from ._events import read_delivery
 from ._jobs import Handler, Job, Jobs, check_handler
 from ._leases import TOKENS_MAX, Leases, Verdict
-from ._nodes import Nodes, log
+from ._nodes import Failure, Nodes, log
 from ._runtime import Blocking, complete
 from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted
 
@@ -32,6 +32,7 @@ from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted
 PULL_WAIT = 2.0
 PULL_WAIT_UNTIL_EMPTY = 0.1
 PULL_TIMEOUT = 3
+LEAVE_TIMEOUT = 2
 # A pull that is younger than this may be bringing events, so a stop waits for it.
 PULL_GRACE = 0.25
 # The limits of the API.
@@ -90,6 +91,7 @@ class Worker:
         self._watched = -math.inf
         self._is_stopped = False
         self._is_cancelled = False
+        self._is_exiting = False
         self._error: BaseException | None = None
 
     def start(self, on_end: Callable[[], object] = lambda: None) -> None:
@@ -130,6 +132,7 @@ class Worker:
         on_end()
 
     def _finish(self) -> None:
+        self._is_exiting = True
         self.stop()
         self.join()
 
@@ -175,6 +178,15 @@ class Worker:
                 while leases:
                     self._wait()
                     self._should_stop()
+                self._leave()
+
+    def _leave(self) -> None:
+        """Gives up an exclusive proxy, which a node would keep for a lease's time."""
+        if self._pin.instance is not None:
+            body = _json.dumps({"consumer": self._name, "leave": True}).encode()
+            request = Request("POST", f"{self._path}/pull", "deliveries", body, pin=self._pin)
+            with suppress(Failure):
+                complete(self._session.attempt(request, time.monotonic() + LEAVE_TIMEOUT))
 
     def _wait(self) -> None:
         self._changed.wait(STOP_CHECK)
@@ -184,7 +196,7 @@ class Worker:
         """Called at least every `STOP_CHECK`, so it also watches over the jobs."""
         if self._jobs and time.monotonic() > self._watched + STOP_CHECK / 2:
             self._watched = time.monotonic()
-            self._jobs.watch()
+            self._jobs.watch(self._is_exiting)
             if self._is_cancelled:
                 self._jobs.cancel()
         if self._options.stop is not None and self._options.stop.is_set():

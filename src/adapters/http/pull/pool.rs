@@ -98,6 +98,18 @@ impl Pool {
         }
     }
 
+    /// Detaches a worker's unused consumer, so that another can hold its exclusive proxy at once.
+    pub fn leave(&self, key: &PollKey) {
+        let mut state = self.0.lock();
+        let Some(group) = state.groups.get_mut(key) else { return };
+        group.hold = None;
+        let detached = std::mem::take(&mut group.unused).len();
+        if group.is_empty() {
+            state.groups.remove(key);
+        }
+        state.unused -= detached;
+    }
+
     /// Detaches the consumers that have been unused for long enough. Returns whether any are left.
     fn sweep(&self) -> bool {
         let (mut state, now) = (self.0.lock(), Instant::now());
