@@ -6,7 +6,8 @@
 //! can be delivered until a lease expires (pulled events stay leased when their client leaves). The
 //! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
 //!
-//! An expiry is progress only for a proxy whose `timeout` is shorter than a commit takes.
+//! An expiry is progress only for a proxy whose `timeout` is shorter than a commit and the
+//! channel's start delay take.
 //!
 //! No progress is required from a suspend request until the resume is confirmed, or while every
 //! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
@@ -24,7 +25,8 @@ use crate::table::entry;
 
 pub(super) struct NotStuck {
     stuck_after: u64,
-    commit_delay: u64,
+    /// The least time from an event's acceptance to its delivery.
+    delivery_delay: u64,
     heals_between_faults: bool,
     /// The number of active faults.
     faults: u64,
@@ -58,7 +60,7 @@ impl NotStuck {
     pub fn new(rules: &Rules) -> NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
-            commit_delay: micros(rules.commit_delay),
+            delivery_delay: micros(rules.commit_delay + rules.start_delay),
             heals_between_faults: rules.heals_between_faults,
             faults: 0,
             healed: false,
@@ -91,7 +93,7 @@ impl NotStuck {
             let excused = consumer.suspended || (unstarted > 0 && waiting);
             let has_errors = self.definitions.may_dead_letter_errors(&proxy.name);
             let timeout_ms = self.definitions.least(&proxy.name, "timeout");
-            let must_expire = timeout_ms.is_some_and(|ms| ms * 1000 < self.commit_delay);
+            let must_expire = timeout_ms.is_some_and(|ms| ms * 1000 < self.delivery_delay);
             let errors = if has_errors { proxy.dead_lettered } else { 0 };
             let excluded = proxy.filtered + errors + if must_expire { proxy.expired } else { 0 };
             let filters = excluded > consumer.excluded;

@@ -1,6 +1,6 @@
 //! The position of a plain subscriber, which the client tracks because no server does.
 
-use crate::types::{Seq, SeqRange, SeqRanges, limits};
+use crate::types::{Seq, SeqRange, SeqRanges, Timestamp, limits};
 use crate::wire::Delivery;
 
 /// Gaps remembered until the user asks; older ones are merged.
@@ -20,6 +20,11 @@ pub struct ResumePosition {
     known: SeqRanges,
     /// Below this sequence, `known` no longer records which events were received or missed.
     known_from: Seq,
+    /// Received events without a start time of their own. Under a `start_delay` the server may send
+    /// them again too.
+    untimed: SeqRanges,
+    /// When the latest of them was accepted.
+    untimed_until: Timestamp,
     missed: Vec<SeqRange>,
 }
 
@@ -49,6 +54,7 @@ impl ResumePosition {
         if anew {
             (self.seen, self.known_from) = (Some(next.saturating_sub(1)), next);
             self.known = SeqRanges::new();
+            self.untimed = SeqRanges::new();
         }
         anew
     }
@@ -64,8 +70,7 @@ impl ResumePosition {
         let seq = delivery.seq;
         self.begin_at(seq);
         if delivery.event.qos().start_ms == 0 {
-            self.seen = Some(seq);
-            return false;
+            return self.record_untimed(seq, delivery.accepted);
         }
         self.seen = self.seen.max(Some(seq));
         let is_copy = self.known.contains(seq);
@@ -92,6 +97,25 @@ impl ResumePosition {
     /// Gaps since the last call.
     pub fn take_gaps(&mut self) -> Vec<SeqRange> {
         std::mem::take(&mut self.missed)
+    }
+
+    fn record_untimed(&mut self, seq: Seq, accepted: Timestamp) -> bool {
+        if self.untimed.contains(seq) {
+            if accepted <= self.untimed_until {
+                return true;
+            }
+            // A recovered cluster uses the sequence again.
+            self.untimed = SeqRanges::new();
+        }
+        self.seen = Some(seq);
+        self.untimed.insert(seq);
+        self.untimed_until = self.untimed_until.max(accepted);
+        if self.untimed.range_count() > KNOWN_MAX
+            && let Some(first) = self.untimed.first().and_then(|first| self.untimed.around(first))
+        {
+            self.untimed.remove_range(first);
+        }
+        false
     }
 
     fn begin_at(&mut self, seq: Seq) {
