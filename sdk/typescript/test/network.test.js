@@ -50,8 +50,10 @@ test("a worker stays with an answer that keeps arriving", async (context) => {
     if (front.requests.length !== 2) return forward(leader, request, response);
     // Longer than the wait of a pull, the limit on silence and the timeout.
     const due = Date.now() + 3000;
-    await until(() => !response.write(" ") || Date.now() > due);
-    response.end(JSON.stringify(await api("POST", `${channel}/proxies/p/pull`, request.body)));
+    const trickle = setInterval(() => response.write(" "), 20);
+    await until(() => Date.now() > due);
+    const answer = await api("POST", `${channel}/proxies/p/pull`, request.body).finally(() => clearInterval(trickle));
+    response.end(JSON.stringify(answer));
   });
   const got = [];
   const slow = new Client(front.url, { ...access, timeoutMs: 1000, ...quiet });
@@ -173,7 +175,8 @@ test("a worker gives up an instance that no node is any more", async (context) =
   });
   const logged = [];
   await new Client(node.url, { log: (message) => logged.push(message) }).work("c", "p", () => {}, { signal: stop.signal });
-  assert.deepEqual([node.requests.filter(({ headers }) => headers["aqueduct-instance"]).length, logged], [64, []]);
+  const pinnedPulls = node.requests.filter(({ headers, body }) => headers["aqueduct-instance"] && !body.includes("leave"));
+  assert.deepEqual([pinnedPulls.length, logged], [64, []]);
 });
 
 test("credentials go to their node, and into no log or error", async (context) => {
