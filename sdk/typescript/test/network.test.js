@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { test } from "node:test";
+import { clearInterval, setInterval } from "node:timers";
 import { inspect } from "node:util";
 import { Client } from "aqueduct-client";
 import { access, api, block, events, order, setUp, until } from "./cluster.js";
