@@ -13,7 +13,7 @@ fn main() -> io::Result<()> {
         println!("cargo::rustc-cfg=checkout");
     }
     let packaged = packaged_commit().unwrap_or_default();
-    println!("cargo::rustc-env=AQUEDUCT_PACKAGED_COMMIT={packaged}");
+    println!("cargo::rustc-env=PACKAGED_COMMIT={packaged}");
 
     // Set by scripts/fuzz.
     println!("cargo::rustc-check-cfg=cfg(fuzzing)");

@@ -19,6 +19,6 @@ fn commit() -> &'static str {
     let found =
         git_version::git_version!(args = ["--always", "--abbrev=12", "--exclude=*"], fallback = "");
     #[cfg(not(checkout))]
-    let found = env!("AQUEDUCT_PACKAGED_COMMIT");
+    let found = env!("PACKAGED_COMMIT");
     option_env!("AQUEDUCT_COMMIT").filter(|named| !named.is_empty()).unwrap_or(found)
 }
