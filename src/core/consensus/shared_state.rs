@@ -18,7 +18,7 @@ use super::catch_up::progress::Progress;
 use super::catch_up::throttle::Throttle;
 use super::changes::ChangeHub;
 use super::payload::lookup::Payloads;
-use super::payload::spilling::channels_to_spill;
+use super::payload::spilling::{ChannelsToSave, channels_to_spill, scattered_channels};
 use super::snapshot::marks::Marks;
 use super::snapshot::transfers::Transfers;
 
@@ -185,18 +185,25 @@ impl SharedState {
         }
     }
 
-    /// Evicts a batch from the payload cache. Events that will be read again are spilled to
-    /// segments, which are faster to read than the log.
+    /// Evicts a batch from the payload cache. Events that will be read again go to segments
+    /// or stay in memory, because both are faster to read than the log.
     pub fn evict_payloads(self: &Arc<Self>, env: &impl Runtime) {
         let Some(evicted) = self.payloads.cache.start_eviction() else { return };
         let most = self.payloads.cache.bytes_max();
-        let waiting = channels_to_spill(&self.read(), &evicted, most, self.growth_max);
-        if waiting.is_empty() || self.is_disk_short() {
+        let machine = self.read();
+        let mut spilled = channels_to_spill(&machine, &evicted, most, self.growth_max);
+        if self.is_disk_short() {
+            spilled.clear();
+        }
+        let scattered = &scattered_channels(&machine, &evicted) - &spilled;
+        drop(machine);
+        if spilled.is_empty() && scattered.is_empty() {
             return self.payloads.cache.finish_eviction(&evicted);
         }
+        let channels = ChannelsToSave { spilled, scattered };
         let (shared, env) = (self.clone(), env.clone());
         env.clone().spawn(async move {
-            env.blocking(move || shared.payloads.spill_evicted(evicted, &waiting)).await;
+            env.blocking(move || shared.payloads.save_evicted(evicted, &channels)).await;
         });
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::core::machine::{Batch, Command, EVENT_PREFIX_BYTES, Publish, events};
@@ -22,6 +23,15 @@ struct Inner {
     evicted: Entries,
     /// A batch is being spilled.
     is_spilling: bool,
+    /// Copies of the few events of quiet channels in evicted entries, until a snapshot has them.
+    /// They take at most as many bytes as `newest`.
+    scattered: BTreeMap<PayloadKey, Payload>,
+    scattered_bytes: usize,
+}
+
+/// The memory that a scattered event takes.
+fn scattered_size(payload: &Payload) -> usize {
+    size_of::<(PayloadKey, Payload)>() + payload.event.len()
 }
 
 /// Entries by index.
@@ -110,12 +120,40 @@ impl PayloadCache {
         }
     }
 
-    /// The payload, if its entry is in memory.
+    /// Keeps copies of events beyond the eviction of their entries, as far as there is room.
+    pub fn keep_scattered(&self, events: BTreeMap<PayloadKey, Payload>) {
+        for (key, payload) in events {
+            // A slice would keep its whole entry in memory.
+            let bytes = Bytes::copy_from_slice(payload.event.as_bytes());
+            let Ok(event) = EventBytes::check(bytes, limits::EVENT_BYTES_CEILING) else { continue };
+            let mut inner = self.lock();
+            let bytes = inner.scattered_bytes + scattered_size(&payload);
+            if bytes > self.bytes_max {
+                return;
+            }
+            if inner.scattered.insert(key, Payload { event, ..payload }).is_none() {
+                inner.scattered_bytes = bytes;
+            }
+        }
+    }
+
+    /// Drops the scattered events up to entry `index`, which a snapshot now covers.
+    pub fn drop_scattered(&self, index: u64) {
+        let mut inner = self.lock();
+        let later = inner.scattered.split_off(&PayloadKey { index: index + 1, position: 0 });
+        inner.scattered_bytes = later.values().map(scattered_size).sum();
+        inner.scattered = later;
+    }
+
+    /// The payload, if it is in memory.
     pub fn get(&self, key: PayloadKey) -> Option<Payload> {
         let entry = {
             let inner = self.lock();
             let entry = inner.newest.list.get(&key.index);
-            entry.or_else(|| inner.evicted.list.get(&key.index)).cloned()?
+            match entry.or_else(|| inner.evicted.list.get(&key.index)) {
+                Some(entry) => entry.clone(),
+                None => return inner.scattered.get(&key).cloned(),
+            }
         };
         entry.payload(key.position)
     }

@@ -1,15 +1,16 @@
 //! Finds an event's payload by key: in the cache, the spill segments, the event store, or the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thiserror::Error;
 
 use crate::core::machine::Batch;
 use crate::core::storage::{EventStore, LogStore, SpillSegments};
-use crate::types::{ChannelId, Payload, PayloadKey};
+use crate::types::{Payload, PayloadKey};
 
 use super::cache::{EntryEvents, Evicted, PayloadCache};
+use super::spilling::ChannelsToSave;
 
 /// Why a payload cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -99,15 +100,17 @@ impl Payloads {
         found.into_iter().enumerate().map(result).collect()
     }
 
-    /// Writes the evicted events of `channels` to the spill segments. Blocks.
-    pub fn spill_evicted(&self, evicted: Evicted, channels: &BTreeSet<ChannelId>) {
-        let of = |(index, entry): &(u64, Arc<EntryEvents>)| {
-            let index = *index;
-            let payloads = entry.payloads_of(channels);
-            let keyed = payloads.map(|(position, p)| (PayloadKey { index, position }, p));
-            keyed.collect::<Vec<_>>()
+    /// Saves the evicted events that will be read again, and ends their eviction. Blocks.
+    pub fn save_evicted(&self, evicted: Evicted, channels: &ChannelsToSave) {
+        let events_of = |channels| {
+            let events = evicted.iter().flat_map(|(index, entry)| {
+                let keyed = |(position, payload)| (PayloadKey { index: *index, position }, payload);
+                entry.payloads_of(channels).map(keyed)
+            });
+            events.collect()
         };
-        if let Err(error) = self.spill.put(&evicted.iter().flat_map(of).collect()) {
+        self.cache.keep_scattered(events_of(&channels.scattered));
+        if let Err(error) = self.spill.put(&events_of(&channels.spilled)) {
             tracing::debug!(%error, "cannot spill evicted events; the log still has them");
         }
         self.cache.finish_eviction(&evicted);

@@ -1,13 +1,42 @@
-//! Chooses the events that go to spill segments when they leave the payload cache.
+//! Chooses the events that are saved when they leave the payload cache.
 //!
 //! A snapshot reads all other retained events back from the log, which is slower than the log can
 //! grow. Snapshots would fall behind a burst, and a restart would read all of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::cache::Evicted;
 use crate::core::machine::{Channel, Command, Machine};
 use crate::types::ChannelId;
+
+/// A channel's events are scattered if they are at most this fraction of the evicted bytes.
+const SCATTERED_ONE_IN: usize = 8;
+
+/// The channels whose events in an evicted batch are saved.
+pub(crate) struct ChannelsToSave {
+    /// Their events go to a spill segment.
+    pub spilled: BTreeSet<ChannelId>,
+    /// Their events stay in memory. They are few, but lie among those of busy channels in every
+    /// database of the log, and opening a database costs as much as reading all of it.
+    pub scattered: BTreeSet<ChannelId>,
+}
+
+/// The channels with scattered events in `evicted` that may still be retained.
+pub(crate) fn scattered_channels(machine: &Machine, evicted: &Evicted) -> BTreeSet<ChannelId> {
+    let commands = evicted.iter().flat_map(|(_, entry)| &entry.batch.commands);
+    let mut bytes = BTreeMap::<ChannelId, usize>::new();
+    for publish in commands.filter_map(Command::events) {
+        *bytes.entry(publish.channel).or_default() += publish.events.len();
+    }
+    let most = bytes.values().sum::<usize>() / SCATTERED_ONE_IN;
+    let last = evicted.last().map_or(0, |(index, _)| *index);
+    let retains_older = |id: &ChannelId| {
+        let oldest = machine.channel(*id).and_then(|channel| channel.slots_from(0).next());
+        oldest.is_some_and(|(_, slot)| slot.key().index <= last)
+    };
+    let few = bytes.into_iter().filter(|(_, bytes)| *bytes <= most);
+    few.map(|(id, _)| id).filter(retains_older).collect()
+}
 
 /// The channels whose evicted events will be read again: by a consumer, because the backlog exceeds
 /// the cache, or by a snapshot.

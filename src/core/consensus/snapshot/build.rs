@@ -272,6 +272,7 @@ fn build(
         .finish(meta, entry_id(&last), machine.encode().into(), &live)
         .map_err(io::Error::other)?;
     spill.leave(last.index);
+    shared.payloads.cache.drop_scattered(last.index);
     let held = held_snapshot(store)?;
     held.ok_or_else(|| io::Error::other("the snapshot just written is not there"))
 }

@@ -264,6 +264,11 @@ impl Supplier {
     pub async fn open(node: &Node) -> Supplier {
         let name = Name::default_channel();
         let channel = node.read(|machine| machine.channel_by_name(&name).unwrap().id());
+        Supplier::open_on(node, channel).await
+    }
+
+    /// Opens a fresh lane on a channel.
+    pub async fn open_on(node: &Node, channel: ChannelId) -> Supplier {
         let opener = Opener { client: 1, attempt: 1 };
         let command = Command::OpenLane { channel, target: LaneTarget::Fresh, opener, admin: None };
         match node.propose(1, command).await.unwrap() {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -23,19 +24,25 @@ pub struct DatabaseSet {
 }
 
 /// One database and the index of its contents.
-#[derive(Clone)]
 pub struct DatabaseInfo {
     pub generation: u64,
     pub contents: Contents,
     /// Open while it is being filled.
     pub database: Option<Database>,
+    /// Held while it is opened or removed. Both are slow, and must not delay readers of others.
+    changing: Arc<Mutex<()>>,
+}
+
+impl DatabaseInfo {
+    pub fn new(generation: u64, contents: Contents, database: Option<Database>) -> DatabaseInfo {
+        DatabaseInfo { generation, contents, database, changing: Arc::default() }
+    }
 }
 
 impl DatabaseSet {
     /// Lists the given generations, in order. Their contents are filled in by the scan.
     pub fn new(dir: PathBuf, generations: Vec<u64>) -> DatabaseSet {
-        let info =
-            |generation| DatabaseInfo { generation, contents: Contents::default(), database: None };
+        let info = |generation| DatabaseInfo::new(generation, Contents::default(), None);
         let list = Mutex::new(generations.into_iter().map(info).collect());
         DatabaseSet { dir, list, reading: Mutex::default() }
     }
@@ -61,23 +68,36 @@ impl DatabaseSet {
         database::path_in(&self.dir, generation)
     }
 
+    /// Looks at a database that is on the list.
+    fn listed<T>(&self, generation: u64, look: impl FnOnce(&DatabaseInfo) -> T) -> Option<T> {
+        self.list().iter().find(|info| info.generation == generation).map(look)
+    }
+
     /// Returns a database, opening and caching it if necessary; `None` if it was purged.
     fn database(&self, generation: u64) -> Result<Option<Database>, StorageError> {
-        let mut reading = self.reading();
-        let filled = self.list().iter().find(|v| v.generation == generation).cloned();
-        let Some(info) = filled else { return Ok(None) };
-        if info.database.is_some() {
-            return Ok(info.database);
-        }
-        let open = reading.iter().position(|(open, _)| *open == generation);
-        let database = match open.map(|position| reading.remove(position)) {
-            Some((_, database)) => database,
-            None => {
-                reading.truncate(READING_MAX - 1);
-                Database::open(&self.path(generation))?
-            }
+        let Some(changing) = self.listed(generation, |info| info.changing.clone()) else {
+            return Ok(None);
         };
+        let opening = changing.lock();
+        {
+            let mut reading = self.reading();
+            match self.listed(generation, |info| info.database.clone()) {
+                None => return Ok(None),
+                Some(None) => {}
+                Some(filled) => return Ok(filled),
+            }
+            if let Some(position) = reading.iter().position(|(open, _)| *open == generation) {
+                reading[..=position].rotate_right(1);
+                return Ok(Some(reading[0].1.clone()));
+            }
+        }
+        let database = Database::open(&self.path(generation))?;
+        let mut reading = self.reading();
         reading.insert(0, (generation, database.clone()));
+        let oldest = if reading.len() > READING_MAX { reading.pop() } else { None };
+        // Closing waits for the disk, so the locks go first.
+        drop((reading, opening));
+        drop(oldest);
         Ok(Some(database))
     }
 
@@ -97,9 +117,10 @@ impl DatabaseSet {
 
     /// Removes a database from disk. The caller has taken it off the list, so no reader opens it.
     pub fn remove(&self, info: DatabaseInfo) -> Result<(), StorageError> {
-        let mut reading = self.reading();
-        reading.retain(|(generation, _)| *generation != info.generation);
-        drop(reading);
+        let _removing = info.changing.lock();
+        let is_it = |(generation, _): &mut (u64, Database)| *generation == info.generation;
+        let open: Vec<_> = self.reading().extract_if(.., is_it).collect();
+        drop(open);
         database::remove(&self.path(info.generation))
     }
 }
@@ -108,19 +129,22 @@ impl BackendReader for DatabaseSet {
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         // Copy no database handles. One held here would keep sled's file lock after a rollover, and
         // block everyone who opens that database, including this reader.
-        let known = |info: &DatabaseInfo| (info.generation, info.contents.clone());
-        let list: Vec<_> = self.list().iter().map(known).collect();
-        let holding = |contents: &Contents| contents.first().is_some_and(|first| first <= from);
-        let start = list.iter().rposition(|(_, contents)| holding(contents));
-        let Some(start) = start else { return Ok(()) };
+        let generations: Vec<u64> = {
+            let list = self.list();
+            let holds = |info: &DatabaseInfo| info.contents.first().is_some_and(|at| at <= from);
+            let Some(start) = list.iter().rposition(holds) else { return Ok(()) };
+            list[start..].iter().map(|info| info.generation).collect()
+        };
         let mut first = true;
-        for (generation, contents) in &list[start..] {
-            let trees = &contents.trees;
+        for generation in generations {
+            let Some(trees) = self.listed(generation, |info| info.contents.trees.clone()) else {
+                return Ok(());
+            };
             let skip = trees.partition_point(|(key, _)| *key <= (from, 0)).saturating_sub(1);
             if trees.is_empty() {
                 continue;
             }
-            let Some(database) = self.database(*generation)? else { return Ok(()) };
+            let Some(database) = self.database(generation)? else { return Ok(()) };
             for (_, number) in &trees[if first { skip } else { 0 }..] {
                 let at = if first { database.key_before(*number, (from, 0))? } else { None };
                 first = false;

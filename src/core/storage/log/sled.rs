@@ -152,7 +152,7 @@ impl SledBackend {
             }
             let fill = |database| ActiveTree::new(database, contents.bytes);
             self.active = database.clone().map(fill).transpose()?;
-            self.databases.list()[position] = DatabaseInfo { generation, contents, database };
+            self.databases.list()[position] = DatabaseInfo::new(generation, contents, database);
             if records.into_iter().try_for_each(&mut *visit).is_break() {
                 return Ok(());
             }
@@ -221,8 +221,7 @@ impl SledBackend {
         let rolled = self.active.replace(ActiveTree::new(database.clone(), 0)?);
         let mut list = self.databases.list();
         let open = list.last_mut().and_then(|info| info.database.take());
-        let database = Some(database);
-        list.push(DatabaseInfo { generation, contents: Contents::default(), database });
+        list.push(DatabaseInfo::new(generation, Contents::default(), Some(database)));
         drop(list);
         // Closing waits for the disk. If no thread can be started, it happens here.
         let close = move || drop((rolled, open));
