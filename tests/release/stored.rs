@@ -25,6 +25,8 @@ const NOT_STORED: &[&str] = &[
     "idle_ms",
     "lag_s",
     "leader_node",
+    // How often the running leader has scheduled a proxy: a filter's result may take a turn of its own.
+    "turns",
     "waiting_ms",
     "longest_wait_ms",
     "last_active_us",
