@@ -1,8 +1,10 @@
 // Timers that do not blame a node for a blocked event loop.
-// All are imported, because a program's tests may replace the global ones.
 
 import { performance } from "node:perf_hooks";
-import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "node:timers";
+import * as timers from "node:timers";
+
+// Copied at load, because a program's tests may replace both the global timers and those of the module.
+const { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers;
 
 /** The longest time that a timer of Node.js can have. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;

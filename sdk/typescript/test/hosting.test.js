@@ -32,6 +32,19 @@ test("nothing keeps a process alive after its calls, a worker and a break in a s
   assert.deepEqual([await program.ended, program.output], [[0, null], ""]);
 });
 
+test("calls, retries and a worker go on under mock timers", async (context) => {
+  const { channel } = await setUp();
+  let attempts = 0;
+  const node = await serve(context, (request, response) => (++attempts < 3 ? response.destroy() : accept(request, response)));
+  const program = runProgram(context, `${WITH_CLIENT}
+    import { mock } from "node:test";
+    mock.timers.enable();
+    await new Client("${node.url}", { log: () => {} }).publish("c", 1);
+    await client.publish("${channel}", "job");
+    await client.work("${channel}", "p", ({ data }) => console.log(data), { untilEmpty: true });`, { flags: ["--no-warnings"] });
+  assert.deepEqual([await program.ended, program.output], [[0, null], "job\n"]);
+});
+
 test("the manual's recipe for Express publishes, works and ends at SIGTERM", async (context) => {
   const manual = readFileSync(`${process.env.ROOT}/docs/SDK.md`, "utf8");
   const [, recipe] = /^### Express\n.*?^```js\n(.*?)^```/ms.exec(manual);
