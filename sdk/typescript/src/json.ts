@@ -87,6 +87,8 @@ function isInstance(value: unknown): value is object {
 /** Whether its content is not in its own properties, which are all that JSON writes. */
 function hidesContent(value: object): boolean {
   if (types.isMap(value) || types.isSet(value)) return true;
+  const isError = value instanceof Error || typeName(value) === "Error";
+  if (isError && (value as Error).message && !Object.keys(value).includes("message")) return true;
   if (types.isBoxedPrimitive(value) || types.isTypedArray(value) || Object.keys(value).length > 0) return false;
   const members = Object.values(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(value)));
   return typeName(value) !== "Object" || Symbol.iterator in value || members.some((member) => member.get);

@@ -101,6 +101,18 @@ test("dates, classes and values of another realm are published, and other types 
   await assert.rejects(sent(new Map()), /JSON has no Map/);
 });
 
+test("an Error with a code is published with its message, or refused", async (context) => {
+  const errors = [new Error("no file"), runInNewContext("new Error('no file')")].map((error) => Object.assign(error, { code: "ENOENT" }));
+  const { sent } = await recorder(context);
+  const hooked = await recorder(context, { toJson: ({ code, message }) => ({ code, message }) });
+  const expected = { code: "ENOENT", message: "no file" };
+  for (const error of errors) {
+    for (const data of [error, { error }]) await assert.rejects(sent(data), /JSON has no Error/);
+    assert.deepEqual((await hooked.sent(error)).data, expected);
+  }
+  assert.deepEqual((await sent(Object.assign(new Error(), expected))).data, expected);
+});
+
 test("numbers keep their value", async () => {
   const { client, channel } = await setUp();
   const amounts = ["99999999999999.99", "987654321.12345678", "1e-400", "3e-324"].map((text) => new LongNumber(text));
