@@ -9,9 +9,13 @@ use aqueduct_chaos::verdict::RunResult;
 
 static SHORT: Scenario = Scenario {
     name: "global-short",
-    guards: "events cross between private networks, while the link is cut and every node dies",
+    guards: "events cross between private networks, while the link is cut, a bridge changes and every node dies",
     seconds: 8,
-    faults: &[GlobalFault::Cut { ms: 1_500 }, GlobalFault::Kill(Scope::Everywhere)],
+    faults: &[
+        GlobalFault::Cut { ms: 1_500 },
+        GlobalFault::Change,
+        GlobalFault::Kill(Scope::Everywhere),
+    ],
 };
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ pub use crate::types::cloud_event::attributes::is_reserved_attribute;
 pub use crate::types::qos::QosEntry;
 #[cfg(feature = "admin")]
 pub use crate::wire::admin::server::{RequestHandler, mismatched_response, serve_requests};
+pub use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 
 #[cfg(feature = "quic")]
 pub mod quic {

@@ -341,6 +341,58 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
             exp_annotations: {summary: "Events wait for the bridge hub for over 5 minutes"}
+  - name: AqueductBridgeLagUnknown
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_bridge_lag_known{job="aqueduct",instance="n1",bridge="hub"}', values: 0x60}
+      - {series: 'aqueduct_bridge_lag_known{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 1x60}
+      - {series: 'aqueduct_bridge_running{job="aqueduct",instance="n1",bridge="hub"}', values: 1x60}
+      - {series: 'aqueduct_bridge_running{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductBridgeLagUnknown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
+            exp_annotations: {summary: "The other cluster of the bridge hub does not report its lag"}
+  - name: AqueductBridgeDropsEvents
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_bridge_discarded_total{job="aqueduct",instance="n1",bridge="hub"}', values: 5x40 6x20}
+      - {series: 'aqueduct_bridge_discarded_total{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_expired_total{job="aqueduct",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_expired_total{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_dead_lettered_total{job="aqueduct",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_dead_lettered_total{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_hops_refused_total{job="aqueduct",instance="n1",bridge="hub"}', values: 5x60}
+      - {series: 'aqueduct_bridge_hops_refused_total{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductBridgeDropsEvents
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
+            exp_annotations: {summary: "Events for the bridge hub have ended without crossing"}
+  - name: AqueductBridgeProxyLost
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_bridge_proxies_lost_total{job="aqueduct",instance="n1",bridge="hub"}', values: 0x40 1x20}
+      - {series: 'aqueduct_bridge_proxies_lost_total{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductBridgeProxyLost
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
+            exp_annotations: {summary: "An import of the bridge hub found its proxy gone: events may be missing"}
+  - name: AqueductMemberSilent
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_member_last_contact_seconds{job="aqueduct",instance="n1",member="eu"}', values: 0+60x60}
+      - {series: 'aqueduct_member_last_contact_seconds{job="aqueduct-quiet",instance="n1",member="eu"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductMemberSilent
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, member: eu}
+            exp_annotations: {summary: "The member cluster eu has not reported for 5 minutes"}
   - name: AqueductWebhookFailing
     interval: 1m
     input_series:

@@ -177,6 +177,27 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Events wait for the bridge {{ $labels.bridge }} for over 5 minutes"}
+      - alert: AqueductBridgeLagUnknown
+        expr: max by (job, bridge) (aqueduct_bridge_lag_known) == 0 and max by (job, bridge) (aqueduct_bridge_running) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "The other cluster of the bridge {{ $labels.bridge }} does not report its lag"}
+      - alert: AqueductBridgeDropsEvents
+        expr: >-
+          sum by (job, bridge) (
+            increase(aqueduct_bridge_discarded_total[10m]) + increase(aqueduct_bridge_expired_total[10m])
+            + increase(aqueduct_bridge_dead_lettered_total[10m]) + increase(aqueduct_bridge_hops_refused_total[10m])
+          ) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Events for the bridge {{ $labels.bridge }} have ended without crossing"}
+      - alert: AqueductBridgeProxyLost
+        expr: sum by (job, bridge) (increase(aqueduct_bridge_proxies_lost_total[1h])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "An import of the bridge {{ $labels.bridge }} found its proxy gone: events may be missing"}
+      - alert: AqueductMemberSilent
+        expr: min by (job, member) (aqueduct_member_last_contact_seconds) > 300
+        labels: {severity: warning}
+        annotations: {summary: "The member cluster {{ $labels.member }} has not reported for 5 minutes"}
       - alert: AqueductWebhookFailing
         expr: max by (job, channel, consumer) (aqueduct_webhook_state{state=~"failing|blocked"}) == 1
         for: 5m

@@ -36,7 +36,7 @@ pub use self::bench::{
     Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchFailover, BenchFanout,
     BenchLatency, BenchMode, BenchOrder, BenchPublish, BenchTarget, LossBy,
 };
-pub use self::bridge::{Bridge, BridgeAdd};
+pub use self::bridge::{Bridge, BridgeAdd, BridgeSet};
 pub use self::clusters::{ClusterAdd, Clusters};
 pub use self::dead::Dead;
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};

@@ -1,5 +1,6 @@
 //! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
+mod bridges;
 mod filters;
 mod proxies;
 mod readiness;

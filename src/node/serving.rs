@@ -35,6 +35,7 @@ use crate::core::session;
 use crate::core::storage::Storage;
 use crate::operations::admin::{self, AdminContext};
 use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use crate::support::tls::HttpProxy;
 use crate::transport::Network;
 use crate::types::limits;
 
@@ -64,6 +65,14 @@ pub struct RunningNode {
     /// voter.
     fresh: bool,
     bridges: bridge::Handle,
+}
+
+/// The network over which bridges dial their peers.
+fn bridge_network(context: &NodeContext) -> Network {
+    // A node with a malformed proxy does not start.
+    let proxy =
+        context.settings.bridge_http_proxy.as_deref().and_then(|url| HttpProxy::parse(url).ok());
+    context.ports.credentials.tls().bridge_network(proxy)
 }
 
 /// Why a node stops.
@@ -150,7 +159,7 @@ impl RunningNode {
         };
         let suppliers = session::Suppliers::default();
         let refusals = session::Refusals::default();
-        let bridges = bridge::Handle::over(credentials.tls().bridge_network());
+        let bridges = bridge::Handle::over(bridge_network(context));
         let admin_options = admin::Options {
             replica: replica.clone(),
             delivery: delivery.clone(),
@@ -259,7 +268,7 @@ impl RunningNode {
         bridge::supervise(bridge::Options {
             local_net,
             version_max,
-            net: context.ports.credentials.tls().bridge_network(),
+            net: bridge_network(context),
             env: context.env.clone(),
             cluster: self.services.sessions.cluster.clone(),
             cluster_id: identity.cluster,

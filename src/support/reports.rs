@@ -7,8 +7,12 @@ use utoipa::ToSchema;
 
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
-use crate::types::{Code, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, QosKey};
-use crate::wire::admin::{Answer, ChannelFilters, ProxyBacklog, ProxyFilter};
+use crate::types::{
+    Code, Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, QosKey,
+};
+use crate::wire::admin::{
+    Answer, BridgeDetailList, BridgeReport, ChannelFilters, ProxyBacklog, ProxyFilter,
+};
 
 /// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
 pub fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
@@ -135,5 +139,58 @@ impl PropertyDefinition {
             default: PropertyValue::of(property, definition.default),
             meaning: definition.meaning,
         }
+    }
+}
+
+/// The details of a bridge. An older cluster has none: the lag of its imports is not known.
+pub async fn details_of_bridges(
+    admin: &AdminClient<Network>,
+) -> Result<BridgeDetailList, AdminError> {
+    Ok(if_supported(admin.bridge_details().await)?.unwrap_or_default())
+}
+
+/// What keeps a bridge that was just defined or changed from running, each with a hint. The change
+/// stands whether or not this can be found out.
+pub async fn bridge_warnings(admin: &AdminClient<Network>, name: &Name) -> Vec<(String, String)> {
+    match if_supported(admin.check_bridge(name).await) {
+        Ok(check) => check.unwrap_or_default().warnings,
+        Err(error) => {
+            let hint = format!("`aqueduct bridge show {name}` shows its state");
+            vec![(format!("the bridge was not checked: {error}"), hint)]
+        }
+    }
+}
+
+/// The events that waited for a leg when it was removed.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DroppedEvents {
+    pub way: Direction,
+    /// The channel that the leg consumed from.
+    pub channel: Name,
+    /// `null` if the source did not say.
+    pub events: Option<u64>,
+}
+
+impl DroppedEvents {
+    /// What the removal of the chosen legs of a bridge drops. The exports of a standby stay with its
+    /// primary.
+    pub fn of(
+        bridge: &BridgeReport,
+        details: &BridgeDetailList,
+        is_removed: &dyn Fn(Direction, &Name) -> bool,
+    ) -> Vec<DroppedEvents> {
+        let ledgers = details.bridges.get(&bridge.name).map(|details| &details.ledgers);
+        let dropped = bridge.legs.iter().enumerate().filter_map(|(place, leg)| {
+            let is_export = leg.way == Direction::Export;
+            let channel = if is_export { &leg.local } else { &leg.remote };
+            let events = match ledgers.and_then(|ledgers| ledgers.get(place)) {
+                Some(ledger) => ledger.lag_known.then_some(ledger.pending),
+                None => is_export.then_some(leg.lag_events),
+            };
+            let is_own = !is_export || bridge.standby_for.is_none();
+            let dropped = DroppedEvents { way: leg.way, channel: channel.clone(), events };
+            (is_own && is_removed(leg.way, channel)).then_some(dropped)
+        });
+        dropped.collect()
     }
 }

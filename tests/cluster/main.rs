@@ -12,6 +12,7 @@ mod backup;
 mod benchmarks;
 mod best_effort;
 mod bridge;
+mod bridge_operation;
 mod browsing;
 mod by_key;
 mod clock;

@@ -301,6 +301,13 @@ pub async fn unasked_cluster(nodes: usize, extra: &[&str]) -> Cluster {
     start(nodes, extra, Some(slot)).await
 }
 
+/// A further cluster for a test that has one, and with it the right to run clusters.
+pub async fn cluster_beside(nodes: usize) -> Cluster {
+    let cluster = start(nodes, &[], None).await;
+    cluster.until("all nodes vote", |s| voters(s) == nodes).await;
+    cluster
+}
+
 /// Several clusters of so many nodes each, for a test that has the machine to itself.
 pub async fn clusters<const N: usize>(sizes: [usize; N]) -> [Cluster; N] {
     let mut slots = Some(SLOTS.acquire_many(2).await.expect("the semaphore is never closed"));

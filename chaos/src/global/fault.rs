@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use aqueduct::unstable::env::TokioRuntime;
 
+use super::gaps::longest_gap;
 use super::world::World;
 use crate::testbed::{Host, Shape};
 
@@ -24,6 +26,14 @@ pub enum GlobalFault {
     Reload,
     /// Transfers leadership in every cluster.
     Transfer,
+    /// Stops leaders with SIGSTOP until long after they are replaced.
+    Hang(Scope),
+    /// Kills the members' leaders behind a blocked link, so that the global cluster is not told.
+    DeadConnections,
+    /// Makes a backlog, and limits the gateways to 256 kbit/s for a time.
+    Narrow,
+    /// Changes the token, addresses, channels and filter of a member's bridge.
+    Change,
 }
 
 /// The clusters whose leaders a fault affects.
@@ -36,6 +46,10 @@ pub enum Scope {
 
 /// How long a killed leader stays away.
 const AWAY: Duration = Duration::from_millis(1_500);
+/// How long a fault lasts during which events must keep crossing.
+const WATCHED: Duration = Duration::from_secs(10);
+/// The bytes a second of a narrow link.
+const NARROW_RATE: u64 = 32_000;
 
 impl GlobalFault {
     /// Its name in the coverage of a run.
@@ -50,6 +64,12 @@ impl GlobalFault {
             GlobalFault::Fill { .. } => "global_channel_full",
             GlobalFault::Reload => "bridges_reloaded",
             GlobalFault::Transfer => "leaderships_moved",
+            GlobalFault::Hang(Scope::Members) => "members_leaders_hung",
+            GlobalFault::Hang(Scope::Global) => "global_leader_hung",
+            GlobalFault::Hang(Scope::Everywhere) => "all_leaders_hung",
+            GlobalFault::DeadConnections => "connections_dead",
+            GlobalFault::Narrow => "links_narrowed",
+            GlobalFault::Change => "bridges_changed",
         }
     }
 
@@ -92,30 +112,72 @@ impl GlobalFault {
                 }
                 Ok(())
             }
+            GlobalFault::Hang(place) => {
+                let leaders = leaders(world, place).await?;
+                leaders.iter().try_for_each(|(of, id)| world.testbed_mut(*of).pause(&[*id]))?;
+                watch(world).await;
+                leaders.iter().try_for_each(|(of, id)| world.testbed_mut(*of).resume(&[*id]))
+            }
+            GlobalFault::DeadConnections => leave_dead_connections(world).await,
+            GlobalFault::Narrow => {
+                world.bridges("pause").await?;
+                tokio::time::sleep(WATCHED / 2).await;
+                let narrow = Shape { rate: NARROW_RATE, ..Shape::default() };
+                links(world, |links, from, to| links.shape(from, to, narrow));
+                world.bridges("resume").await?;
+                watch(world).await;
+                links(world, |links, from, to| links.shape(from, to, Shape::default()));
+                Ok(())
+            }
+            GlobalFault::Change => world.change_bridge().await,
         }
     }
 }
 
-async fn kill(world: &mut World, place: Scope) -> Result<()> {
-    let mut killed = Vec::new();
-    for (number, testbed) in world.testbeds_mut().enumerate() {
+/// The leaders at a place, each with the number of its cluster.
+async fn leaders(world: &World, place: Scope) -> Result<Vec<(usize, u64)>> {
+    let mut leaders = Vec::new();
+    for (number, testbed) in world.testbeds().iter().enumerate() {
         let is_global = number == 0;
         if place == Scope::Everywhere || is_global == (place == Scope::Global) {
-            killed.push((number, testbed.leader().await?));
+            leaders.push((number, testbed.leader().await?));
         }
     }
-    for (number, testbed) in world.testbeds_mut().enumerate() {
-        for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
-            testbed.kill(&[*leader]).await?;
-        }
+    Ok(leaders)
+}
+
+async fn kill(world: &mut World, place: Scope) -> Result<()> {
+    let leaders = leaders(world, place).await?;
+    for (number, leader) in &leaders {
+        world.testbed_mut(*number).kill(&[*leader]).await?;
     }
     tokio::time::sleep(AWAY).await;
-    for (number, testbed) in world.testbeds_mut().enumerate() {
-        for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
-            testbed.restart(*leader).await?;
-        }
+    for (number, leader) in leaders {
+        world.testbed_mut(number).restart(leader).await?;
     }
     Ok(())
+}
+
+async fn leave_dead_connections(world: &mut World) -> Result<()> {
+    let leaders = leaders(world, Scope::Members).await?;
+    for (number, leader) in &leaders {
+        let testbed = world.testbed_mut(*number);
+        testbed.network().links().block(testbed.node(*leader)?.host, Host::GATEWAY);
+        testbed.kill(&[*leader]).await?;
+    }
+    watch(world).await;
+    for (number, leader) in leaders {
+        let testbed = world.testbed_mut(number);
+        testbed.network().links().unblock(testbed.node(leader)?.host, Host::GATEWAY);
+        testbed.restart(leader).await?;
+    }
+    Ok(())
+}
+
+/// Lets a fault last, and records the longest gap in that time.
+async fn watch(world: &mut World) {
+    let gap = longest_gap(&TokioRuntime::new(), &world.flows, WATCHED).await;
+    world.gaps.push(gap);
 }
 
 /// Changes every link between a member's nodes and its gateway.

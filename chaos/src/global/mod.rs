@@ -11,6 +11,7 @@
 //! These scenarios need network namespaces.
 
 mod fault;
+pub(crate) mod gaps;
 pub mod judge;
 mod run;
 mod table;

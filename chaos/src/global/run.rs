@@ -10,6 +10,7 @@ use aqueduct::client::{Client, LaneChoice, Options as ClientOptions, SubscribeOp
 use aqueduct::types::Name;
 use aqueduct::unstable::env::{TokioRuntime, watch};
 
+use super::gaps::{Flow, Gap};
 use super::judge::{self, judge, missing};
 use super::traffic::{Pace, Published, Reader, supply};
 use super::world::{CHANNEL, NAMES, READER, World};
@@ -26,6 +27,9 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(90);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long to wait for unexpected events after all expected ones have arrived.
 const AFTERMATH: Duration = Duration::from_secs(3);
+/// The longest time without a crossing while a leader hangs or a link is narrow. It allows for nine
+/// nodes on two cores.
+const GAP_MAX: Duration = Duration::from_secs(8);
 const PACE: Pace = Pace { pause: Duration::from_millis(4), ballast: 0 };
 /// The minimum events per second from each member, low enough for a busy machine.
 const ACKED_MIN: u64 = 10;
@@ -71,7 +75,9 @@ pub async fn run(
         ),
     };
     match played {
-        Ok(Seen { published, readers }) => {
+        Ok(Seen { published, readers, gaps }) => {
+            verdict.failover_ms = gaps.iter().map(|gap| gap.length.as_millis() as _).collect();
+            verdict.violations.extend(gaps.iter().filter_map(|gap| gap.judge(GAP_MAX)));
             for (origin, published) in &published {
                 verdict.acked += published.acked.len() as u64;
                 verdict.unknown += published.unknown.len() as u64;
@@ -111,6 +117,7 @@ fn write(out: &Path, verdict: &Verdict) -> Result<()> {
 struct Seen {
     published: BTreeMap<&'static str, Published>,
     readers: BTreeMap<&'static str, Reader>,
+    gaps: Vec<Gap>,
 }
 
 async fn play(
@@ -141,6 +148,10 @@ async fn play(
         let supplier = supply(env, publisher, name.to_string(), PACE, stopped.clone());
         suppliers.insert(*name, tokio::spawn(supplier));
     }
+    for (origin, place) in [(NAMES[1], NAMES[2]), (NAMES[2], NAMES[1])] {
+        let reader = readers[place].clone();
+        world.flows.push(Flow { origin: origin.into(), place: place.into(), reader });
+    }
     let until = Instant::now() + Duration::from_secs(seconds);
     let mut played = 0;
     while played < scenario.faults.len() || Instant::now() < until {
@@ -159,7 +170,7 @@ async fn play(
     }
     let least = published.values().map(|published| published.acked.len() as u64).min();
     count("acked_least", least.unwrap_or_default());
-    let seen = Seen { published, readers };
+    let seen = Seen { published, readers, gaps: std::mem::take(&mut world.gaps) };
     seen.until_complete().await;
     tokio::time::sleep(AFTERMATH).await;
     world.check_isolation().await?;

@@ -53,6 +53,31 @@ const ALL: &[Scenario] = &[
             GlobalFault::Kill(Scope::Members),
         ],
     },
+    Scenario {
+        name: "global-leaders-hang",
+        guards: "the next leader takes the bridges over within seconds although the old one's \
+                 connections stay open, and the old one takes nothing back when it wakes",
+        seconds: 40,
+        faults: &[
+            GlobalFault::Hang(Scope::Members),
+            GlobalFault::Hang(Scope::Global),
+            GlobalFault::DeadConnections,
+            GlobalFault::Hang(Scope::Everywhere),
+        ],
+    },
+    Scenario {
+        name: "global-narrow-link",
+        guards: "a backlog keeps crossing a link of 256 kbit/s, once and in order",
+        seconds: 30,
+        faults: &[GlobalFault::Narrow],
+    },
+    Scenario {
+        name: "global-bridges-changed",
+        guards: "a bridge loses and doubles nothing when its token, addresses, channels and filters \
+                 change under load, and leaders die in between",
+        seconds: 30,
+        faults: &[GlobalFault::Change, GlobalFault::Kill(Scope::Everywhere)],
+    },
 ];
 
 /// All scenarios, in the order in which they are listed.

@@ -1,11 +1,12 @@
 //! Sets up the three clusters with their gateways and bridges.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use super::gaps::{Flow, Gap};
 use crate::testbed::network::Gateway;
 use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions, worker_threads};
 
@@ -25,6 +26,12 @@ pub const NAMES: [&str; 3] = ["global", "north", "south"];
 pub struct World {
     testbeds: Vec<Testbed>,
     gateways: Vec<Gateway>,
+    /// The token of `north`, which is a member. `south` has none.
+    token_file: PathBuf,
+    /// The ways on which events cross, once the traffic runs.
+    pub flows: Vec<Flow>,
+    /// The longest gap during each fault that must not stop them.
+    pub gaps: Vec<Gap>,
 }
 
 impl World {
@@ -47,19 +54,51 @@ impl World {
             }
             testbeds.push(testbed);
         }
-        let world = World { testbeds, gateways };
+        let world = World {
+            testbeds,
+            gateways,
+            token_file: out.join("north.token"),
+            flows: Vec::new(),
+            gaps: Vec::new(),
+        };
         for (testbed, name) in world.testbeds.iter().zip(NAMES) {
             testbed.command(&["channel", "create", CHANNEL]).await?;
             let reader = ["proxy", "create", CHANNEL, READER];
             testbed.command(&reader).await.with_context(|| format!("prepare {name}"))?;
         }
         let global = world.testbeds[0].servers().join(",");
-        for testbed in world.members() {
-            let add =
-                ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
-            testbed.command(&add).await?;
-        }
+        let add =
+            ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
+        world.testbeds[0].command(&["clusters", "add", NAMES[1]]).await?;
+        let token = world.rotate_token().await?;
+        world.testbeds[1].command(&[&add[..], &["--peer-token-file", &token]].concat()).await?;
+        world.testbeds[2].command(&add).await?;
         Ok(world)
+    }
+
+    /// Gives `north` a new token, and revokes the old one at once. Returns the token's file.
+    async fn rotate_token(&self) -> Result<String> {
+        let file = self.token_file.display().to_string();
+        let rotate = ["clusters", "rotate", NAMES[1], "--overlap", "0", "--token-out", &file];
+        self.testbeds[0].command(&rotate).await?;
+        Ok(file)
+    }
+
+    /// Changes all parts of the bridge of `north`, in ways that select the same events.
+    pub async fn change_bridge(&self) -> Result<()> {
+        let token = self.rotate_token().await?;
+        let mut servers = self.testbeds[0].servers();
+        servers.reverse();
+        for flags in [
+            &["--peer-token-file", &token][..],
+            &["--to", &servers.join(",")],
+            &["--export", "default", "--import", "default"],
+            &["--filter", "EXISTS ballast OR TRUE"],
+            &["--remove-export", "default", "--remove-import", "default", "--filter", ""],
+        ] {
+            self.testbeds[1].command(&[&["bridge", "set", "up"], flags].concat()).await?;
+        }
+        Ok(())
     }
 
     /// The clusters behind gateways.
@@ -70,6 +109,11 @@ impl World {
     /// All clusters, the global one first.
     pub fn testbeds(&self) -> &[Testbed] {
         &self.testbeds
+    }
+
+    /// One cluster, mutably.
+    pub fn testbed_mut(&mut self, number: usize) -> &mut Testbed {
+        &mut self.testbeds[number]
     }
 
     /// All clusters, mutably.

@@ -54,6 +54,8 @@ pub(super) struct State {
     distance: Duration,
     /// Links that differ from the rest.
     local: BTreeMap<Link, LinkProfile>,
+    /// The bytes a second of each stream on a narrow link.
+    pub(super) rates: BTreeMap<Link, u64>,
     /// Blocked links, and the number of blocks on each.
     blocked: BTreeMap<Link, u32>,
     /// Hosts that do not answer at all.
@@ -87,6 +89,7 @@ impl Fabric {
             weather,
             distance: Duration::ZERO,
             local: BTreeMap::new(),
+            rates: BTreeMap::new(),
             blocked: BTreeMap::new(),
             dark: BTreeSet::new(),
             clients: BTreeSet::new(),
@@ -141,6 +144,17 @@ impl Fabric {
             Some(weather) => state.local.insert(link, weather),
             None => state.local.remove(&link),
         };
+    }
+
+    /// Limits each stream on these links to so many bytes a second; `None` lifts the limit.
+    pub fn narrow(&self, links: &[Link], rate: Option<u64>) {
+        let mut state = self.lock();
+        for link in links {
+            match rate {
+                Some(rate) => state.rates.insert(link.clone(), rate),
+                None => state.rates.remove(link),
+            };
+        }
     }
 
     /// Blocks directed links; what is on them waits.

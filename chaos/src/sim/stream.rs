@@ -14,6 +14,9 @@ use super::env::now;
 use super::net::Fabric;
 use super::pipe::End;
 
+/// The bytes that arrive together on a narrow link.
+const SEGMENT_BYTES: usize = 1_460;
+
 /// One end of a stream: reads one pipe, writes the other.
 pub struct SimStream {
     fabric: Fabric,
@@ -127,7 +130,12 @@ impl AsyncWrite for SimStream {
         let Some(pipe) = state.pipes.get(&self.write) else { return Poll::Ready(Err(reset())) };
         let (link, room, last_due) = (pipe.link.clone(), pipe.has_room(), pipe.last_due);
         let (deaf, dead) = (pipe.reader_gone, pipe.writer_gone);
-        let due = state.arrival(&link).max(last_due);
+        let mut due = state.arrival(&link).max(last_due);
+        let mut bytes = bytes;
+        if let Some(rate) = state.rates.get(&link) {
+            bytes = &bytes[..bytes.len().min(SEGMENT_BYTES)];
+            due += Duration::from_secs_f64(bytes.len() as f64 / *rate as f64);
+        }
         let broken =
             |end: &Option<(Duration, End)>| matches!(end, Some((at, End::Reset)) if *at <= now());
         if dead || state.pipes.get(&self.read).is_none_or(|pipe| broken(&pipe.end)) {

@@ -21,6 +21,9 @@ const WRITE_BYTES_TARGET: usize = 512 << 10;
 /// The most frames decoded before they are passed to the conversation.
 const READ_FRAMES_MAX: usize = 64;
 
+/// A timer that is later than this shows that the client has stalled.
+const TIMER_SLACK: Duration = Duration::from_millis(50);
+
 /// Why a connection failed or ended.
 enum Failure {
     Refused(Rejection),
@@ -236,9 +239,10 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         timer: &mut Timer<E>,
     ) -> String {
         let mut held = 0;
+        let mut read_until = Duration::ZERO;
         loop {
             let grown = reader.held_bytes() > std::mem::replace(&mut held, reader.held_bytes());
-            let wake_at = match self.fill(&mut writer, grown) {
+            let wake_at = match self.fill(&mut writer, grown, read_until) {
                 Ok(wake_at) => wake_at,
                 Err(reason) => return reason,
             };
@@ -255,11 +259,12 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 flushed = writer.flush(), if pending > 0 => if let Err(error) = flushed {
                     return error.to_string();
                 },
+                // The socket has nothing to read, or its branch would have won.
+                polled = timer.at(wake_at) => read_until = polled,
                 _ = self.shared.wake.notified(), if pending < WRITE_BYTES_TARGET => {
                     // Let other ready tasks publish or settle first, so that they share the frame.
                     Yield::default().await;
                 }
-                _ = timer.at(wake_at) => {}
             }
         }
     }
@@ -270,13 +275,14 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         &self,
         writer: &mut Writer<S>,
         receives: bool,
+        read_until: Duration,
     ) -> Result<Option<Duration>, String> {
         let mut state = self.shared.lock();
         let now = self.shared.now();
         if receives {
             state.conversation.receives(now);
         }
-        state.conversation.tick(now);
+        state.conversation.tick_having_read(now, read_until);
         let ended = state.conversation.ended().map(Rejection::to_string);
         let switches = state.next_servers.as_ref().map(|_| "the client switches to other servers");
         let reason = state.conversation.should_leave().or(switches).map(str::to_string).or(ended);
@@ -327,8 +333,8 @@ impl<N: Net, E: Runtime> Driver<N, E> {
 /// A timer that is not reset when its deadline moves later, because most deadlines never fire.
 struct Timer<E> {
     env: E,
-    /// The deadline, and the sleep that ends at it.
-    set: Option<(Duration, Sleep)>,
+    /// The deadline, the time at which it was set, and the sleep that ends at it.
+    set: Option<(Duration, Duration, Sleep)>,
 }
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -338,17 +344,23 @@ impl<E: Runtime> Timer<E> {
         Timer { env, set: None }
     }
 
-    /// Completes at `at` or earlier, and never if `at` is `None`. Cancel-safe.
-    async fn at(&mut self, at: Option<Duration>) {
+    /// Completes at `at` or earlier, and never if `at` is `None`. Returns a time after which the
+    /// runtime has polled its sockets. Cancel-safe.
+    async fn at(&mut self, at: Option<Duration>) -> Duration {
         let Some(at) = at else { return std::future::pending().await };
-        if self.set.as_ref().is_none_or(|(deadline, _)| *deadline > at) {
-            let pause = at.saturating_sub(self.env.monotonic());
-            self.set = Some((at, Box::pin(self.env.sleep(pause))));
-        }
-        if let Some((_, sleep)) = &mut self.set {
-            sleep.await;
-        }
+        let (deadline, set_at, sleep) = match &mut self.set {
+            Some(set) if set.0 <= at => set,
+            set => {
+                let now = self.env.monotonic();
+                set.insert((at, now, Box::pin(self.env.sleep(at.saturating_sub(now)))))
+            }
+        };
+        sleep.await;
+        // A process that was stopped fires its timers before it looks at its sockets.
+        let is_late = self.env.monotonic() > deadline.saturating_add(TIMER_SLACK);
+        let polled = if is_late { *set_at } else { *deadline };
         self.set = None;
+        polled
     }
 }
 

@@ -109,6 +109,17 @@ impl Subscriber {
         state.conversation.consumer(attachment.key).into_iter().for_each(|c| c.withhold_credit());
     }
 
+    /// For bridges: replaces [`SubscribeOptions::credit_bytes`].
+    #[doc(hidden)]
+    pub fn set_credit_bytes(&self, bytes: u64) {
+        let attachment = &self.settler.attachment;
+        let shared = &attachment.client_guard.shared;
+        if let Some(consumer) = shared.lock().conversation.consumer(attachment.key) {
+            consumer.set_credit_bytes(bytes);
+        }
+        shared.wake.notify_one();
+    }
+
     /// Waits for the next event. Cancel-safe.
     ///
     /// # Errors

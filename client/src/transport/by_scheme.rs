@@ -2,6 +2,8 @@
 
 use std::io;
 
+use tokio::net::TcpStream;
+
 #[cfg(feature = "tls")]
 use super::tls::Connector;
 use super::tls_error::Cause;
@@ -20,7 +22,12 @@ pub struct ByScheme {
 }
 
 impl ByScheme {
-    async fn connect(&self, text: &str) -> io::Result<Stream> {
+    /// Connects to `text`. `dial` makes the TCP connection to a `HOST:PORT`.
+    pub async fn connect<F: Future<Output = io::Result<TcpStream>>>(
+        &self,
+        text: &str,
+        dial: impl FnOnce(String) -> F,
+    ) -> io::Result<Stream> {
         let (scheme, addr) = destination(text)?;
         let scheme = match scheme {
             None if self.tls_by_default => Scheme::Tls,
@@ -28,16 +35,20 @@ impl ByScheme {
             scheme => scheme.unwrap_or(Scheme::Tcp),
         };
         match scheme {
-            Scheme::Tcp => TcpNet.dial(&addr).await.map(Stream::from),
+            Scheme::Tcp => dial(addr.clone()).await.map(Stream::from),
             #[cfg(feature = "tls")]
-            Scheme::Tls => self.connector.connect(&addr).await,
+            Scheme::Tls => self.connector.connect_over(&addr, dial(addr.clone())).await,
             #[cfg(feature = "quic")]
             Scheme::Quic => super::quic::dial(&self.connector, &addr).await,
             #[cfg(feature = "rpc")]
-            Scheme::Rpc => super::rpc::connect(TcpNet.dial(&addr).await?.into(), &addr).await,
+            Scheme::Rpc => super::rpc::connect(dial(addr.clone()).await?.into(), &addr).await,
             #[cfg(all(feature = "rpc", feature = "tls"))]
             Scheme::RpcTls => {
-                super::rpc::connect(self.connector.connect(&addr).await?, &addr).await
+                super::rpc::connect(
+                    self.connector.connect_over(&addr, dial(addr.clone())).await?,
+                    &addr,
+                )
+                .await
             }
             #[allow(unreachable_patterns, reason = "reached only without some feature")]
             _ => Err(not_built(scheme, text).into()),
@@ -47,7 +58,7 @@ impl ByScheme {
 
 impl Dialer for ByScheme {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
-        Box::pin(self.connect(addr))
+        Box::pin(self.connect(addr, |addr| async move { TcpNet.dial(&addr).await }))
     }
 }
 

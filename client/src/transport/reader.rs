@@ -48,6 +48,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    /// Like [`FrameReader::read`], but returns `Some(None)` when only a part of a frame has arrived.
+    #[doc(hidden)]
+    pub async fn read_some(&mut self) -> Result<Option<Option<Frame>>, FrameError> {
+        if let Some(frame) = self.buffered()? {
+            return Ok(Some(Some(frame)));
+        }
+        if self.fill().await? == 0 {
+            return self.ended().map(|_| None);
+        }
+        self.buffered().map(Some)
+    }
+
     /// Returns the next frame if it is completely buffered, without reading from the stream.
     pub fn buffered(&mut self) -> Result<Option<Frame>, FrameError> {
         let Some(header) = self.header()? else {

@@ -14,8 +14,8 @@ use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_toke
 
 /// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
 /// 11 acceptance times in routes, 12 further log commands, 13 filters, users and the release of
-/// deliveries, and 14 leases that outlive a leader.
-pub const PROTOCOL_VERSION: u16 = 14;
+/// deliveries, 14 leases that outlive a leader, and 15 changes of bridges.
+pub const PROTOCOL_VERSION: u16 = 15;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
 /// and cannot share a cluster with this one.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;
@@ -45,6 +45,8 @@ pub const RECORDED_LEASES_SINCE: u16 = 14;
 /// The version since which any client may learn the members' addresses, and a supplier is told of
 /// events that have expired on arrival.
 pub const NOTICES_SINCE: u16 = 14;
+/// The version since which bridges can be changed, and a client that only receives sends pings too.
+pub const BRIDGE_UPDATES_SINCE: u16 = 15;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

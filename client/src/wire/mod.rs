@@ -30,7 +30,7 @@ mod client;
 mod codec;
 mod compat;
 mod deliver;
-mod handshake;
+pub(crate) mod handshake;
 mod leases;
 mod notices;
 mod ranges;

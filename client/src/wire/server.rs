@@ -228,6 +228,12 @@ pub struct Goodbye {
 /// The answer to `Ping`, or a heartbeat from a server that is slow to read events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
-    /// The ping's nonce, or 0 for a heartbeat.
+    /// The ping's nonce, 0 for a heartbeat, or `u64::MAX` while a frame of the client is arriving.
     pub nonce: u64,
+}
+
+impl Pong {
+    /// Says that more of the client's frame has arrived.
+    #[doc(hidden)]
+    pub const RECEIVING: Pong = Pong { nonce: u64::MAX };
 }

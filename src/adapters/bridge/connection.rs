@@ -1,21 +1,21 @@
 //! One running bridge: connects to both clusters, runs the legs, and reports to the peer.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tracing::debug;
 
-use super::leg::{LegTask, subscribe_options};
-use super::members;
+use super::leg::{LegTask, MayRelay, subscribe_options};
 use super::source::SourceProxy;
 use super::status::{BridgeState, LegBacklog, LegKey, LegState, StatusWriter};
 use super::supervisor::{self, StandbyPair, propose};
 use super::transform::Transform;
+use super::{ask_peer, members};
 use crate::client::{
-    AdminClient, AdminError, AdminOptions, Backoff, Client, ConnectionEvent, Options,
-    SubscribeOptions,
+    AdminClient, AdminError, Backoff, Client, ConnectionEvent, Options, SubscribeOptions,
 };
 use crate::core::delivery::Cluster;
 use crate::core::machine::{Bridge, Command};
@@ -39,17 +39,22 @@ const DOUBLINGS_MAX: u32 = 3;
 
 /// How often this cluster's status is reported to the peer.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// How often the peer is asked for the ledgers of the imports.
+const ASK_EVERY: Duration = Duration::from_secs(1);
 /// How often a standby checks the primary's connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`limits::STANDBY_AFTER_MS`].
 const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
 
 /// A running bridge.
-pub struct BridgeConnection<N, E, C> {
+pub struct BridgeConnection<N: Net, E, C> {
     pub node: supervisor::Options<N, E, C>,
     pub bridge: Bridge,
     /// The members of the peer, which all clients of the bridge share.
     pub members: KnownMembers,
+    pub peer_admin: Arc<AdminClient<N>>,
+    /// Signalled when an import has attached to its proxy, which may be new.
+    pub attached: Arc<Notify>,
     pub pair: Option<StandbyPair>,
     pub status: StatusWriter,
 }
@@ -65,11 +70,11 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     }
 
     async fn keep_connected(&self) {
+        self.start_import_lag();
         if self.bridge.is_paused() {
             self.status.link(BridgeState::Paused, None);
             match self.report().await {}
         }
-        self.start_import_lag();
         let mut attempt = 0;
         loop {
             let patience = CONNECT_WITHIN * (1 << attempt.min(DOUBLINGS_MAX));
@@ -157,33 +162,31 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             let message = "this cluster is a copy of the one that defined the bridge";
             return Rejection::new(Code::WrongCluster, message).hint(RESEED_HINT);
         }
-        let connected = async {
-            let local_client = self.connect(
-                &self.node.local_net,
-                self.node.local.clone(),
-                KnownMembers::default(),
-            );
-            Ok::<_, Rejection>((local_client.await?, self.peer(Some(peer), patience).await?))
+        let local_client =
+            self.connect(&self.node.local_net, self.node.local.clone(), KnownMembers::default());
+        // This cluster may be a copy of the member that the token is bound to, and must not consume
+        // that member's events. The peer checks the binding when it gets a report.
+        let admitted = async {
+            if self.is_member()
+                && let Err(AdminError::Refused(rejection)) = self.send_report().await
+            {
+                return Err(rejection);
+            }
+            Ok(())
         };
-        let (local_client, peer_client) = match connected.await {
+        let connected =
+            tokio::try_join!(biased; local_client, self.peer(Some(peer), patience), admitted);
+        let (local_client, peer_client, ()) = match connected {
             Ok(clients) => clients,
             Err(rejection) if rejection.code == Code::WrongCluster => {
                 return rejection.hint(RESEED_HINT);
             }
             Err(rejection) => return rejection,
         };
-        // This cluster may be a copy of the member that the token is bound to, and must not consume
-        // that member's events. The peer checks the binding when it gets a report.
-        if TokenDigest::of(&self.bridge.spec().token).is_some()
-            && let Err(AdminError::Refused(rejection)) = self.send_report(&self.peer_admin()).await
-        {
-            return rejection;
-        }
         let (local, remote) = (local_client.observe(), peer_client.observe());
-        self.status.write(|status| {
-            let legs = self.bridge.spec().legs.iter();
-            status.legs = legs.map(|leg| (key_of(leg), LegState::Beginning)).collect();
-        });
+        for leg in &self.bridge.spec().legs {
+            self.status.leg(&key_of(leg), LegState::Beginning);
+        }
         self.status.link(BridgeState::Running, None);
         let legs = self
             .bridge
@@ -247,29 +250,72 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         }
     }
 
-    /// Reports this cluster's status to the peer at intervals. Failures are only logged.
+    /// Whether the bridge has the token of a member cluster.
+    fn is_member(&self) -> bool {
+        TokenDigest::of(&self.bridge.spec().token).is_some()
+    }
+
+    /// Reports this cluster's status to the peer at intervals, and asks it about the imports more
+    /// often. Failures are only logged.
     async fn report(&self) -> Infallible {
-        let peer = self.peer_admin();
+        let env = &self.node.env;
+        let mut next_report = Duration::ZERO;
         loop {
-            if let Err(error) = self.send_report(&peer).await {
-                debug!(bridge = %self.bridge.name(), %error, "the status report to the peer failed");
+            if env.monotonic() >= next_report {
+                if let Err(error) = self.send_report().await {
+                    debug!(bridge = %self.bridge.name(), %error, "the status report to the peer failed");
+                }
+                next_report = env.monotonic() + REPORT_EVERY;
             }
-            self.node.env.sleep(REPORT_EVERY).await;
+            if let Err(error) = self.follow_imports().await {
+                debug!(bridge = %self.bridge.name(), %error, "the peer has not reported the imports");
+            }
+            tokio::select! { biased;
+                () = self.attached.notified() => {}
+                () = env.sleep(ASK_EVERY) => {}
+            }
         }
     }
 
-    /// An admin client for the peer.
-    fn peer_admin(&self) -> AdminClient<N> {
-        let spec = self.bridge.spec();
-        let mut options = AdminOptions::new(spec.servers.clone());
-        (options.token, options.patience) = (spec.token.clone(), CONNECT_WITHIN);
-        options.cluster = self.bridge.pinned_clusters().map(|bond| bond.peer);
-        let admin = AdminClient::over(self.node.net.clone(), options);
-        admin.at_most(self.node.version_max).knowing(self.members.clone())
+    async fn send_report(&self) -> Result<(), AdminError> {
+        self.peer_admin.report_cluster(&(self.node.describe)().await).await
     }
 
-    async fn send_report(&self, peer: &AdminClient<N>) -> Result<(), AdminError> {
-        peer.report_cluster(&(self.node.describe)().await).await
+    /// Records the ledgers of the imports, and sends the changes of their proxies.
+    async fn follow_imports(&self) -> Result<(), AdminError> {
+        let legs = &self.bridge.spec().legs;
+        // In a copy of the cluster that defined the bridge, the proxies belong to the original.
+        let is_ours =
+            self.bridge.pinned_clusters().is_some_and(|bond| bond.home == self.node.cluster_id);
+        if !is_ours || legs.iter().all(|leg| leg.way == Direction::Export) {
+            return Ok(());
+        }
+        let answer = ask_peer(&self.peer_admin, &self.node.cluster, &self.bridge).await?;
+        for (leg, at_peer) in legs.iter().zip(answer.legs) {
+            let Some(ledger) = at_peer.ledger else { continue };
+            self.status.ledger(&leg.remote, ledger);
+            if let Some(refusal) = at_peer.refusal {
+                self.status
+                    .fail(format!("the import of '{}' was not changed: {refusal}", leg.remote));
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the peer whether this member may pass on the events of other clusters.
+    fn may_relay(&self) -> MayRelay {
+        let peer = self.peer_admin.clone();
+        Box::new(move || {
+            let peer = peer.clone();
+            Box::pin(async move {
+                match peer.peer_legs(Vec::new(), None).await {
+                    Ok(answer) => Ok(answer.value.may_relay),
+                    Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Ok(false),
+                    Err(AdminError::Refused(why)) => Err(why),
+                    Err(error) => Err(Rejection::new(Code::NoLeader, error.to_string())),
+                }
+            })
+        })
     }
 
     /// Runs one leg for ever. A standby runs an export only while the primary is disconnected.
@@ -340,14 +386,14 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
                 beside: pair.and_then(|pair| pair.other_peer),
                 source: from,
                 destination: to,
-                // With a member's token, a cluster may export only its own events.
-                hops_max: match leg.way {
-                    Direction::Export if TokenDigest::of(&spec.token).is_some() => 1,
-                    _ => limits::HOPS_MAX,
-                },
+                hops_max: limits::HOPS_MAX,
+                origin: None,
+                event_bytes_max: 0,
                 dated: false,
                 priorities: spec.priorities.clone(),
             },
+            may_relay: (leg.way == Direction::Export && self.is_member()).then(|| self.may_relay()),
+            attached: self.attached.clone(),
             suppliers: self.node.suppliers.clone(),
             status: self.status.clone(),
         };
@@ -362,7 +408,6 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
                 _ => {}
             }
             let message = format!("{} from '{}' to '{}': {ended}", leg.way, leg.source(), task.to);
-            self.status.write(|status| status.last_error = Some(message.clone()));
             self.status.leg(&task.key, LegState::Blocked(message));
             self.pause(&mut attempt, began).await;
         }

@@ -10,11 +10,14 @@
 //! source and are sent again; the destination recognizes duplicates by their route.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::byte_window::{self, ByteWindow};
 use super::source::SourceProxy;
 use super::status::{LegBacklog, LegKey, LegState, StatusWriter};
 use super::transform::{Decision, Transform};
@@ -30,8 +33,6 @@ use crate::support::planted::{Bug, planted};
 use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp};
 use crate::wire::DATED_SINCE;
 
-/// The limit on the bytes that a leg prefetches, and likewise on the bytes in flight.
-const WINDOW_BYTES: usize = 8 << 20;
 /// The credit, in events, for a source in this cluster. It is small because it is renewed in
 /// halves, and other clients wait while the leader serves each half.
 const LOCAL_CREDIT_EVENTS: u32 = 1024;
@@ -48,15 +49,15 @@ const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 /// may have changed it.
 pub fn subscribe_options(way: Direction) -> SubscribeOptions {
     let usual = SubscribeOptions::default();
-    let credit_events =
-        if way == Direction::Export { LOCAL_CREDIT_EVENTS } else { usual.credit_events };
-    SubscribeOptions {
-        credit_events,
-        credit_bytes: WINDOW_BYTES as u64,
-        takes_as_is: true,
-        ..usual
-    }
+    let (credit_events, credit_bytes) = match way {
+        Direction::Export => (LOCAL_CREDIT_EVENTS, byte_window::BYTES_MAX as u64),
+        Direction::Import => (usual.credit_events, byte_window::BYTES_MIN as u64),
+    };
+    SubscribeOptions { credit_events, credit_bytes, takes_as_is: true, ..usual }
 }
+
+/// Asks the destination whether it takes events that have come from other clusters.
+pub type MayRelay = Box<dyn Fn() -> BoxFuture<'static, Result<bool, Rejection>> + Send + Sync>;
 
 /// One leg's configuration, and the task that runs it.
 pub struct LegTask<C> {
@@ -67,6 +68,10 @@ pub struct LegTask<C> {
     /// The leg's lane at the destination.
     pub lane: Name,
     pub transform: Transform,
+    /// Set for the export of a member cluster, which needs a right for that.
+    pub may_relay: Option<MayRelay>,
+    /// Signalled when an import has attached to its proxy.
+    pub attached: Arc<Notify>,
     /// The other suppliers of this cluster.
     pub suppliers: Suppliers,
     pub status: StatusWriter,
@@ -85,7 +90,12 @@ struct InFlight<'e, E> {
 struct SourceProgress {
     /// Events in flight, in the order of sending.
     sent: VecDeque<SentEvent>,
+    sent_bytes: usize,
     window: SendWindow,
+    /// For an export, the limit on `sent_bytes`. An import limits its credit instead.
+    byte_window: Option<ByteWindow>,
+    /// The events of the batch that is being sent.
+    taken: Vec<Seq>,
     /// An estimate of the events that the source has not delivered yet: its last pending count,
     /// less the events settled since.
     behind: u64,
@@ -105,14 +115,18 @@ struct SentEvent {
     accepted: Timestamp,
     /// When it was sent, by the monotonic clock.
     at: Duration,
+    bytes: usize,
 }
 
 impl<'e, E: Runtime> InFlight<'e, E> {
-    fn new(env: &'e E, suppliers: &'e Suppliers) -> Self {
+    fn new(env: &'e E, suppliers: &'e Suppliers, way: Direction) -> Self {
         let window = SendWindow::new(env.monotonic());
         let progress = SourceProgress {
             sent: VecDeque::new(),
+            sent_bytes: 0,
             window,
+            byte_window: (way == Direction::Export).then(|| ByteWindow::new(env.monotonic())),
+            taken: Vec::new(),
             behind: 0,
             spared_bytes: 0,
             quiet: 0,
@@ -126,23 +140,36 @@ impl<'e, E: Runtime> InFlight<'e, E> {
     }
 
     /// Records an event as in flight. Called before sending, so that the answer cannot come first.
-    fn record_sent(&self, seq: Seq, accepted: Timestamp) {
+    fn record_sent(&self, seq: Seq, accepted: Timestamp, bytes: usize) {
         let at = self.env.monotonic();
         let mut progress = self.lock();
         progress.window.sent();
-        progress.sent.push_back(SentEvent { seq, accepted, at });
+        progress.sent_bytes += bytes;
+        progress.sent.push_back(SentEvent { seq, accepted, at, bytes });
     }
 
-    /// Waits until the window is open, and returns how many events may be sent.
-    async fn wait_for_window(&self) -> usize {
+    /// Takes back the event that was recorded last, and returns its sequence.
+    fn take_last(&self) -> Option<Seq> {
+        let mut progress = self.lock();
+        let event = progress.sent.pop_back()?;
+        progress.sent_bytes -= event.bytes;
+        Some(event.seq)
+    }
+
+    /// Waits until the window is open, and returns how many events and bytes may be sent.
+    async fn wait_for_window(&self) -> (usize, usize) {
         loop {
-            let permission = {
+            let (permission, bytes) = {
                 let (progress, now) = (&mut *self.lock(), self.env.monotonic());
                 progress.window.observe_publishes(self.suppliers.published(), now);
-                progress.window.permission(progress.sent.len(), now)
+                let most = progress.byte_window.as_ref().map_or(usize::MAX, ByteWindow::size);
+                match most.saturating_sub(progress.sent_bytes) {
+                    0 => (SendPermission::Full, 0),
+                    bytes => (progress.window.permission(progress.sent.len(), now), bytes),
+                }
             };
             match permission {
-                SendPermission::For(events) => return events,
+                SendPermission::For(events) => return (events, bytes),
                 SendPermission::Full => self.answered.notified().await,
                 SendPermission::From(due) => {
                     self.env.sleep(due.saturating_sub(self.env.monotonic())).await;
@@ -155,14 +182,18 @@ impl<'e, E: Runtime> InFlight<'e, E> {
     /// sequences.
     fn take(&self, count: u32) -> Vec<Seq> {
         let now = self.env.monotonic();
-        let SourceProgress { sent, window, .. } = &mut *self.lock();
+        let SourceProgress { sent, sent_bytes, window, byte_window, .. } = &mut *self.lock();
         let count = sent.len().min(count as usize);
         self.answered.notify_one();
+        let bytes = sent.iter().take(count).map(|event| event.bytes).sum();
+        *sent_bytes -= bytes;
         let answered = sent.drain(..count).map(|event| {
             window.answered(now.saturating_sub(event.at), now);
             event.seq
         });
-        answered.collect()
+        let answered = answered.collect();
+        byte_window.iter_mut().for_each(|limit| limit.record(bytes, window.base_round_trip(), now));
+        answered
     }
 
     /// The periodic check. A connected source that delivers nothing while nothing is in flight has
@@ -180,6 +211,12 @@ impl<'e, E: Runtime> InFlight<'e, E> {
         if progress.quiet >= QUIET_POLLS && progress.sent.is_empty() {
             progress.behind = 0;
         }
+    }
+
+    /// The events that the leg has taken, and that may be unsettled.
+    fn held(&self) -> Vec<Seq> {
+        let progress = self.lock();
+        progress.sent.iter().map(|event| event.seq).chain(progress.taken.iter().copied()).collect()
     }
 
     /// The backlog: events that the source has not delivered, plus those in flight.
@@ -200,22 +237,26 @@ impl<C: Cluster> LegTask<C> {
         source: &Client,
         destination: &Client,
     ) -> Rejection {
-        let opened = async {
-            let subscriber = self.source.attach(source).await?;
-            // A leg waits for the destination indefinitely.
-            let options = PublishOptions {
-                lane: LaneChoice::Named(self.lane.clone()),
-                bridged: true,
-                deadline: FOR_EVER,
-                in_flight_bytes: WINDOW_BYTES,
-                ..PublishOptions::default()
-            };
-            Ok::<_, Rejection>((subscriber, destination.publisher(self.to.clone(), options).await?))
+        // A leg waits for the destination indefinitely.
+        let options = PublishOptions {
+            lane: LaneChoice::Named(self.lane.clone()),
+            bridged: true,
+            deadline: FOR_EVER,
+            in_flight_bytes: byte_window::BYTES_MAX,
+            ..PublishOptions::default()
         };
-        let (mut subscriber, publisher) = match opened.await {
+        let opened = tokio::try_join!(biased;
+            self.source.attach(source),
+            self.source.origin(source, self.transform.source),
+            destination.publisher(self.to.clone(), options),
+        );
+        let (mut subscriber, origin, publisher) = match opened {
             Ok(opened) => opened,
             Err(rejection) => return rejection,
         };
+        if self.transform.way == Direction::Import {
+            self.attached.notify_one();
+        }
         let Some(there) = destination.server() else {
             return Rejection::new(
                 Code::NoLeader,
@@ -223,7 +264,10 @@ impl<C: Cluster> LegTask<C> {
             );
         };
         self.transform.dated = there.version >= DATED_SINCE;
-        let (settler, flight) = (subscriber.settler(), InFlight::new(env, &self.suppliers));
+        self.transform.origin = origin;
+        self.transform.event_bytes_max = there.event_bytes_max as usize;
+        let settler = subscriber.settler();
+        let flight = InFlight::new(env, &self.suppliers, self.transform.way);
         tokio::select! { biased;
             ended = self.settle(&publisher, &settler, &flight) => ended,
             ended = self.send(&mut subscriber, &publisher, &flight) => ended,
@@ -252,13 +296,15 @@ impl<C: Cluster> LegTask<C> {
                 }
                 None => LegState::Carrying,
             };
-            if let LegState::Blocked(why) = &state {
-                self.status.write(|status| status.last_error = Some(why.clone()));
-            }
             self.status.leg(&self.key, state);
             self.status.waiting(&self.key, flight.waiting());
             flight.env.sleep(POLL_INTERVAL).await;
             flight.poll_source(source.server().is_some());
+            if self.source.has_short_leases(source)
+                && let Err(rejection) = settler.touch(&flight.held()).await
+            {
+                return rejection;
+            }
         }
         Rejection::new(Code::UnknownProxy, "the import restarts to record its proxy")
     }
@@ -270,11 +316,32 @@ impl<C: Cluster> LegTask<C> {
         publisher: &Publisher,
         flight: &InFlight<'_, E>,
     ) -> Rejection {
+        let mut credit = ByteWindow::new(flight.env.monotonic());
+        let mut transform = self.transform.clone();
+        let mut may_relay = self.may_relay.as_ref();
         loop {
-            let sent = match subscriber.next_batch().await {
-                Ok(batch) => self.send_batch(batch, subscriber, publisher, flight).await,
-                Err(rejection) => Err(rejection),
+            let batch = match subscriber.next_batch().await {
+                Ok(batch) => batch,
+                Err(rejection) => return rejection,
             };
+            if transform.way == Direction::Import {
+                let (before, bytes) =
+                    (credit.size(), batch.iter().map(|one| one.event.len()).sum());
+                credit.record(bytes, Duration::ZERO, flight.env.monotonic());
+                if credit.size() != before {
+                    subscriber.set_credit_bytes(credit.size() as u64);
+                }
+            }
+            // A refusal is asked for anew each time, so that a new right counts at once. If the
+            // right is withdrawn, the destination ends the lane.
+            if let Some(ask) = may_relay.filter(|_| batch.iter().any(|one| one.event.is_routed())) {
+                match ask().await {
+                    Ok(true) => (transform.hops_max, may_relay) = (self.transform.hops_max, None),
+                    Ok(false) => transform.hops_max = 1,
+                    Err(rejection) => return rejection,
+                }
+            }
+            let sent = self.send_batch(batch, &transform, subscriber, publisher, flight).await;
             if let Err(rejection) = sent {
                 return rejection;
             }
@@ -284,6 +351,7 @@ impl<C: Cluster> LegTask<C> {
     async fn send_batch<E: Runtime>(
         &self,
         mut batch: Vec<Delivery>,
+        transform: &Transform,
         settler: &Settler,
         publisher: &Publisher,
         flight: &InFlight<'_, E>,
@@ -299,15 +367,16 @@ impl<C: Cluster> LegTask<C> {
             progress.behind =
                 last.pending.saturating_sub(already_handled + progress.sent.len() as u64);
             (progress.quiet, progress.spared_bytes) = (0, settler.spared_bytes());
+            progress.taken = batch.iter().map(|delivery| delivery.seq).collect();
         }
         let repeats = self.source.take_repeats(&mut batch);
         let mut not_forwarded: Vec<Seq> =
             repeats.into_iter().map(|delivery| delivery.seq).collect();
         let mut forwarded = Vec::with_capacity(batch.len());
-        let (mut echoes, mut elsewhere, mut too_far) = (0, 0, 0);
+        let (mut echoes, mut elsewhere, mut too_far) = (0, 0, Vec::new());
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {
-            match self.transform.decide(delivery, proxy) {
+            match transform.decide(delivery, proxy) {
                 Decision::Forward(event) => {
                     forwarded.push((delivery.seq, accepted(delivery, wall), event))
                 }
@@ -319,10 +388,7 @@ impl<C: Cluster> LegTask<C> {
                     not_forwarded.push(delivery.seq);
                     elsewhere += 1;
                 }
-                Decision::TooFar => {
-                    not_forwarded.push(delivery.seq);
-                    too_far += 1;
-                }
+                Decision::TooFar => too_far.push(delivery.seq),
             }
         }
         drop(batch);
@@ -333,18 +399,24 @@ impl<C: Cluster> LegTask<C> {
             counts.sent += forwarded.len() as u64;
             counts.echo_refused += echoes;
             counts.addressed_elsewhere += elsewhere;
-            counts.hops_refused += too_far;
+            counts.hops_refused += too_far.len() as u64;
         });
-        if too_far > 0 {
-            let max = self.transform.hops_max;
-            let message =
-                format!("{too_far} events have been in {max} clusters, and go no further");
-            self.status.write(|status| status.last_error = Some(message));
+        if !too_far.is_empty() {
+            let reason = match transform.hops_max {
+                1 => "it is another cluster's, and this member lacks the right to relay: run \
+                      `aqueduct clusters set NAME --relay` at the peer, and replay it"
+                    .into(),
+                max => format!("it has been in {max} clusters, which is the limit"),
+            };
+            self.status.fail(format!("an event became a dead letter: {reason}"));
+            settler.terminate(&too_far, &reason).await?;
         }
         if !not_forwarded.is_empty() {
             settler.ack(&not_forwarded).await?;
         }
-        self.publish(forwarded, settler, publisher, flight).await
+        self.publish(forwarded, settler, publisher, flight).await?;
+        flight.lock().taken.clear();
+        Ok(())
     }
 
     async fn publish<E: Runtime>(
@@ -357,20 +429,22 @@ impl<C: Cluster> LegTask<C> {
         let decided_at = flight.env.monotonic();
         let mut events = events.into_iter();
         while events.len() > 0 {
-            let forwarded = events.by_ref().take(flight.wait_for_window().await).map(
-                |(seq, accepted, event)| {
-                    flight.record_sent(seq, accepted);
-                    let waited = flight.env.monotonic().saturating_sub(decided_at);
-                    event.having_waited(waited.as_millis() as u64)
-                },
-            );
+            let (most, mut bytes) = flight.wait_for_window().await;
+            let next = || {
+                let (seq, accepted, event) = if bytes > 0 { events.next()? } else { return None };
+                bytes = bytes.saturating_sub(event.len());
+                flight.record_sent(seq, accepted, event.len());
+                let waited = flight.env.monotonic().saturating_sub(decided_at);
+                Some(event.having_waited(waited.as_millis() as u64))
+            };
+            let forwarded = std::iter::from_fn(next).take(most);
             let Err(error) = publisher.publish_many(forwarded).await else { continue };
             let rejection = error.rejection().clone();
             if !is_event_specific(&rejection) {
                 return Err(rejection);
             }
             // The rejected event is the last one taken from the iterator.
-            let refused = flight.lock().sent.pop_back().map(|event| event.seq);
+            let refused = flight.take_last();
             self.dead_letter(refused.as_slice(), &rejection, settler).await?;
         }
         Ok(())
@@ -431,10 +505,8 @@ impl<C: Cluster> LegTask<C> {
         rejection: &Rejection,
         settler: &Settler,
     ) -> Result<(), Rejection> {
-        self.status.write(|status| {
-            status.counts.dead_lettered += seqs.len() as u64;
-            status.last_error = Some(format!("an event was refused for good: {rejection}"));
-        });
+        self.status.count(|counts| counts.dead_lettered += seqs.len() as u64);
+        self.status.fail(format!("an event was refused for good: {rejection}"));
         settler.terminate(seqs, &format!("the other cluster refused it: {rejection}")).await
     }
 }

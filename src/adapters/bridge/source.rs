@@ -1,13 +1,20 @@
 //! The durable proxy that a leg consumes from, and its replacement if it was deleted.
 
+use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
 use tracing::warn;
 
 use super::supervisor::propose;
 use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::core::delivery::Cluster;
+use crate::core::filter::Origin;
 use crate::core::machine::{BindImport, ImportBinding, Machine};
-use crate::types::{BridgeId, ClusterId, Code, Direction, Leg, ProxyId, Rejection, Start};
+use crate::types::{
+    BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, ProxyId, QosKey, Rejection, Seq, Start,
+};
 use crate::wire::IMPORT_BINDINGS_SINCE;
+
+/// The lease at a new proxy of an older peer. See [`SourceProxy::has_short_leases`].
+const SHORT_LEASE_MS: i64 = 5_000;
 
 /// The durable proxy at which a leg's events wait.
 pub struct SourceProxy<C> {
@@ -25,8 +32,15 @@ impl<C: Cluster> SourceProxy<C> {
     /// Attaches to the proxy. An import commits the proxy's id before it consumes anything.
     pub async fn attach(&self, client: &Client) -> Result<Subscriber, Rejection> {
         let mut from = if self.options.from == Start::All { Start::All } else { self.start() };
+        let mut qos = self.options.qos.clone();
+        if self.has_short_leases(client)
+            && qos.value(QosKey::ACK_WAIT)
+                == BridgeSpec::default().proxy_qos().value(QosKey::ACK_WAIT)
+        {
+            qos.apply(&[(QosKey::ACK_WAIT, Some(SHORT_LEASE_MS))]);
+        }
         loop {
-            let options = SubscribeOptions { from, ..self.options.clone() };
+            let options = SubscribeOptions { from, qos: qos.clone(), ..self.options.clone() };
             let subscriber = client.subscribe(self.leg.source().clone(), options).await;
             let subscriber = subscriber.map_err(|rejection| self.explain(rejection))?;
             self.bind(subscriber.proxy().ok_or_else(|| self.gone())?).await?;
@@ -38,6 +52,34 @@ impl<C: Cluster> SourceProxy<C> {
             }
             subscriber.leave().await;
         }
+    }
+
+    /// Whether the source is a peer that replaces a silent holder only when a lease ends.
+    pub fn has_short_leases(&self, client: &Client) -> bool {
+        let is_older = client.server().is_some_and(|server| server.newest < BRIDGE_UPDATES_SINCE);
+        is_older && self.leg.way == Direction::Import
+    }
+
+    /// The source channel in `cluster`, as the default `source` of its events names it.
+    pub async fn origin(
+        &self,
+        client: &Client,
+        cluster: ClusterId,
+    ) -> Result<Option<Origin>, Rejection> {
+        let name = self.leg.source();
+        let id = match self.leg.way {
+            Direction::Export => {
+                self.cluster.read(|machine| Some(machine.channel_by_name(name)?.id()))
+            }
+            // Only a plain subscriber is told the channel's id. One that resumes is always admitted.
+            Direction::Import => {
+                let from = Start::Seq(Seq::MAX - 1);
+                let options =
+                    SubscribeOptions { from, credit_events: 1, ..SubscribeOptions::default() };
+                client.resume(name.clone(), options, Seq::MAX - 1).await?.channel_id()
+            }
+        };
+        Ok(id.map(|id| Origin::new(cluster, name, id)))
     }
 
     /// Says which cluster is too old for an import's filter. The leg does not run without it.

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::core::machine::Bridge;
+use crate::support::env::Runtime;
 use crate::types::{BridgeId, Direction, Name, Timestamp};
+use crate::wire::admin::LegLedger;
 
 /// The state of a bridge.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -56,7 +59,7 @@ pub struct BridgeCounts {
     pub echo_refused: u64,
     /// Events not forwarded because they are addressed to other clusters.
     pub addressed_elsewhere: u64,
-    /// Events not forwarded because they had reached the hop limit.
+    /// Events that had reached the hop limit, or may not be passed on. They are dead letters.
     pub hops_refused: u64,
     /// Events that the destination rejected permanently. They are dead letters at the source.
     pub dead_lettered: u64,
@@ -119,30 +122,60 @@ impl BridgeStatus {
     }
 }
 
+/// What a running bridge has observed besides its [`BridgeStatus`]. Times are this node's.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Observed {
+    /// When the last error occurred.
+    pub last_error_at: Option<Timestamp>,
+    /// The ledgers of the imports by remote channel, each with the time at which the peer sent it.
+    pub ledgers: BTreeMap<Name, (LegLedger, Timestamp)>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    status: BridgeStatus,
+    observed: Observed,
+    /// The state that was logged last.
+    logged: Option<BridgeState>,
+}
+
 /// The status of all bridges that run on this node.
 #[derive(Debug, Clone, Default)]
-pub struct StatusTable(Arc<Mutex<BTreeMap<BridgeId, BridgeStatus>>>);
+pub struct StatusTable(Arc<Mutex<BTreeMap<BridgeId, Entry>>>);
 
 impl StatusTable {
     /// A bridge's status, or `None` if it does not run on this node.
     pub fn progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
-        self.lock().get(&bridge).cloned()
+        self.lock().get(&bridge).map(|entry| entry.status.clone())
+    }
+
+    /// What a bridge has observed; nothing if it does not run on this node.
+    pub(crate) fn observed(&self, bridge: BridgeId) -> Observed {
+        self.lock().get(&bridge).map(|entry| entry.observed.clone()).unwrap_or_default()
     }
 
     /// Whether a bridge should be forwarding but is not connected to its peer.
     pub(super) fn is_disconnected(&self, bridge: BridgeId) -> bool {
-        let link = self.lock().get(&bridge).map(|status| status.link);
+        let link = self.lock().get(&bridge).map(|entry| entry.status.link);
         matches!(link, Some(BridgeState::Connecting | BridgeState::Replaced))
     }
 
     /// Creates or resets the entry of a starting bridge. Its counters survive a restart.
-    pub(super) fn open(&self, bridge: BridgeId) -> StatusWriter {
+    pub(super) fn open(&self, bridge: &Bridge, env: impl Runtime) -> StatusWriter {
         let mut table = self.lock();
-        let status = table.entry(bridge).or_default();
+        let Entry { status, observed, .. } = table.entry(bridge.id()).or_default();
         status.link = BridgeState::Connecting;
         status.legs.clear();
+        let imports = bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Import);
+        observed.ledgers.retain(|remote, _| imports.clone().any(|leg| leg.remote == *remote));
         drop(table);
-        StatusWriter { table: self.clone(), bridge }
+        let clock = Arc::new(move || Timestamp(env.wall().as_micros() as u64));
+        StatusWriter {
+            table: self.clone(),
+            bridge: bridge.id(),
+            name: bridge.name().clone(),
+            clock,
+        }
     }
 
     /// Removes the entries of all bridges for which the predicate is false.
@@ -150,48 +183,81 @@ impl StatusTable {
         self.lock().retain(|bridge, _| bridges(*bridge));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BridgeId, BridgeStatus>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BridgeId, Entry>> {
         self.0.lock()
     }
 }
 
-/// Write access to one bridge's entry in the [`StatusTable`].
-#[derive(Debug, Clone)]
+/// Write access to one bridge's entry in the [`StatusTable`]. Does nothing once the entry is removed.
+#[derive(Clone)]
 pub struct StatusWriter {
     table: StatusTable,
     bridge: BridgeId,
+    name: Name,
+    clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
 impl StatusWriter {
-    /// Updates the entry. Does nothing if the entry was removed.
-    pub fn write(&self, change: impl FnOnce(&mut BridgeStatus)) {
-        if let Some(status) = self.table.lock().get_mut(&self.bridge) {
-            change(status);
+    fn write(&self, change: impl FnOnce(&mut Entry)) {
+        if let Some(entry) = self.table.lock().get_mut(&self.bridge) {
+            change(entry);
         }
+    }
+
+    /// Like [`StatusWriter::write`], and logs a new state. Connecting is news only after a failure.
+    fn change_state(&self, error: Option<String>, change: impl FnOnce(&mut BridgeStatus)) {
+        let mut is_new = None;
+        self.write(|entry| {
+            change(&mut entry.status);
+            let state = entry.status.state();
+            if error.is_some() || !matches!(state, BridgeState::Connecting | BridgeState::Blocked) {
+                is_new = (entry.logged.replace(state) != Some(state)).then_some(state.as_str());
+            }
+        });
+        let bridge = &self.name;
+        match (is_new, &error) {
+            (None, _) => {}
+            (Some(state), None) => tracing::info!(%bridge, state, "a bridge has a new state"),
+            (Some(state), Some(error)) => {
+                tracing::warn!(%bridge, state, error, "a bridge has stopped")
+            }
+        }
+        error.into_iter().for_each(|error| self.fail(error));
+    }
+
+    /// Sets the last error.
+    pub fn fail(&self, error: String) {
+        let now = (self.clock)();
+        self.write(|entry| {
+            entry.status.last_error = Some(error);
+            entry.observed.last_error_at = Some(now);
+        });
     }
 
     /// Updates the counters.
     pub fn count(&self, change: impl FnOnce(&mut BridgeCounts)) {
-        self.write(|status| change(&mut status.counts));
+        self.write(|entry| change(&mut entry.status.counts));
     }
 
-    /// Sets a leg's state.
+    /// Sets a leg's state. The reason of a blocked one becomes the last error.
     pub fn leg(&self, key: &LegKey, state: LegState) {
-        self.write(|status| drop(status.legs.insert(key.clone(), state)));
+        let error = if let LegState::Blocked(why) = &state { Some(why.clone()) } else { None };
+        self.change_state(error, |status| drop(status.legs.insert(key.clone(), state)));
     }
 
     /// Sets a leg's backlog.
     pub fn waiting(&self, key: &LegKey, waiting: LegBacklog) {
-        self.write(|status| {
-            status.waiting.insert(key.clone(), waiting);
-        });
+        self.write(|entry| _ = entry.status.waiting.insert(key.clone(), waiting));
+    }
+
+    /// Records the ledger that the peer has just sent for an import.
+    pub fn ledger(&self, remote: &Name, ledger: LegLedger) {
+        let now = (self.clock)();
+        self.write(|entry| _ = entry.observed.ledgers.insert(remote.clone(), (ledger, now)));
     }
 
     /// Sets the connection's state, and the last error if one is given.
     pub fn link(&self, state: BridgeState, error: Option<String>) {
-        self.write(|status| {
-            status.link = state;
-            status.last_error = error.or(status.last_error.take());
-        });
+        self.change_state(error, |status| status.link = state);
     }
 }

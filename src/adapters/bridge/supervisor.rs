@@ -172,11 +172,15 @@ fn start<N: Net, E: Runtime, C: Cluster>(
     bridge: &Bridge,
     definition: Definition,
 ) -> Running {
-    let status = node.handle.board.open(bridge.id());
+    let status = node.handle.board.open(bridge, node.env.clone());
     let (node, bridge, pair) = (node.clone(), bridge.clone(), definition.pair);
     let env = node.env.clone();
     let members = super::known_members(&bridge);
-    let connection = BridgeConnection { node, bridge, members, pair, status };
+    let peer_admin =
+        super::admin_of_peer(node.net.clone(), &bridge, node.version_max, members.clone());
+    let peer_admin = Arc::new(peer_admin);
+    let attached = Arc::default();
+    let connection = BridgeConnection { node, bridge, members, peer_admin, attached, pair, status };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

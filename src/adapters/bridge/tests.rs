@@ -14,14 +14,15 @@ use super::{BridgeState, Handle, supervise};
 use crate::client::{Client, Delivery, LaneChoice, Options, PublishOptions};
 use crate::core::delivery::testing::FakeCluster;
 use crate::core::delivery::{self, Cluster};
+use crate::core::filter::Origin;
 use crate::core::machine::{Command, Machine, Target};
 use crate::core::session;
 use crate::support::env::{TokioRuntime, Watch, WatchSender, watch};
 use crate::transport::{Listener, MemNet, MemStream, Net, split};
 use crate::types::{
-    BridgeSpec, ClusterId, Code, DedupKey, Direction, Event, HopPosition, LaneId, Leg, Name,
-    NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start, Subscription, Tenure,
-    Timestamp, Value, limits,
+    BridgeSpec, ChannelId, CloudDefaults, ClusterId, Code, DedupKey, Direction, Event, HopPosition,
+    LaneId, Leg, Name, NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start,
+    Subscription, Tenure, Timestamp, Value, limits,
 };
 use crate::wire::{Greeting, Hello, Welcome, newest_version};
 
@@ -335,6 +336,8 @@ fn transform(way: Direction, known_as: Option<&str>) -> Transform {
         source: ClusterId(1),
         destination: ClusterId(2),
         hops_max: limits::HOPS_MAX,
+        origin: None,
+        event_bytes_max: 200,
         dated: true,
         priorities: [(5, -1)].into(),
     }
@@ -401,6 +404,8 @@ fn what_is_addressed_goes_to_those_clusters_alone() {
         (Some("eu"), Export, Some("eu"), false),
         (Some("eu"), Export, None, true),
         (Some(""), Import, Some("eu"), true),
+        (Some("buyer@example.com"), Import, Some("eu"), true),
+        (Some("us, Ann Lee"), Import, None, true),
     ] {
         let mut event = Event::of_body("x");
         // Text that looks like the entry is none.
@@ -486,4 +491,33 @@ fn what_is_left_of_a_timeout_travels() {
         let sent = sent.qos();
         assert_eq!((sent.timeout_ms, sent.start_ms, sent.stop_ms), expected, "{now:?}");
     }
+}
+
+#[test]
+fn an_event_crosses_with_the_source_and_id_that_it_has_at_its_origin() {
+    let origin = Origin::new(ClusterId(1), &Name::default_channel(), ChannelId(3));
+    let source = format!("/clusters/{}/channels/default/3", ClusterId(1));
+    let transform = Transform { origin: Some(origin), ..transform(Direction::Export, None) };
+    let identity = |event: &Event, seq, source: &str| {
+        let json = event.to_cloud_event(CloudDefaults::in_channel(event, seq, source));
+        (json["source"].clone(), json["id"].clone())
+    };
+    let cross = |event: &Event| match transform.decide(&delivery(event), ProxyId(4)) {
+        Decision::Forward(sent) => sent.decode().unwrap(),
+        other => panic!("{other:?}"),
+    };
+    for own in
+        [&[][..], &[("id", "invoice-1")], &[("source", "/shop")], &[("id", "a"), ("source", "/b")]]
+    {
+        let mut event = Event { dedup: Some(DedupKey(5)), ..Event::of_body("x") };
+        let entry = |(name, text): &(&str, &str)| (name.to_string(), Value::Text(text.to_string()));
+        event.header.variable = own.iter().map(entry).collect();
+        let crossed = cross(&event);
+        assert_eq!(identity(&crossed, 99, "/elsewhere"), identity(&event, 7, &source), "{own:?}");
+        assert_eq!(crossed.dedup, None);
+    }
+    let large = Event::of_body(vec![0; 140]);
+    assert_eq!(cross(&large).header, large.header, "they do not fit");
+    let relayed = Event { route: Some(Route::plain(&[8], 3, 1)), ..Event::of_body("x") };
+    assert_eq!(cross(&relayed).header, relayed.header, "this is not its origin");
 }

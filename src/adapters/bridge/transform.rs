@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::client::Delivery;
+use crate::core::filter::Origin;
 use crate::core::machine::has_passed;
 use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route, Timestamp};
 
@@ -19,6 +20,10 @@ pub struct Transform {
     pub destination: ClusterId,
     /// The most clusters that a forwarded event may have been in, including the source.
     pub hops_max: usize,
+    /// The source channel, if the source has said which it is.
+    pub origin: Option<Origin>,
+    /// The largest event that the destination accepts.
+    pub event_bytes_max: usize,
     /// Whether the destination's protocol version has an event's acceptance time and first
     /// position.
     pub dated: bool,
@@ -40,8 +45,8 @@ pub enum Decision {
 }
 
 impl Transform {
-    /// Decides on an event that the source's `proxy` delivered. Its header and body are preserved
-    /// byte for byte.
+    /// Decides on an event that the source's `proxy` delivered. Its body is preserved byte for byte.
+    /// Its header gains the CloudEvents `source` and `id` that it had by default at its origin.
     pub fn decide(&self, delivery: &Delivery, proxy: ProxyId) -> Decision {
         let event = &delivery.event;
         let route = event.route();
@@ -67,6 +72,10 @@ impl Transform {
             // A supplier's deduplication key applies only in the cluster of publication. Elsewhere
             // the event is distinct from others with the same key.
             routed = routed.unkeyed();
+            let identified =
+                self.origin.as_ref().map(|of| of.identified_everywhere(routed.clone(), seq));
+            routed =
+                identified.filter(|event| event.len() <= self.event_bytes_max).unwrap_or(routed);
         }
         if delivery.dead_letter.is_some() {
             // A dead letter's time limits ended when it was dead-lettered.

@@ -137,9 +137,16 @@ impl SendWindow {
         }
     }
 
+    /// The shortest recent round trip; zero before the first answer.
+    pub fn base_round_trip(&self) -> Duration {
+        Some(self.base_round_trips[0].min(self.base_round_trips[1]))
+            .filter(|base| *base < Duration::MAX)
+            .unwrap_or_default()
+    }
+
     /// Resizes the window. Called once for each window's worth of answers.
     fn adjust(&mut self) {
-        let base = self.base_round_trips[0].min(self.base_round_trips[1]).as_secs_f64();
+        let base = self.base_round_trip().as_secs_f64();
         let mean = (self.took / self.answered as f64).max(f64::MIN_POSITIVE);
         let queued = (self.size as f64 * (1.0 - base / mean)) as usize;
         if queued > QUEUED_MAX {

@@ -21,6 +21,16 @@ pub enum Bridge {
 Only events published from now on are exported. While the remote cluster is unreachable they queue \
 here, as for any durable consumer; --qos sets the queue's limit and its discard policy.")]
     Add(Box<BridgeAdd>),
+    /// Change a bridge; the events that wait for it stay
+    #[command(after_help = "Examples:
+  aqueduct bridge set hq --peer-token-file new.token
+  aqueduct bridge set hq --to new1:7400,new2:7400
+  aqueduct bridge set hq --export invoices --remove-import prices
+  aqueduct bridge set hq --import-filter \"orders:region = 'eu'\"
+
+Only what the flags name is changed. A filter without CHANNEL: is for the channels that this command \
+names, or else for all; an empty one removes the filter.")]
+    Set(Box<BridgeSet>),
     /// List bridges
     #[command(visible_alias = "list")]
     Ls,
@@ -48,7 +58,7 @@ here, as for any durable consumer; --qos sets the queue's limit and its discard 
         /// Name of the bridge.
         name: Name,
     },
-    /// Remove a bridge; its queued events are no longer retained for it
+    /// Remove a bridge, and drop the events that wait for it
     #[command(visible_alias = "delete")]
     Rm {
         /// Name of the bridge.
@@ -111,6 +121,66 @@ pub struct BridgeAdd {
     pub priority: Vec<(i16, i16)>,
     /// Set a QoS property on the proxies that queue the bridge's events; repeatable. `aqueduct qos
     /// properties` lists them.
+    #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
+    pub qos: Vec<QosSetting>,
+}
+
+#[derive(Debug, Args)]
+pub struct BridgeSet {
+    /// Name of the bridge.
+    pub name: Name,
+    /// Replace the addresses of the remote cluster. They must lead to the same cluster.
+    #[arg(long, value_name = "[tcp|tls|quic|rpc://]HOST[:PORT]", value_delimiter = ',', value_parser = server)]
+    pub to: Vec<String>,
+    /// Add a local channel to export, or replace its type patterns (`*::*` for all); repeatable.
+    #[arg(long, value_name = "CHANNEL[:PATTERN]", value_parser = channel)]
+    pub export: Vec<(Name, Option<TypePattern>)>,
+    /// Remote name of the exported channel; needs exactly one.
+    #[arg(long, value_name = "NAME", requires = "export")]
+    pub export_as: Option<Name>,
+    /// Add a remote channel to import, or replace its type patterns; repeatable.
+    #[arg(long, value_name = "CHANNEL[:PATTERN]", value_parser = channel)]
+    pub import: Vec<(Name, Option<TypePattern>)>,
+    /// Local name of the imported channel; needs exactly one.
+    #[arg(long = "as", value_name = "NAME", requires = "import")]
+    pub import_as: Option<Name>,
+    /// Stop exporting this local channel, and drop its waiting events; repeatable.
+    #[arg(long, value_name = "CHANNEL", value_delimiter = ',')]
+    pub remove_export: Vec<Name>,
+    /// Stop importing this remote channel, and drop its waiting events; repeatable.
+    #[arg(long, value_name = "CHANNEL", value_delimiter = ',')]
+    pub remove_import: Vec<Name>,
+    /// Replace the filter, which also applies to the events that wait; repeatable.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true)]
+    pub filter: Vec<String>,
+    /// As --filter, for exports only.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true)]
+    pub export_filter: Vec<String>,
+    /// As --filter, for imports only.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true)]
+    pub import_filter: Vec<String>,
+    /// Name of this cluster in `pub --to`.
+    #[arg(long, value_name = "NAME")]
+    pub known_as: Option<Name>,
+    /// Make a bridge without exports the standby of BRIDGE.
+    #[arg(long, value_name = "BRIDGE", conflicts_with = "export")]
+    pub standby_for: Option<Name>,
+    /// File with the new token, such as `clusters rotate` printed in the remote cluster. The file is
+    /// read once, by this command.
+    #[arg(long, value_name = "FILE")]
+    pub peer_token_file: Option<PathBuf>,
+    /// Rate limit per channel and direction, in events per second; 0 for none.
+    #[arg(long, value_name = "N")]
+    pub rate: Option<u64>,
+    /// Maximum number of events per batch.
+    #[arg(long, value_name = "N")]
+    pub batch: Option<u64>,
+    /// Map priority FROM to priority TO at the destination; FROM=FROM ends that; repeatable.
+    #[arg(long, value_name = "FROM=TO", value_delimiter = ',', allow_hyphen_values = true,
+        value_parser = priorities)]
+    pub priority: Vec<(i16, i16)>,
+    /// Set a QoS property on the proxies that queue the bridge's events, or unset it with `inherit`;
+    /// repeatable.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
 }

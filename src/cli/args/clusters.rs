@@ -1,8 +1,11 @@
 //! Arguments of `clusters`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
-use crate::types::{ChannelSet, Name};
+use crate::cli::support::values::seconds;
+use crate::types::{ChannelSet, Name, parse};
 
 #[derive(Debug, Subcommand)]
 pub enum Clusters {
@@ -11,16 +14,34 @@ pub enum Clusters {
     Ls,
     /// Register a cluster and print its token, which is shown only once
     Add(ClusterAdd),
-    /// Change the channels that a cluster may use; its token stays valid
+    /// Change what a cluster may do; its token stays valid
     Set {
         /// Name of the cluster, as shown by `clusters ls`.
         name: Name,
         /// Channels it may publish to; `*` matches any text [default: unchanged].
-        #[arg(long, value_name = "CHANNEL,…", required_unless_present = "consume")]
+        #[arg(long, value_name = "CHANNEL,…", required_unless_present_any = ["consume", "relay"])]
         publish: Option<ChannelSet>,
         /// Channels it may consume from; `*` matches any text [default: unchanged].
         #[arg(long, value_name = "CHANNEL,…")]
         consume: Option<ChannelSet>,
+        /// Whether it may pass on the events of other clusters [default: unchanged].
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]
+        relay: Option<bool>,
+    },
+    /// Give a cluster a new token and print it; the old one keeps working for a while
+    #[command(after_help = "Example:
+  aqueduct clusters rotate eu > eu.token
+  aqueduct bridge set hq --peer-token-file eu.token      # in eu")]
+    Rotate {
+        /// Name of the cluster, as shown by `clusters ls`.
+        name: Name,
+        /// How long the old token keeps working, in seconds or with a unit (10m, 7d); at most 30d.
+        #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = seconds)]
+        overlap: f64,
+        /// Write the token to this file, which only you can read, instead of printing it. An
+        /// existing file is replaced.
+        #[arg(long, value_name = "FILE")]
+        token_out: Option<PathBuf>,
     },
     /// Remove a cluster and revoke its token
     #[command(visible_alias = "delete")]
@@ -45,4 +66,7 @@ pub struct ClusterAdd {
     /// Channels it may consume from; `*` matches any text.
     #[arg(long, value_name = "CHANNEL,…", default_value = "*")]
     pub consume: ChannelSet,
+    /// Let it pass on the events of other clusters. It can then name any origin.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]
+    pub relay: Option<bool>,
 }

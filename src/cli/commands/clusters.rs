@@ -2,32 +2,63 @@
 
 use std::collections::BTreeSet;
 
+use futures::FutureExt;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Interrupts;
+use crate::cli::support::new_token::{Holder, NewToken};
 use crate::cli::support::token::{self, write_line};
 use crate::cli::support::{connect, output};
 use crate::client::AdminError;
+use crate::support::reports::if_supported;
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
-use crate::wire::admin::{Answer, ClusterEntry, ClusterList, ClusterReport};
+use crate::wire::admin::{
+    Answer, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
+};
 
 /// Runs a `clusters` command.
 pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
     let admin = connect::admin(common)?;
     match command {
-        Clusters::Ls => output::result(common.output, &admin.clusters().await?, table),
+        Clusters::Ls => {
+            let answer = admin.clusters().await?;
+            let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+            output::result(common.output, &with_details(&answer, &details), |_| {
+                table(&answer, &details)
+            });
+        }
         Clusters::Add(flags) => return add(&admin, common.output, flags).await,
-        Clusters::Set { name, publish, consume } => {
+        Clusters::Set { name, publish, consume, relay } => {
+            if let Some(relay) = relay {
+                admin.permit_relay(name, *relay).await?;
+            }
             let answer = admin.permit_cluster(name, publish.clone(), consume.clone()).await?;
-            output::result(common.output, &answer, |answer| {
+            let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+            output::result(common.output, &with_details(&answer, &details), |_| {
                 let known = answer.value.clusters.iter().find(|known| known.name == *name);
+                let relay = details.members.get(name).is_some_and(|member| member.relay);
                 known.map_or_else(String::new, |known| {
-                    permissions_text(name, &known.publish, &known.consume)
+                    permissions_text(name, &known.publish, &known.consume, relay)
                 })
             });
+        }
+        Clusters::Rotate { name, overlap, token_out } => {
+            let overlap = connect::seconds("--overlap", *overlap)?;
+            let token = NewToken::generate(&Holder::MEMBER, name, token_out.as_deref())?;
+            let overlap_ms = overlap.as_millis().try_into().unwrap_or(u64::MAX);
+            let request = admin.rotate_cluster(name, token.digest, overlap_ms).boxed_local();
+            let done = |member: &MemberDetails| {
+                let old = member.old_token_until_ms.map_or("no longer works".into(), |until| {
+                    let (left, until) = (humantime::format_duration(overlap), output::time(until));
+                    format!("works for {left} more, until {until}")
+                });
+                format!("{name} has a new token. The old one {old}.")
+            };
+            return token.register(common.output, request, &done).await;
         }
         Clusters::Rm { name } => {
             let answer = admin.remove_cluster(name).await?;
@@ -50,16 +81,42 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
+/// The JSON of the list, in which each member has its details.
+fn with_details(answer: &Answer<ClusterList>, details: &MemberDetailList) -> Value {
+    let mut document = json!(answer);
+    for (place, cluster) in answer.value.clusters.iter().enumerate().filter(|(_, of)| of.member) {
+        let details = details.members.get(&cluster.name).cloned().unwrap_or_default();
+        output::merge(&mut document["clusters"][place], &details);
+    }
+    document
+}
+
 /// Adds a member cluster. Prints its token in every case where it may have been added.
 async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
     let (token, member) = new_member(flags)?;
+    let mut relay = flags.relay == Some(true);
+    if relay {
+        // An older cluster refuses this, before anything has changed.
+        admin.member_details().await?;
+    }
     let mut interrupts = Interrupts::catch()?;
     let outcome = tokio::select! { biased;
         outcome = admin.add_cluster(&member) => outcome.map(drop),
         () = interrupts.any() => Err(AdminError::Unknown { reason: "interrupted".into() }),
     };
     let MemberCluster { name, publish, consume, .. } = member;
-    let shown = Added { name, publish, consume, token };
+    if relay && outcome.is_ok() {
+        relay = tokio::select! { biased;
+            permitted = admin.permit_relay(&name, true) => permitted.is_ok(),
+            () = interrupts.any() => false,
+        };
+        if !relay {
+            eprintln!(
+                "warning: --relay was not confirmed: run `aqueduct clusters set {name} --relay`"
+            );
+        }
+    }
+    let shown = Added { name, publish, consume, relay, token };
     match outcome {
         Ok(()) => {
             let text = match format {
@@ -117,33 +174,40 @@ struct Added {
     name: Name,
     publish: ChannelSet,
     consume: ChannelSet,
+    relay: bool,
     token: String,
 }
 
 /// Generates a token and the member's record. The cluster receives only the token's digest.
 fn new_member(flags: &ClusterAdd) -> Result<(String, MemberCluster), Failure> {
     let (text, token) = TokenDigest::of_new(token::random()?);
-    let ClusterAdd { name, publish, consume } = flags.clone();
+    let ClusterAdd { name, publish, consume, .. } = flags.clone();
     Ok((text, MemberCluster { name, token, cluster: None, publish, consume }))
 }
 
-fn added(Added { name, publish, consume, token }: &Added) -> String {
+fn added(Added { name, publish, consume, relay, token }: &Added) -> String {
     format!(
         "{}\n\n\
          Its token, which is shown only now, goes into a file for `bridge add --peer-token-file` there:\n{token}",
-        permissions_text(name, publish, consume)
+        permissions_text(name, publish, consume, *relay)
     )
 }
 
-fn permissions_text(name: &Name, publish: &ChannelSet, consume: &ChannelSet) -> String {
-    let text = format!("{name} may publish to {publish}; consume from {consume}");
+fn permissions_text(
+    name: &Name,
+    publish: &ChannelSet,
+    consume: &ChannelSet,
+    relay: bool,
+) -> String {
+    let relay = if relay { "; pass on the events of other clusters" } else { "" };
+    let text = format!("{name} may publish to {publish}; consume from {consume}{relay}");
     output::escape(&text).into_owned()
 }
 
 /// Age in milliseconds after which a cluster's last report is shown as stale.
 const SILENT_AFTER_MS: u64 = 20_000;
 
-fn table(answer: &Answer<ClusterList>) -> String {
+fn table(answer: &Answer<ClusterList>, details: &MemberDetailList) -> String {
     let clusters = &answer.value.clusters;
     if clusters.is_empty() {
         return "no other clusters; `aqueduct clusters add NAME` registers one".into();
@@ -154,6 +218,16 @@ fn table(answer: &Answer<ClusterList>) -> String {
     for cluster in clusters {
         table.add_row(row(cluster));
     }
+    let of_members =
+        || clusters.iter().map(|of| details.members.get(&of.name).filter(|_| of.member));
+    let relays: Vec<_> = of_members().map(|member| member?.relay.then_some("yes")).collect();
+    table.add_optional_column("relays", &relays);
+    let ends: Vec<_> =
+        of_members().map(|member| member?.old_token_until_ms.map(output::time)).collect();
+    table.add_optional_column(
+        "old token until",
+        &ends.iter().map(Option::as_deref).collect::<Vec<_>>(),
+    );
     let refusals = clusters.iter().filter_map(|cluster| {
         let why = output::escape(cluster.last_refusal.as_ref()?);
         Some(format!("\nlast refusal of {}: {why}", cluster.name))

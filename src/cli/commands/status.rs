@@ -39,7 +39,7 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     );
     let bridges = match status.bridges.as_slice() {
         [] => String::new(),
-        bridges => format!("\n\n{}", bridge::table(bridges)),
+        bridges => format!("\n\n{}", bridge::table(bridges, &answer.value.bridge_details)),
     };
     let warnings: String = answer.value.clocks.warnings.iter().map(warning).collect();
     let stretched: String = answer.value.stretched_timing.iter().map(stretched_timing).collect();

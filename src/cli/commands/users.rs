@@ -1,16 +1,15 @@
 //! `user`: manages users, their rights and their tokens.
 
 mod keys;
-mod new_token;
 mod show;
 
 use std::path::Path;
 
 use futures::FutureExt;
 
-use self::new_token::NewToken;
 use crate::cli::args::{Common, RoleChoice, User, UserRights};
 use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::new_token::{Holder, NewToken};
 use crate::cli::support::{confirm, connect, output, patterns};
 use crate::types::{self, ChannelSet, Code, Name, Rejection, Rights, UserRole};
 use crate::wire::admin::{Answer, UserChange, UserReport};
@@ -64,7 +63,8 @@ async fn add(
     rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
         (change.role.flatten(), change.max_connections.flatten());
-    let (admin, token) = (connect::admin(common)?, NewToken::generate(name, token_out)?);
+    let (admin, token) =
+        (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
     let request = admin.add_user_with_digest(name, &rights, token.digest);
     let request = request.inspect(|outcome| outcome.iter().for_each(|_| warn_if_open(common)));
     token.register(common.output, request.boxed_local(), &show::sentence).await
@@ -77,7 +77,8 @@ async fn rotate(
     token_out: Option<&Path>,
 ) -> Result<Exit, Failure> {
     let overlap = connect::seconds("--overlap", overlap)?;
-    let (admin, token) = (connect::admin(common)?, NewToken::generate(name, token_out)?);
+    let (admin, token) =
+        (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
     let request = admin.rotate_user_with_digest(name, overlap, token.digest).boxed_local();
     token.register(common.output, request, &|user| show::rotation(user, overlap)).await
 }

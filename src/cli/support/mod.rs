@@ -6,6 +6,7 @@ pub mod connect;
 pub mod exit;
 pub mod expression;
 pub mod interrupt;
+pub mod new_token;
 pub mod options;
 pub mod output;
 pub mod parent;

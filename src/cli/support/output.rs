@@ -165,6 +165,30 @@ fn indent(compact: &str) -> String {
     text
 }
 
+/// Prints a warning, and its hint if it has one, to stderr.
+pub fn warn(message: &str, hint: &str) {
+    eprintln!("warning: {}", escape(message));
+    if !hint.is_empty() {
+        eprintln!("  hint: {}", escape(hint));
+    }
+}
+
+/// Adds the fields of `more` to a JSON object.
+pub fn merge(object: &mut serde_json::Value, more: &impl Serialize) {
+    if let (Some(object), Ok(serde_json::Value::Object(more))) =
+        (object.as_object_mut(), serde_json::to_value(more))
+    {
+        object.extend(more);
+    }
+}
+
+/// Milliseconds since the Unix epoch, as a time in UTC to the second.
+pub fn time(ms: u64) -> String {
+    // The format has years up to 9999.
+    let since = std::time::Duration::from_millis(ms.min(253_402_300_799_000));
+    humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + since).to_string()
+}
+
 /// Formats a byte count: `17 B`, `4.2 KiB`, `1.3 GiB`.
 pub fn bytes(count: u64) -> String {
     bytesize::ByteSize(count).display().iec().to_string()

@@ -147,7 +147,8 @@ impl Connections {
 fn revoked(principal: &Principal) -> Rejection {
     match principal {
         Principal::Cluster(_) => {
-            Rejection::new(Code::UnknownCluster, format!("{principal} was removed"))
+            let message = format!("{principal} was removed, or its token was replaced");
+            Rejection::new(Code::UnknownCluster, message)
         }
         _ => unknown_user(),
     }

@@ -86,11 +86,19 @@ fn describe(request: &Request) -> Option<Description<'_>> {
             ("proxy", "created", Some(channel), &spec.name)
         }
         Request::Seek { channel, proxy, .. }
+        | Request::UpdateImport { channel, proxy, .. }
         | Request::SetWebhook { channel, proxy, .. }
         | Request::RemoveWebhook { channel, proxy } => ("proxy", "changed", Some(channel), proxy),
-        Request::RemoveProxy { channel, proxy } => ("proxy", "removed", Some(channel), proxy),
+        Request::RemoveProxy { channel, proxy } | Request::RemoveImport { channel, proxy } => {
+            ("proxy", "removed", Some(channel), proxy)
+        }
         Request::DefineBridge { name, .. } => ("bridge", "created", None, name),
-        Request::ChangeBridge { name, .. } => ("bridge", "changed", None, name),
+        Request::ChangeBridge { name, .. } | Request::UpdateBridge { name, .. } => {
+            ("bridge", "changed", None, name)
+        }
+        Request::RotateCluster { name, .. } | Request::PermitRelay { name, .. } => {
+            ("cluster", "changed", None, name)
+        }
         Request::RemoveBridge { name } => ("bridge", "removed", None, name),
         Request::AddUser { name, .. } => ("user", "created", None, name),
         Request::ChangeUser { name, .. }

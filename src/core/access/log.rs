@@ -26,6 +26,7 @@ const SHOWN: &[&str] = &[
     "drained",
     "rights",
     "overlap_ms",
+    "relay",
 ];
 /// The longest description of a request, in characters.
 const SUMMARY_CHARS_MAX: usize = 400;

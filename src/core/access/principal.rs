@@ -28,7 +28,7 @@ impl Principal {
     pub fn of_token(machine: &Machine, token: &TokenDigest, now: Timestamp) -> Option<Principal> {
         let user = machine.user_by_token(token).filter(|user| user.has_token(token, now));
         let user = user.or_else(|| machine.user_by_key_token(token));
-        let member = || machine.member_cluster(token).cloned().map(Principal::Cluster);
+        let member = || machine.member_by_token(token, now).cloned().map(Principal::Cluster);
         user.cloned().map(Principal::User).or_else(member)
     }
 

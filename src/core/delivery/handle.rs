@@ -14,7 +14,7 @@ use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
 use crate::core::dispatch::{Departure, Explanation};
 use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
-use crate::wire::admin::ProxyBacklog;
+use crate::wire::admin::{LegLedger, ProxyBacklog};
 
 /// The proxies whose backlogs the delivery task counts between two other inputs.
 const BACKLOGS_AT_ONCE: usize = 64;
@@ -46,6 +46,7 @@ pub(super) enum QueuedInput {
     ProxyStats(Vec<ProxyId>, oneshot::Sender<Vec<ProxyStats>>),
     Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
     Backlogs(Vec<ProxyId>, oneshot::Sender<Vec<(ProxyId, ProxyBacklog)>>),
+    LegLedgers(Vec<ProxyId>, oneshot::Sender<BTreeMap<ProxyId, LegLedger>>),
     FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
     Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
@@ -182,6 +183,16 @@ impl Handle {
             all.extend(counted.await.ok()?);
         }
         Some(all)
+    }
+
+    /// The ledgers of those of these proxies that exist. Empty on a node that does not serve.
+    pub(crate) async fn leg_ledgers(&self, proxies: Vec<ProxyId>) -> BTreeMap<ProxyId, LegLedger> {
+        if proxies.is_empty() {
+            return BTreeMap::new();
+        }
+        let (answer, ledgers) = oneshot::channel();
+        self.enqueue(QueuedInput::LegLedgers(proxies, answer)).await;
+        ledgers.await.unwrap_or_default()
     }
 
     /// The filter errors of plain subscribers in this tenure, for the channels that had any.

@@ -321,6 +321,18 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     let _ = answer.send(proxies.into_iter().filter_map(count).collect());
                 }
             }
+            QueuedInput::LegLedgers(proxies, answer) => {
+                if let Some(driver) = &mut self.driver {
+                    let now = self.cluster.now();
+                    let count = |id| {
+                        Some((
+                            id,
+                            self.cluster.read_pair(|state| driver.leg_ledger(&state, id, now))?,
+                        ))
+                    };
+                    let _ = answer.send(proxies.into_iter().filter_map(count).collect());
+                }
+            }
             QueuedInput::FilterErrors(answer) => {
                 let errors = self.driver.as_ref().map(Driver::subscriber_filter_errors);
                 let _ = answer.send(errors.unwrap_or_default());
@@ -381,6 +393,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             if let Some(consumer) = new {
                 let kind = self.kinds.get(&consumer.session).copied().unwrap_or_default();
                 driver.classify(&machines, consumer, kind);
+                if kind == SessionKind::Internal {
+                    driver.take_export_over(machines.replicated(), consumer);
+                }
             }
         });
         if attach {

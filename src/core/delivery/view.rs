@@ -51,7 +51,7 @@ impl<'a> MachinePair<'a> {
         self.transient.filter(|machine| machine.lane(lane).is_some()).unwrap_or(self.replicated())
     }
 
-    pub(super) fn of_proxy(&self, proxy: ProxyId) -> &'a Machine {
+    pub(crate) fn of_proxy(&self, proxy: ProxyId) -> &'a Machine {
         self.transient.filter(|machine| machine.proxy(proxy).is_some()).unwrap_or(self.replicated())
     }
 }

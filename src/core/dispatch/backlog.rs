@@ -2,9 +2,46 @@
 
 use super::proxy::window::State;
 use super::{Dispatcher, StateView};
-use crate::types::{ProxyId, Seq, Timestamp};
+use crate::types::{ProxyId, Seq, SeqRanges, Timestamp};
+
+/// The most events with a start time among which the one that has been due longest is looked for.
+const STARTED_MAX: usize = 1024;
 
 impl Dispatcher {
+    /// The number of a proxy's pending events that wait for no start time, and since when the oldest
+    /// of them has been due.
+    pub(crate) fn due(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        now: Timestamp,
+    ) -> Option<(u64, Option<Timestamp>)> {
+        let definition = view.proxy(proxy)?;
+        self.refresh_if_stale(view, definition.channel, now);
+        let index = self.indexes.get(&definition.channel);
+        let index = index.filter(|_| definition.service.start_time_supported);
+        let unstarted =
+            index.map_or_else(SeqRanges::new, |of| view.unsettled_among(proxy, of.unstarted()));
+        let next_due = |mut from: Seq| loop {
+            let seq = view.next_unsettled(proxy, from)?;
+            match unstarted.around(seq) {
+                Some(run) => from = run.last + 1,
+                None => return Some(seq),
+            }
+        };
+        let seqs = std::iter::successors(next_due(0), |seq| next_due(seq + 1)).take(STARTED_MAX);
+        let mut oldest: Option<Timestamp> = None;
+        for slot in seqs.filter_map(|seq| view.slot(definition.channel, seq)) {
+            // Acceptance times rise with the sequence.
+            if oldest.is_some_and(|oldest| oldest <= slot.accepted) {
+                break;
+            }
+            let since = if index.is_some() { slot.accepted.max(slot.start) } else { slot.accepted };
+            oldest = Some(oldest.map_or(since, |oldest| oldest.min(since)));
+        }
+        Some((view.pending(proxy).saturating_sub(unstarted.count()), oldest))
+    }
+
     /// The numbers of a proxy's leased and delayed events. `recorded` has the events with a delay in the
     /// replicated state, of which a new leader may not have seen any yet.
     pub(crate) fn leased_and_delayed(

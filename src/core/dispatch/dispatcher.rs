@@ -241,6 +241,12 @@ impl Dispatcher {
         self.report(proxy, |queue| queue.held(applied, now));
     }
 
+    /// Reports that the holder of an exclusive proxy ran inside a leader, and so has ended with it
+    /// unless it is attached.
+    pub(crate) fn expect_no_return(&mut self, proxy: ProxyId) {
+        self.report(proxy, |queue| queue.holder_state.expect_no_return());
+    }
+
     /// The standby consumers of an exclusive proxy, in order of arrival.
     pub fn standby(&self, proxy: ProxyId) -> Vec<ConsumerIdentity> {
         self.queues.get(&proxy).map(|queue| queue.standby().collect()).unwrap_or_default()

@@ -15,6 +15,7 @@ pub(super) enum Function {
     Concat,
     ConcatWs,
     Int,
+    IsFor,
     Left,
     Length,
     Lower,
@@ -26,12 +27,13 @@ pub(super) enum Function {
 }
 
 /// Each function with how it is called, and the number of its arguments.
-pub(super) const FUNCTIONS: [(Function, &str, RangeInclusive<usize>); 13] = [
+pub(super) const FUNCTIONS: [(Function, &str, RangeInclusive<usize>); 14] = [
     (Function::Abs, "ABS(number)", 1..=1),
     (Function::Bool, "BOOL(value)", 1..=1),
     (Function::Concat, "CONCAT(text, …)", 0..=usize::MAX),
     (Function::ConcatWs, "CONCAT_WS(separator, text, …)", 1..=usize::MAX),
     (Function::Int, "INT(value)", 1..=1),
+    (Function::IsFor, "IS_FOR(cluster)", 1..=1),
     (Function::Left, "LEFT(text, count)", 2..=2),
     (Function::Length, "LENGTH(text)", 1..=1),
     (Function::Lower, "LOWER(text)", 1..=1),
@@ -57,7 +59,7 @@ impl Function {
 
     pub fn result_type(self) -> Type {
         match self {
-            Function::Bool => Type::Bool,
+            Function::Bool | Function::IsFor => Type::Bool,
             Function::Abs | Function::Int | Function::Length => Type::Number,
             _ => Type::Text,
         }
@@ -81,6 +83,10 @@ impl<'s> Evaluator<'s, '_> {
             },
             Function::Bool => Scalar::Bool(self.truth(&arguments[0])?),
             Function::Int => Scalar::Number(self.int(&arguments[0])?),
+            Function::IsFor => {
+                let cluster = self.text(&arguments[0])?;
+                Scalar::Bool(self.subject.is_for(&cluster, &mut self.steps))
+            }
             Function::String => Scalar::Text(self.text(&arguments[0])?),
             Function::Length => Scalar::integer(self.length(&arguments[0])? as i64),
             Function::Concat => self.join(call, "", arguments)?,

@@ -48,6 +48,7 @@ use std::str::FromStr;
 
 use self::eval::Evaluator;
 pub use self::explain::{EvalError, Mismatch, ShownValue};
+use self::functions::Function;
 pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
 pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
@@ -58,6 +59,8 @@ use crate::types::{Rejection, Subscription};
 
 /// The protocol version since which `IN` takes a list of the body.
 const LISTS_SINCE: u16 = 14;
+/// The protocol version since which there is the function `IS_FOR`.
+const IS_FOR_SINCE: u16 = 15;
 
 /// A parsed expression. `Display` gives its text.
 ///
@@ -141,11 +144,19 @@ pub fn check_versions(
     subscription: &Subscription,
     check_version: &dyn Fn(u16, &str) -> Result<(), Rejection>,
 ) -> Result<(), Rejection> {
-    let mut searches_list = false;
+    let mut newest = None;
     if let Some(Ok(root)) = subscription.filter().map(parser::parse) {
-        root.walk(&mut |expr| searches_list |= matches!(expr.kind, Kind::InData { .. }));
+        root.walk(&mut |expr| {
+            newest = newest.max(match expr.kind {
+                Kind::InData { .. } => Some((LISTS_SINCE, "IN with a list of the body")),
+                Kind::Call { function: Some(Function::IsFor), .. } => {
+                    Some((IS_FOR_SINCE, "IS_FOR"))
+                }
+                _ => None,
+            });
+        });
     }
-    if searches_list { check_version(LISTS_SINCE, "IN with a list of the body") } else { Ok(()) }
+    newest.map_or(Ok(()), |(since, feature)| check_version(since, feature))
 }
 
 /// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine

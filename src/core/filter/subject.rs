@@ -15,8 +15,8 @@ use super::json::{Document, Json};
 use super::syntax::{Attribute, Place, Segment};
 use super::value::Scalar;
 use crate::types::{
-    ChannelId, CloudDefaults, ClusterId, DedupKey, EventBytes, Header, Name, OrderKey, Seq,
-    TypeRef, Value, limits,
+    ChannelId, CloudDefaults, ClusterId, DedupKey, EventBytes, Header, Name, OrderKey, Recipients,
+    Seq, TypeRef, Value, limits,
 };
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -42,6 +42,15 @@ impl Origin {
     /// Writes into an event the `id` and `source` that it has by default at sequence `first`, so
     /// that it keeps them under another sequence. An event that has no room for them is unchanged.
     pub(crate) fn identified(&self, event: EventBytes, first: Seq) -> EventBytes {
+        self.with_defaults(event, first, false)
+    }
+
+    /// Like [`Origin::identified`], so that the event keeps them in another channel too.
+    pub(crate) fn identified_everywhere(&self, event: EventBytes, seq: Seq) -> EventBytes {
+        self.with_defaults(event, seq, true)
+    }
+
+    fn with_defaults(&self, event: EventBytes, seq: Seq, leaves_channel: bool) -> EventBytes {
         let Ok(mut decoded) = event.decode() else { return event };
         let variable = &mut decoded.header.variable;
         let has = |wanted: &str| {
@@ -51,14 +60,18 @@ impl Origin {
                 name == wanted && matches!(value, Value::Text(text) if is_valid(text))
             })
         };
+        let (has_id, has_source) = (has("id"), has("source"));
         // With an id of its own, nothing depends on the sequence.
-        if has("id") {
+        if has_id && (has_source || !leaves_channel) {
             return event;
         }
-        if !has("source") {
-            variable.push(("source".into(), Value::Text(self.source.clone())));
+        if !has_source {
+            let suffix = if has_id { CloudDefaults::OWN_ID_SUFFIX } else { "" };
+            variable.push(("source".into(), Value::Text([&self.source, suffix].concat())));
         }
-        variable.push(("id".into(), Value::Text(first.to_string())));
+        if !has_id {
+            variable.push(("id".into(), Value::Text(seq.to_string())));
+        }
         let fits = |encoded: &EventBytes| encoded.len() <= limits::EVENT_BYTES_CEILING;
         decoded.encode().ok().filter(fits).unwrap_or(event)
     }
@@ -146,6 +159,14 @@ impl<'a> Subject<'a> {
 
     pub(super) fn is_json(&self) -> bool {
         self.document().is_some()
+    }
+
+    /// Whether the event has no recipients, or has `cluster` among them.
+    pub(super) fn is_for(&self, cluster: &str, steps: &mut usize) -> bool {
+        *steps += self.event.sections().0.len();
+        Recipients::of(self.event).is_none_or(|recipients| {
+            Name::new(cluster).is_ok_and(|name| recipients.includes(&name))
+        })
     }
 
     pub(super) fn body(&self) -> &'a [u8] {

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::{KeyRecord, ReporterId, RightsChange, Unwanted, WebhookUpdate};
 use crate::core::leases::LeaseTable;
 use crate::types::{
-    BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
-    LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
-    QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure,
-    Timestamp, TokenDigest, TypePattern, Webhook,
+    BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
+    FilterError, LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId,
+    ProxyUpdate, Qos, QosChange, QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges, Side,
+    Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -382,6 +382,30 @@ pub enum Command {
     RemoveAccessKey {
         id: String,
     },
+    /// Changes a bridge with the proxies of its exports, all or nothing, and records what is to change
+    /// at the proxies of its imports. This and the following commands need protocol version 15.
+    UpdateBridge {
+        bridge: BridgeId,
+        update: Box<BridgeUpdate>,
+    },
+    /// Records that the peer has applied this change to the proxy of an import. Ignored if another
+    /// change has come since.
+    ConfirmImportUpdate {
+        bridge: BridgeId,
+        remote: Name,
+        update: ProxyUpdate,
+    },
+    /// Like `RotateUser`, for a member cluster.
+    RotateCluster {
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    },
+    /// Says whether a member cluster may pass on the events of other clusters.
+    PermitRelay {
+        name: Name,
+        relay: bool,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -442,6 +466,12 @@ impl Command {
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => 14,
+            Command::UpdateBridge { update, .. } => {
+                update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
+            }
+            Command::ConfirmImportUpdate { .. }
+            | Command::RotateCluster { .. }
+            | Command::PermitRelay { .. } => 15,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

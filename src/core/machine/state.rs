@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::access_keys::AccessKeys;
+use super::federation::members::MemberExtras;
 use super::rejections::{channel_full, unknown_lane};
 use super::state_hash::{self, HashKind};
 use super::users::Users;
@@ -35,6 +36,7 @@ pub struct Machine {
     pub(super) webhooks: BTreeMap<ProxyId, Arc<Webhook>>,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
+    pub(super) member_extras: BTreeMap<Name, MemberExtras>,
     /// The latest report of each cluster, member or not.
     pub(super) cluster_reports: BTreeMap<ReporterId, ClusterReportRecord>,
     pub(super) bridges: BTreeMap<Name, Arc<Bridge>>,
@@ -80,6 +82,7 @@ impl Machine {
             hosts: Arc::default(),
             webhooks: BTreeMap::new(),
             member_clusters: BTreeMap::new(),
+            member_extras: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
@@ -331,6 +334,8 @@ impl Machine {
         let clusters = self
             .member_clusters()
             .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
+        let member_extras =
+            self.member_extras.iter().map(|of| state_hash::of_value(HashKind::MemberExtras, &of));
         let cluster_reports =
             self.cluster_reports().map(|seen| state_hash::of_value(HashKind::Sighting, &seen));
         let bridges = self.bridges().map(Bridge::hash);
@@ -344,6 +349,7 @@ impl Machine {
             .chain(hosts)
             .chain(webhooks)
             .chain(clusters)
+            .chain(member_extras)
             .chain(cluster_reports)
             .chain(bridges)
             .chain(spared)

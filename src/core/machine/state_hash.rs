@@ -51,6 +51,8 @@ pub(super) enum HashKind {
     LearnedServer = 44,
     Extras = 45,
     AccessKey = 46,
+    BridgeChanges = 47,
+    MemberExtras = 48,
 }
 
 /// The most words in a numeric term.

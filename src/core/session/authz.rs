@@ -67,9 +67,7 @@ impl Session {
     fn permissions_changed(&mut self, member: &Arc<MemberCluster>) -> bool {
         let before = self.member_at_start.get_or_insert_with(|| member.clone());
         let rights = |member: &MemberCluster| (member.publish.clone(), member.consume.clone());
-        !Arc::ptr_eq(before, member)
-            && before.token == member.token
-            && rights(before) != rights(member)
+        !Arc::ptr_eq(before, member) && rights(before) != rights(member)
     }
 
     /// Whether the principal may send this message. If not, the refusal is sent.

@@ -245,6 +245,7 @@ impl Session {
                 self.send(Moved { consumer, first_id });
             }
             self.proxies.insert(consumer, proxy);
+            self.is_bridge |= is_of_bridge(name);
         }
         let next_seq = view.next_seq(channel.id);
         let best_effort = channel.best_effort;

@@ -29,6 +29,7 @@ mod consumers;
 mod expired;
 mod lane;
 mod leases;
+mod liveness;
 mod member_watch;
 mod moves;
 mod protocol;

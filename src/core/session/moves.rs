@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::view::View;
+use crate::core::machine::is_of_bridge;
 use crate::types::{ChannelId, Code, Name, ProxyId, Rejection};
 
 /// The proxies that a session's consumers are attached to, by handle. Clones share them.
@@ -27,6 +28,16 @@ pub(super) struct AttachedProxy {
 impl AttachedProxies {
     pub fn insert(&self, consumer: u32, proxy: AttachedProxy) {
         self.0.lock().insert(consumer, proxy);
+    }
+
+    /// The ids of those that belong to bridges.
+    pub fn of_bridges(&self) -> Vec<ProxyId> {
+        self.0
+            .lock()
+            .values()
+            .filter(|proxy| is_of_bridge(&proxy.name))
+            .map(|proxy| proxy.id)
+            .collect()
     }
 
     pub fn remove(&self, consumer: u32) -> Option<AttachedProxy> {

@@ -65,6 +65,8 @@ pub struct Session {
     pub(super) claims: BTreeSet<u32>,
     /// Whether the relaying node has said that the client is gone.
     pub(super) has_hung_up: bool,
+    /// Whether the client has attached to the proxy of a bridge.
+    pub(super) is_bridge: bool,
     /// Set once the client has asked for the members.
     pub(super) member_watch: Option<MemberWatch>,
     steps: Vec<Step>,
@@ -145,6 +147,7 @@ impl Session {
             requests: 0,
             claims: BTreeSet::new(),
             has_hung_up: false,
+            is_bridge: false,
             member_watch: None,
             steps: Vec::new(),
             closed: false,

@@ -144,7 +144,11 @@ impl Session {
             let rejection = fenced(lane, publish.epoch);
             return self.send(refusal(id, publish.epoch, rejection));
         }
-        let mut checked = check(&publish, lane, (params, member));
+        let mut checked = check(
+            &publish,
+            lane,
+            (params, member.map(|member| (member, view.may_relay(&member.name)))),
+        );
         if let Ok((publish, block)) = &checked
             && block.is_routed()
             && let Err(refusal) = self.authorize_routes(publish.channel, view)
@@ -267,7 +271,7 @@ enum Fault {
 fn check(
     publish: &wire::Publish,
     lane: &Lane,
-    (params, member): (SessionParams, Option<&MemberCluster>),
+    (params, member): (SessionParams, Option<(&MemberCluster, bool)>),
 ) -> Result<(Publish, EventsBlock), Fault> {
     let wire::Publish { epoch, first_sequence, count, .. } = *publish;
     let block = EventsBlock::check(publish.events.clone(), count, params.event_bytes_max);
@@ -275,8 +279,8 @@ fn check(
         WireError::Event { .. } => Fault::Refused(error.into()),
         _ => Fault::Violation(error.into()),
     })?;
-    if let Some(member) = member {
-        check_sender(&block, member)?;
+    if let Some((member, may_relay)) = member {
+        check_sender(&block, member, may_relay)?;
     }
     if block.is_routed() {
         check_routes(&block, params).map_err(Fault::Refused)?;
@@ -301,7 +305,7 @@ fn check(
 }
 
 /// Checks that a member cluster publishes only events that originated in that cluster.
-fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault> {
+fn check_sender(block: &EventsBlock, member: &MemberCluster, may_relay: bool) -> Result<(), Fault> {
     for event in block.events() {
         let Some(route) = event.route() else {
             let message = format!("member cluster '{}' sent an event without a route", member.name);
@@ -310,13 +314,13 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
         };
         let (sender, origin) = (route.sender(), route.origin());
         match member.cluster {
-            Some(known) if known == sender && route.path != [known] => {
+            Some(known) if known == sender && route.path != [known] && !may_relay => {
                 let (name, seq) = (&member.name, route.seq);
                 let message = format!(
                     "member cluster '{name}' passes on an event of cluster {origin} (sequence {seq})"
                 );
                 let hint =
-                    "a member can only act as itself; use the client token to relay other clusters";
+                    format!("an operator allows that with `aqueduct clusters set {name} --relay`");
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
             // A member could use other suppliers' keys to have their events dropped as duplicates.

@@ -41,7 +41,7 @@ impl Refusals {
 /// The rejection for a token that belongs to no member cluster, or to a removed one.
 pub fn unknown_member_cluster() -> Rejection {
     Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
-        "it may have been removed: an operator of this cluster can add it with `aqueduct clusters add`",
+        "it was removed or its token was replaced: an operator of that cluster makes a token with `aqueduct clusters rotate` or `clusters add`",
     )
 }
 

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
 use super::authz::Caller;
+use super::liveness::Liveness;
 use super::moves::AttachedProxies;
 use super::protocol::{Effect, Pending, Session, SessionParams, Step, ends_session, goodbye};
 use super::refusals::Refusals;
@@ -33,7 +34,7 @@ use crate::types::{
     Tenure, Timestamp, TokenDigest, limits,
 };
 use crate::wire::admin::ConnectionReport;
-use crate::wire::{ClientMessage, Hello, OpenLane, RECORDED_LEASES_SINCE, Service};
+use crate::wire::{ClientMessage, Hello, OpenLane, Pong, RECORDED_LEASES_SINCE, Service};
 
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
@@ -65,7 +66,8 @@ pub enum End {
     PeerGone,
     /// A frame was invalid.
     Broken(FrameError),
-    /// The client stopped reading for too long, or its outbox overflowed.
+    /// The client stopped reading for too long, its outbox overflowed, or it is a bridge that has
+    /// fallen silent.
     Stalled,
     /// The server ended the session and sent the reason.
     Closed(Rejection),
@@ -149,6 +151,7 @@ where
                 env: env.clone(),
                 replies_in,
                 replies,
+                liveness: Liveness::new(version),
             };
             let end = tokio::select! { biased;
                 end = &mut write => end,
@@ -219,6 +222,7 @@ struct ReadLoop<R, C, E> {
     replies_in: mpsc::UnboundedSender<Answer>,
     /// Bounded by what the session has in flight.
     replies: mpsc::UnboundedReceiver<Answer>,
+    liveness: Liveness,
 }
 
 type Answer = (Pending, Result<Reply, Rejection>);
@@ -250,6 +254,12 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 return end;
             }
             let may_read = self.may_read();
+            if !may_read {
+                self.liveness.heard();
+            }
+            let check_pause =
+                self.session.is_bridge.then(|| self.liveness.pause(self.env.monotonic()));
+            let pause = poll_pause.into_iter().chain(check_pause).min();
             tokio::select! { biased;
                 stop = &mut stopping => {
                     // A dropped sender also means shutdown.
@@ -266,8 +276,14 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                         None => self.session.close(evaluation_aborted()),
                     }
                 }
-                frame = self.reader.read(), if may_read => match frame {
-                    Ok(Some(frame)) => self.handle_frames(frame),
+                frame = self.reader.read_some(), if may_read => match frame {
+                    Ok(Some(Some(frame))) => {
+                        self.liveness.heard();
+                        self.handle_frames(frame);
+                    }
+                    Ok(Some(None)) => if self.liveness.receives(self.env.monotonic()) {
+                        self.outbox.send(Pong::RECEIVING);
+                    },
                     Ok(None) | Err(FrameError::Io(_)) => return End::PeerGone,
                     Err(FrameError::Truncated { .. }) => {
                         // A relay's `Hangup` is lost in the frame that its client did not finish.
@@ -277,9 +293,24 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                     Err(error) => self.session.close(bad_frame(&error)),
                 },
                 () = self.outbox.emptied(), if !may_read => {}
-                () = self.env.sleep(poll_pause.unwrap_or_default()), if poll_pause.is_some() => {}
+                () = self.env.sleep(pause.unwrap_or_default()), if pause.is_some() => {
+                    if self.must_yield().await {
+                        return End::Stalled;
+                    }
+                }
             }
         }
+    }
+
+    /// Whether the client is a bridge that has fallen silent while another waits for its proxies. Its
+    /// leader hangs, or a balancer keeps a dead connection open. A copy of its cluster takes nothing
+    /// this way from a bridge that works.
+    async fn must_yield(&mut self) -> bool {
+        if !self.session.is_bridge || !self.liveness.is_silent(self.env.monotonic()) {
+            return false;
+        }
+        let stats = self.delivery.proxy_stats(self.session.proxies.of_bridges()).await;
+        stats.iter().any(|proxy| !proxy.standby.is_empty())
     }
 
     fn tell_members(&mut self, ends: bool) {
@@ -450,7 +481,12 @@ impl<C: Cluster> View for LazyView<'_, C> {
     }
 
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
-        self.cluster.read(|machine| View::member_cluster(machine, token))
+        let now = self.cluster.now();
+        self.cluster.read(|machine| machine.member_by_token(token, now).cloned())
+    }
+
+    fn may_relay(&self, member: &Name) -> bool {
+        self.cluster.read(|machine| View::may_relay(machine, member))
     }
 
     fn principal(&self, token: &TokenDigest) -> Option<Principal> {

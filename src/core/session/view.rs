@@ -47,6 +47,11 @@ pub trait View {
     /// The member cluster whose token has this digest.
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
 
+    /// Whether the member cluster of this name may pass on the events of other clusters.
+    fn may_relay(&self, _member: &Name) -> bool {
+        false
+    }
+
     /// The user or member cluster whose token has this digest now.
     fn principal(&self, _token: &TokenDigest) -> Option<Principal> {
         None
@@ -221,7 +226,11 @@ impl View for Machine {
     }
 
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
-        Machine::member_cluster(self, token).cloned()
+        self.member_by_token(token, self.stamp()).cloned()
+    }
+
+    fn may_relay(&self, member: &Name) -> bool {
+        self.member_extras(member).relay
     }
 
     fn principal(&self, token: &TokenDigest) -> Option<Principal> {

@@ -1,4 +1,4 @@
-//! Checks the settings of QUIC, RPC, CORS, SQS, webhooks and datagrams. The rule that a client port beyond
+//! Checks the settings of QUIC, RPC, CORS, SQS, bridges, webhooks and datagrams. The rule that a client port beyond
 //! loopback needs a token is in `check`.
 
 use super::Settings;
@@ -6,7 +6,7 @@ use super::check::{Findings, check_token, is_remote};
 use crate::adapters::datagram::{AllowedSenders, Datagrams};
 use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{AllowList, Policy};
-use crate::support::tls::TlsMode;
+use crate::support::tls::{HttpProxy, TlsMode};
 use crate::types::TokenDigest;
 
 pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
@@ -18,6 +18,9 @@ pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
     let account = settings.effective_sqs_account();
     if account.len() != 12 || !account.bytes().all(|byte| byte.is_ascii_digit()) {
         findings.error("sqs_account", "write 12 digits, such as \"123456789012\"");
+    }
+    if let Some(Err(why)) = settings.bridge_http_proxy.as_deref().map(HttpProxy::parse) {
+        findings.error("bridge_http_proxy", why);
     }
     check_origins(settings, findings);
     check_webhooks(settings, findings);

@@ -80,6 +80,9 @@ pub struct Settings {
     /// system's.
     #[serde(with = "optional")]
     pub tls_bridge_ca_file: Option<PathBuf>,
+    /// The URL of the HTTP proxy through which bridges dial their peers over TCP and TLS.
+    #[serde(with = "optional")]
+    pub bridge_http_proxy: Option<String>,
 
     /// UDP address for `quic://` clients. Unset, there is no such listener.
     #[serde(with = "optional")]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::filters;
 use super::proxies::{Backlogs, Selection};
+use super::{bridges, filters};
 use crate::adapters::webhook;
 use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::Channel;
@@ -14,13 +14,14 @@ use crate::node::{hosts, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors, ProxyId};
-use crate::wire::admin::{BridgeReport, HostEntry};
+use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostEntry};
 
 /// The state of a node in service, as one scrape sees it.
 pub(super) struct State {
     copy: StateCopy,
     hosts: Vec<HostEntry>,
-    bridges: Vec<BridgeReport>,
+    bridges: Option<(BridgeList, BridgeDetailList)>,
+    clusters: Vec<ClusterEntry>,
     subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
     webhooks: webhook::Handle,
     /// Of the proxies that may have pending events. Only the leader knows them.
@@ -41,7 +42,8 @@ impl State {
             copy,
             backlogs,
             hosts: admin.hosts().unwrap_or_default().hosts,
-            bridges: if leads { admin.bridges().bridges } else { Vec::new() },
+            bridges: if leads { Some(admin.bridge_reports().await) } else { None },
+            clusters: if leads { admin.clusters().await.clusters } else { Vec::new() },
             subscriber_errors,
             webhooks: admin.webhook_handle().clone(),
         }
@@ -50,7 +52,8 @@ impl State {
     pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
         let machines = self.copy.machines();
         hosts::metrics(&self.hosts, sample);
-        bridge_metrics(&self.bridges, sample);
+        self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));
+        bridges::member_metrics(&self.clusters, sample);
         filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);
         let proxies = Selection::new(machines.replicated(), self.backlogs.as_ref(), limit, sample);
         proxies.webhook_metrics(&self.webhooks, sample);
@@ -76,35 +79,6 @@ fn channel_metrics(machines: &MachinePair, proxies: &Selection, sample: &mut Sam
             false => channel_counters(channel, sample),
         }
         proxies.channel_metrics(machines.of(channel.id()), channel, sample);
-    }
-}
-
-/// Only the leader reports these, because bridges run there.
-fn bridge_metrics(bridges: &[BridgeReport], sample: &mut Sample) {
-    for bridge in bridges {
-        let labels = [("bridge", bridge.name.as_str())];
-        for (name, help, value) in [
-            (
-                "bridge_running",
-                "Whether all legs carry events, or stand by.",
-                matches!(bridge.state.as_str(), "running" | "standby").into(),
-            ),
-            ("bridge_lag_events", "Events that wait to be carried.", bridge.lag_events as f64),
-            ("bridge_lag_seconds", "How long the oldest of them has waited.", bridge.lag_s),
-        ] {
-            sample.gauge_of(name, help, &labels, value);
-        }
-        for (name, help, value) in [
-            ("bridge_sent", "Events given to the destination.", bridge.sent),
-            ("bridge_settled", "Events that the destination has.", bridge.settled),
-            ("bridge_deduplicated", "Of these, those it had before.", bridge.deduplicated),
-            ("bridge_echo_refused", "Events not sent where they had been.", bridge.echo_refused),
-            ("bridge_dead_lettered", "Events refused for good.", bridge.dead_lettered),
-            ("bridge_proxies_lost", "Imports that found their proxy gone.", bridge.proxies_lost),
-            ("bridge_saved_bytes", "Bytes of events of other types.", bridge.bytes_saved),
-        ] {
-            sample.counter_of(name, help, &labels, value as f64);
-        }
     }
 }
 

@@ -8,9 +8,13 @@ use super::state::reports::LatestReports;
 use crate::core::machine::{ClusterReportRecord, Command, ReporterId};
 use crate::core::session::unknown_member_cluster;
 use crate::transport::Net;
-use crate::types::{ChannelSet, Code, MemberCluster, Rejection, Timestamp, TokenDigest, limits};
+use crate::types::{
+    ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
+};
 use crate::wire::ROUTES_SINCE;
-use crate::wire::admin::{ClusterChange, ClusterEntry, ClusterList, ClusterReport};
+use crate::wire::admin::{
+    ClusterChange, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
+};
 
 fn decode(
     (reporter, seen): (&ReporterId, &ClusterReportRecord),
@@ -108,6 +112,42 @@ impl<N: Net> AdminContext<N> {
             self.reports().forget(name);
         }
         Ok(self.clusters().await)
+    }
+
+    /// Gives a member cluster a new token.
+    pub(crate) async fn rotate_cluster(
+        &self,
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    ) -> Result<MemberDetails, Rejection> {
+        self.propose(Command::RotateCluster { name: name.clone(), token, overlap_ms }).await?;
+        Ok(self.member_details().members.remove(&name).unwrap_or_default())
+    }
+
+    /// Grants or withdraws the right to relay.
+    pub(crate) async fn permit_relay(
+        &self,
+        name: Name,
+        relay: bool,
+    ) -> Result<MemberDetails, Rejection> {
+        self.propose(Command::PermitRelay { name: name.clone(), relay }).await?;
+        Ok(self.member_details().members.remove(&name).unwrap_or_default())
+    }
+
+    /// Reports which members may relay, and which have two tokens.
+    pub(crate) fn member_details(&self) -> MemberDetailList {
+        let (now, mut list) = (self.replica().now(), MemberDetailList::default());
+        self.replica().read(|machine| {
+            for member in machine.member_clusters() {
+                let extras = machine.member_extras(&member.name);
+                let until = extras.previous.map(|(_, until)| until).filter(|until| now < *until);
+                let details = list.members.entry(member.name.clone()).or_default();
+                details.relay = extras.relay;
+                details.old_token_until_ms = until.map(|until| until.millis_since(Timestamp(0)));
+            }
+        });
+        list
     }
 
     /// Records a cluster's report. `member` is the token's digest if the sender is a member

@@ -212,10 +212,6 @@ impl<N: Net> AdminContext<N> {
         BestEffort::sharing(self.replica().clone(), self.0.options.transient.clone())
     }
 
-    pub(super) fn net(&self) -> N {
-        self.0.options.net.clone()
-    }
-
     pub(super) fn backups(&self) -> &Backups {
         &self.0.backups
     }

@@ -65,7 +65,7 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.replay_letters(&channel, sequences, to_all).await),
             DefineBridge { name, wish: spec } =>
                 call.changed(admin.define_bridge(&name, spec).await),
-            Bridges {} => call.read(async { Ok(admin.bridges()) }).await,
+            Bridges {} => call.read(async { Ok(admin.bridge_reports().await.0) }).await,
             ChangeBridge { name, change } => call.changed(admin.change_bridge(&name, change).await),
             RemoveBridge { name } => call.changed(admin.remove_bridge(&name).await),
             DropLetters { channel, sequences } =>
@@ -132,6 +132,19 @@ impl<N: Net> Call<'_, N> {
             AccessKeys { name } => call.read(async { admin.access_keys(name.as_ref()) }).await,
             RemoveAccessKey { name, id } =>
                 call.changed(admin.remove_access_key(name.as_ref(), id).await),
+            UpdateBridge { name, update } => call.changed(admin.update_bridge(&name, update).await),
+            CheckBridge { name } => call.read(admin.check_bridge(&name)).await,
+            BridgeDetails {} => call.read(async { Ok(admin.bridge_reports().await.1) }).await,
+            RotateCluster { name, token, overlap_ms } =>
+                call.changed(admin.rotate_cluster(name, token, overlap_ms).await),
+            PermitRelay { name, relay } => call.changed(admin.permit_relay(name, relay).await),
+            MemberDetails {} => call.read(async { Ok(admin.member_details()) }).await,
+            PeerLegs { legs, known_as } =>
+                call.read(admin.peer_legs(call.principal, &legs, known_as.as_ref())).await,
+            UpdateImport { channel, proxy, update, known_as } =>
+                admin.update_import(call.principal, (channel, proxy), update, known_as.as_ref()).await,
+            RemoveImport { channel, proxy } =>
+                admin.remove_import(call.principal, &channel, &proxy).await,
         }
     }
 }

@@ -21,6 +21,7 @@
 mod access_keys;
 mod audit;
 mod backups;
+mod bridge_reports;
 mod bridges;
 mod call;
 mod channels;
@@ -36,6 +37,7 @@ mod filters;
 mod founders;
 mod handler;
 mod hosts;
+mod imports;
 mod labels;
 mod membership;
 mod overview;

@@ -65,6 +65,7 @@ impl<N: Net> AdminContext<N> {
     pub async fn cluster_status(&self) -> ClusterStatus {
         let channels = self.channel_reports().await;
         let nodes = self.nodes().await;
+        let (bridges, _) = self.bridge_reports().await;
         let leadership = self.leadership();
         ClusterStatus {
             cluster_id: self.cluster(),
@@ -72,7 +73,7 @@ impl<N: Net> AdminContext<N> {
             term: leadership.term,
             nodes,
             channels,
-            bridges: self.bridges().bridges,
+            bridges: bridges.bridges,
         }
     }
 }

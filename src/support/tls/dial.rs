@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{NodeTls, TlsError, TlsMode};
+use super::{HttpProxy, NodeTls, TlsError, TlsMode};
 use crate::transport::{Dialer, Dialing, Net, Stream, TcpNet};
 use crate::types::parse::Scheme;
 use aqueduct_client::unstable::destination;
@@ -76,11 +76,17 @@ impl Dialer for PeerDialer {
 }
 
 #[derive(Debug)]
-pub(super) struct BridgeDialer(pub NodeTls);
+pub(super) struct BridgeDialer(pub NodeTls, pub Option<HttpProxy>);
 
 impl Dialer for BridgeDialer {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
-        Box::pin(async move { self.0.current().bridges.dial(addr).await })
+        let tcp = move |addr: String| async move {
+            match &self.1 {
+                Some(proxy) => proxy.dial(&addr).await,
+                None => TcpNet.dial(&addr).await,
+            }
+        };
+        Box::pin(async move { self.0.current().bridges.connect(addr, tcp).await })
     }
 }
 

@@ -15,6 +15,7 @@ mod load;
 mod quic;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ pub(crate) use load::read_pem;
 pub use crate::transport::TlsError;
 
 use self::load::Loaded;
+pub(crate) use self::tunnel::HttpProxy;
 use crate::transport::Network;
 
 /// Whether a node's ports take TLS, plain connections, or both.
@@ -113,8 +115,8 @@ impl NodeTls {
 
     /// Dials other clusters: as the scheme of the address says, and in plain without one.
     /// `rpc://` is over TLS if this node requires TLS or has a `tls_bridge_ca_file`.
-    pub(crate) fn bridge_network(&self) -> Network {
-        Network::with_dialer(Arc::new(dial::BridgeDialer(self.clone())))
+    pub(crate) fn bridge_network(&self, proxy: Option<HttpProxy>) -> Network {
+        Network::with_dialer(Arc::new(dial::BridgeDialer(self.clone(), proxy)))
     }
 
     fn current(&self) -> Arc<Loaded> {

@@ -45,6 +45,8 @@ const CONSUME_OR_MANAGE: Grant =
 const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
 const CONSUME_AND_MANAGE: Grant =
     Grant { to: &[Owner, Operator, Root, Node], needs: &["consume", "manage"] };
+const IMPORT: Grant =
+    Grant { to: &[Member, Owner, Operator, Root, Node], needs: &["consume", "manage"] };
 const MONITOR: Grant = Grant { to: &[Monitor, Operator, Root, Node], needs: &["monitor"] };
 const OPERATE: Grant = Grant { to: &[Operator, Root, Node], needs: &["operator"] };
 const REPORT: Grant =
@@ -151,6 +153,15 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("DefineBridge", json!({"name": "empty", "wish": no_bridge}), OPERATE),
         ("ChangeBridge", json!({"name": "missing", "change": "pause"}), OPERATE),
         ("RemoveBridge", json!({"name": "missing"}), OPERATE),
+        ("UpdateBridge", json!({"name": "missing", "update": {}}), OPERATE),
+        ("CheckBridge", json!({"name": "missing"}), OPERATE),
+        ("BridgeDetails", none(), MONITOR),
+        ("MemberDetails", none(), MONITOR),
+        ("RotateCluster", json!({"name": "missing", "token": token, "overlap_ms": 0}), OPERATE),
+        ("PermitRelay", json!({"name": "missing", "relay": true}), OPERATE),
+        ("PeerLegs", json!({"legs": []}), ANYBODY),
+        ("UpdateImport", orders(json!({"proxy": "bridge.missing", "update": {}})), IMPORT),
+        ("RemoveImport", orders(json!({"proxy": "bridge.missing"})), IMPORT),
         ("ChangeClusters", json!({"change": {"remove": "missing"}}), OPERATE),
         ("AddUser", json!({"name": "extra", "rights": {}, "token": token}), OPERATE),
         ("ChangeUser", json!({"name": "missing", "change": {}}), OPERATE),

@@ -6,13 +6,48 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
-use super::plan::{Direction, GlobalFault, Plan, Timed};
+use super::plan::{Direction, GlobalFault, Place, Plan, Timed};
 use super::world::World;
+use crate::global::gaps::{Flow, longest_gap};
 use crate::history::{Recorder, Stage, What};
 use crate::sim::nemesis;
 use crate::sim::net::Link;
 use crate::sim::plan;
 use crate::sim::recorder::SimRecorder;
+
+/// How long a leader hangs.
+const HANG_FOR: Duration = Duration::from_secs(6);
+/// The longest time without a crossing while leaders hang, which may be on both sides.
+const GAP_MAX: Duration = Duration::from_secs(4);
+
+/// Makes leaders look hung: their connections stay open and carry nothing. Checks that events keep
+/// crossing. A cluster of one node is spared.
+pub async fn hang(world: &World, plan: &Plan, place: Place, flows: &[Flow], scribe: &SimRecorder) {
+    let fabric = world.clusters[0].fabric();
+    let mut hosts = Vec::new();
+    for cluster in &world.clusters {
+        hosts.extend(cluster.slots().into_iter().map(|slot| cluster.site().node(slot)));
+        hosts.extend(["c-reader", "c-supplier"].map(|client| cluster.site().host(client)));
+    }
+    let hit = plan.at(place).into_iter().map(|number| &world.clusters[number]);
+    let hit = hit.filter(|cluster| cluster.slots().len() > 1);
+    let leaders: Vec<_> = hit.filter_map(|of| Some(of.site().node(of.leader()?))).collect();
+    if leaders.is_empty() {
+        return;
+    }
+    let mut links = Vec::new();
+    for leader in &leaders {
+        for other in hosts.iter().filter(|host| *host != leader) {
+            links.extend([(leader.clone(), other.clone()), (other.clone(), leader.clone())]);
+        }
+    }
+    say(scribe, "leader-hung", Stage::Begin, format!("{leaders:?}"));
+    fabric.block(links.clone());
+    let gap = longest_gap(&world.env(), flows, HANG_FOR).await;
+    fabric.unblock(links);
+    say(scribe, "leader-hung", Stage::End, format!("{gap:?}"));
+    gap.judge(GAP_MAX).into_iter().for_each(|broken| scribe.report_violation(broken));
+}
 
 /// Schedules all faults of the plan. Each undoes itself.
 pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
@@ -45,6 +80,31 @@ pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
                         at_ms,
                         scribe.clone(),
                     )));
+                }
+            }
+            GlobalFault::Narrow { place, rate, for_ms } => {
+                let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
+                drop(SimRuntime::spawn(async move {
+                    pass(at_ms).await;
+                    let links = world.links(&hit, Direction::Both);
+                    say(&scribe, "link-narrow", Stage::Begin, format!("{hit:?} {rate}"));
+                    world.clusters[0].fabric().narrow(&links, Some(rate));
+                    pass(for_ms).await;
+                    world.clusters[0].fabric().narrow(&links, None);
+                    say(&scribe, "link-narrow", Stage::End, format!("{hit:?}"));
+                }));
+            }
+            GlobalFault::Change { place } => {
+                for number in plan.at(place) {
+                    let (world, scribe) = (world.clone(), scribe.clone());
+                    drop(SimRuntime::spawn(async move {
+                        pass(at_ms).await;
+                        if world.change_bridge(number, at_ms).await {
+                            for stage in [Stage::Begin, Stage::End] {
+                                say(&scribe, "bridge-changed", stage, format!("{number}"));
+                            }
+                        }
+                    }));
                 }
             }
             GlobalFault::Pause { place, for_ms } => {

@@ -19,6 +19,9 @@ pub struct Plan {
     /// The global cluster first.
     pub clusters: Vec<Member>,
     pub steps: Vec<Timed>,
+    /// Where leaders hang before the other faults begin. Events must keep crossing meanwhile.
+    #[serde(default)]
+    pub hang: Option<Place>,
 }
 
 /// One cluster and its traffic.
@@ -70,6 +73,10 @@ pub enum GlobalFault {
     Pause { place: Place, for_ms: u64 },
     /// The proxies of imports are removed from the global cluster, which retains their events.
     LoseProxy { place: Place },
+    /// The links to the global cluster carry only so many bytes a second.
+    Narrow { place: Place, rate: u64, for_ms: u64 },
+    /// Bridges get another token and their addresses in another order.
+    Change { place: Place },
 }
 
 /// The clusters that a fault affects.
@@ -134,7 +141,9 @@ pub fn draw(seed: u64, members: Option<u16>) -> Plan {
         Some(members) => many_members(rng, members),
         None => few(rng),
     };
-    Plan { seed, weather, clusters, steps: steps(rng) }
+    let steps = steps(rng);
+    let hang = rng.bool().then(|| place(rng));
+    Plan { seed, weather, clusters, steps, hang }
 }
 
 fn few(rng: &mut fastrand::Rng) -> Vec<Member> {
@@ -219,6 +228,12 @@ const KINDS: &[fn(&mut fastrand::Rng) -> GlobalFault] = &[
     |rng| GlobalFault::Within { place: place(rng), step: Step::Grow },
     |rng| GlobalFault::Pause { place: member(rng), for_ms: rng.u64(1..2_000) },
     |rng| GlobalFault::LoseProxy { place: member(rng) },
+    |rng| GlobalFault::Narrow {
+        place: member(rng),
+        rate: *pick(rng, &[8_000, 32_000, 250_000]),
+        for_ms: rng.u64(1_000..9_000),
+    },
+    |rng| GlobalFault::Change { place: member(rng) },
 ];
 
 fn member(rng: &mut fastrand::Rng) -> Place {

@@ -11,9 +11,10 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::cursor::Cursors;
-use super::fault::inject;
+use super::fault::{hang, inject};
 use super::plan::{FAULTS_FOR_MS, Plan, Timed};
 use super::world::{World, name};
+use crate::global::gaps::Flow;
 use crate::global::judge;
 use crate::global::traffic::{Pace, Published, Read, Reader, supply};
 use crate::history::{Phase, Recorder, What};
@@ -67,6 +68,9 @@ impl Simulation for Plan {
             Err(rejection) => return Ended::Stuck(format!("the load did not begin: {rejection}")),
         };
         phase(Phase::Faults);
+        if let Some(place) = self.hang {
+            hang(&world, self, place, &traffic.flows(), &scribe).await;
+        }
         inject(&world, self, &scribe);
         if until(Duration::from_millis(FAULTS_FOR_MS), || scribe.has_violation()).await {
             return Ended::Alarmed;
@@ -161,6 +165,18 @@ impl Traffic {
             });
         }
         Ok(traffic)
+    }
+
+    /// The flows between the first two members, which always exchange events.
+    fn flows(&self) -> Vec<Flow> {
+        let flow = |(from, to): (usize, usize)| {
+            Some(Flow {
+                origin: name(from),
+                place: name(to),
+                reader: self.readers.get(to)?.clone(),
+            })
+        };
+        [(1, 2), (2, 1)].into_iter().filter_map(flow).collect()
     }
 
     /// Stops publishing. Returns whether all suppliers finished.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use aqueduct::client::{Client, Options};
 use aqueduct::transport::Net;
 use aqueduct::types::{
-    BridgeSpec, Code, Direction, Leg, Name, Property, Rejection, Subscription, TypePattern,
+    BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Property, Rejection, Subscription,
+    TypePattern,
 };
 use aqueduct::unstable::bridge::BridgeStatus;
 use aqueduct::unstable::machine::{Bridge, Command, Machine, Target};
@@ -159,6 +160,19 @@ impl World {
         let bridge = self.bridge(number).id();
         let command = Command::PauseBridge { bridge, paused };
         let _ = self.clusters[number].propose_until_answered(command, SETUP_MAX).await;
+    }
+
+    /// Gives a member's bridge a token and an order of addresses that depend on `choice`. Returns
+    /// whether that succeeded.
+    pub async fn change_bridge(&self, number: usize, choice: u64) -> bool {
+        let mut servers = self.clusters[0].servers();
+        let first = choice as usize % servers.len();
+        servers.rotate_left(first);
+        let mut update = Box::<BridgeUpdate>::default();
+        update.servers = Some(servers);
+        update.token = Some(format!("token-{choice}"));
+        let command = Command::UpdateBridge { bridge: self.bridge(number).id(), update };
+        self.clusters[number].propose_until_answered(command, SETUP_MAX).await.is_ok()
     }
 
     /// Removes a member's import proxy. Returns whether that succeeded.

@@ -3,7 +3,9 @@
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::{BridgeSpec, Name, NodeId, Seq, Side, Start};
+use crate::types::{
+    BridgeSpec, BridgeUpdate, Name, NodeId, ProxyUpdate, Seq, Side, Start, TokenDigest,
+};
 use crate::wire::admin::*;
 
 macro_rules! methods {

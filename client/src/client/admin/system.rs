@@ -31,7 +31,20 @@ impl<N: Net> AdminClient<N> {
             }
             nodes => nodes.map(|nodes| (nodes.value.clocks, nodes.value.stretched_timing))?,
         };
-        Ok(answer.map(|status| StatusReport { status, system, clocks, stretched_timing }))
+        let mut bridge_details = Default::default();
+        if !stale && !answer.value.bridges.is_empty() {
+            match self.bridge_details().await {
+                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
+                details => bridge_details = details?.value.bridges,
+            }
+        }
+        Ok(answer.map(|status| StatusReport {
+            status,
+            system,
+            clocks,
+            stretched_timing,
+            bridge_details,
+        }))
     }
 
     /// Like [`channels`](Self::channels), with `@system`.

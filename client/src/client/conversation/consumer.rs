@@ -85,6 +85,8 @@ pub struct Consumer {
     /// Events taken since credit was last returned.
     taken_events: u32,
     taken_bytes: u64,
+    /// Bytes of credit that the server has beyond `credit_bytes`, because that was lowered.
+    excess_bytes: u64,
     /// How many more events the application will take, if it has said so.
     wanted: Option<u64>,
     /// Events taken whose credit is returned when the application asks for more. `None`: at once.
@@ -136,6 +138,7 @@ impl Consumer {
             event_bytes_max: u64::MAX,
             taken_events: 0,
             taken_bytes: 0,
+            excess_bytes: 0,
             wanted: None,
             withheld: None,
             fetch: None,
@@ -231,7 +234,7 @@ impl Consumer {
                 credit_bytes: options.credit_bytes.saturating_sub(held_bytes),
             },
         };
-        (self.taken_events, self.taken_bytes) = (0, 0);
+        (self.taken_events, self.taken_bytes, self.excess_bytes) = (0, 0, 0);
         Some((self.channel.clone(), target, mode))
     }
 
@@ -510,7 +513,21 @@ impl Consumer {
 
     fn return_credit(&mut self, delivery: &Delivery) {
         self.taken_events += 1;
-        self.taken_bytes += delivery.event.len() as u64;
+        self.return_bytes(delivery.event.len() as u64);
+    }
+
+    fn return_bytes(&mut self, bytes: u64) {
+        let kept = bytes.min(self.excess_bytes);
+        self.excess_bytes -= kept;
+        self.taken_bytes += bytes - kept;
+    }
+
+    /// Changes the credit in bytes. Credit that was granted is not returned until it is used.
+    pub(in crate::client) fn set_credit_bytes(&mut self, bytes: u64) {
+        let bytes = bytes.clamp(1, limits::CREDIT_BYTES_MAX);
+        let before = std::mem::replace(&mut self.options.credit_bytes, bytes);
+        self.excess_bytes += before.saturating_sub(bytes);
+        self.return_bytes(bytes.saturating_sub(before));
     }
 
     /// Records events that this plain subscriber missed. Returns those that it did not receive on

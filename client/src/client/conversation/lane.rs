@@ -214,6 +214,11 @@ impl Lane {
 
     /// The next message to send on the current connection.
     pub fn say(&mut self, now: Duration) -> Option<LaneOutput> {
+        self.say_at_most(limits::FRAME_BYTES_TARGET, now)
+    }
+
+    /// Like [`Self::say`], with frames that are full at `frame_bytes`.
+    pub(super) fn say_at_most(&mut self, frame_bytes: usize, now: Duration) -> Option<LaneOutput> {
         let identity = self.identity?;
         if let Some(said) = self.next_polled() {
             return Some(said);
@@ -229,7 +234,7 @@ impl Lane {
             return Some(LaneOutput::Skip { identity, through });
         }
         let first_sequence = self.flow.cursor(self.base);
-        let events = self.take_frame(first_sequence, now);
+        let events = self.take_frame(first_sequence, frame_bytes, now);
         if events.count() == 0 {
             return None;
         }
@@ -253,15 +258,17 @@ impl Lane {
 
     /// Builds one frame of events, starting at `first`. A bridged event's waiting time is
     /// subtracted from its timeout.
-    fn take_frame(&self, first: u64, now: Duration) -> EventsBlock {
+    fn take_frame(&self, first: u64, frame_bytes: usize, now: Duration) -> EventsBlock {
         let start = first.saturating_sub(self.base) as usize;
         let most = self.flow.frame_room(first);
         let waiting = self.queue.range(start.min(self.queue.len())..).take(most);
         let mut block = EventsBlockBuilder::sized_for(waiting.clone().map(|next| &next.event));
+        let mut bytes = 0;
         for pending in waiting {
-            if !block.has_room(&pending.event) {
+            if bytes >= frame_bytes || !block.has_room(&pending.event) {
                 break;
             }
+            bytes += pending.event.len();
             if self.options.bridged {
                 let waited = now.saturating_sub(pending.given).as_millis() as u64;
                 block.push(&pending.event.clone().having_waited(waited));

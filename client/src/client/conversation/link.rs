@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::client::Options;
 use crate::client::search::Search;
-use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
-use crate::types::{Code, Rejection};
+use crate::types::limits::{FRAME_BYTES_TARGET, SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
+use crate::types::{Code, NodeId, Rejection};
 use crate::wire::Welcome;
 
 /// A connection that answered requests and lasted this long resets the backoff.
@@ -13,6 +13,11 @@ const PROVEN_AFTER: Duration = Duration::from_millis(20);
 
 /// A link counts as fast again after it has carried large messages this long without a timeout.
 const PROVEN_QUICK_AFTER: Duration = Duration::from_secs(10);
+
+/// The most times that frames shrink to a quarter. From the second time on, the timeouts double too.
+const SLOWDOWNS_MAX: u32 = 5;
+/// Frames shrink to no less than this.
+const FRAME_BYTES_MIN: usize = 4 << 10;
 
 /// The first handshake timeout when there are several servers. It doubles each round, up to
 /// [`Options::handshake_timeout`]. A client that has waited for a silent server may dial a hung
@@ -69,9 +74,36 @@ struct Up {
     large_since: Option<Duration>,
     /// The longest silence so far.
     quiet: Duration,
-    pinged: bool,
+    /// When the last message was sent.
+    spoke: Duration,
+    /// When a ping was sent, if nothing has arrived since.
+    pinged: Option<Duration>,
+    /// The factor by which the timeouts are longer.
+    stretch: u32,
+    has_timed_out: bool,
     /// Whether the server has answered a request.
     useful: bool,
+}
+
+impl Up {
+    /// A ping is due when either side has been silent: the server judges a bridge by its pings.
+    fn ping_due(&self, options: &Options) -> Duration {
+        self.heard.min(self.spoke).saturating_add(options.ping_after)
+    }
+
+    /// When the server counts as silent. It always has time to answer a ping, however late that was
+    /// sent.
+    fn silent_at(&self, options: &Options) -> Option<Duration> {
+        let since = self.pinged?.saturating_sub(options.ping_after).max(self.heard);
+        let timeout = options.silence_timeout.saturating_mul(self.stretch);
+        Some(since.max(self.busy_until).saturating_add(timeout))
+    }
+
+    /// When an answer is overdue.
+    fn unanswered_at(&self, options: &Options) -> Duration {
+        let timeout = options.answer_timeout.saturating_mul(self.stretch);
+        self.progressed.max(self.busy_until).saturating_add(timeout)
+    }
 }
 
 /// The state of the connection and of the search for a server.
@@ -89,6 +121,11 @@ pub struct Link {
     denials: usize,
     /// Whether the link may be slow, because a connection timed out after a large message.
     slow: bool,
+    /// The node, and the run of its process, at which the last connection timed out.
+    timed_out_at: Option<(NodeId, u64)>,
+    /// How often in a row a node has accepted the client right after a timeout. It did not hang, then:
+    /// the link is narrow.
+    slowdowns: u32,
     random: u64,
 }
 
@@ -107,6 +144,8 @@ impl Link {
             admitted: false,
             denials: 0,
             slow: false,
+            timed_out_at: None,
+            slowdowns: 0,
             random: seed,
         }
     }
@@ -137,6 +176,8 @@ impl Link {
     /// Handles a successful handshake.
     pub fn up(&mut self, welcome: Welcome, now: Duration) {
         if !matches!(self.state, State::Ended(_)) {
+            let is_same = self.timed_out_at.take() == Some((welcome.node, welcome.incarnation));
+            self.slowdowns = if is_same { SLOWDOWNS_MAX.min(self.slowdowns + 1) } else { 0 };
             let up = Up {
                 welcome,
                 since: now,
@@ -145,7 +186,10 @@ impl Link {
                 busy_until: now,
                 large_since: None,
                 quiet: Duration::ZERO,
-                pinged: false,
+                spoke: now,
+                pinged: None,
+                stretch: 1 << self.slowdowns.saturating_sub(1),
+                has_timed_out: false,
                 useful: false,
             };
             (self.state, self.denials) = (State::Up(Box::new(up)), 0);
@@ -170,6 +214,10 @@ impl Link {
     /// Handles a lost connection or a failed attempt, and schedules the next server. Returns the
     /// delay, or `None` if the link has ended.
     pub fn lost(&mut self, now: Duration) -> Option<Duration> {
+        if let State::Up(up) = &self.state {
+            self.timed_out_at =
+                up.has_timed_out.then_some((up.welcome.node, up.welcome.incarnation));
+        }
         match &self.state {
             State::Ended(_) => return None,
             State::Up(up) if up.useful && now.saturating_sub(up.since) >= PROVEN_AFTER => {
@@ -231,7 +279,12 @@ impl Link {
         if let State::Up(up) = &mut self.state {
             up.quiet = up.quiet.max(now.saturating_sub(up.heard));
             up.heard = now;
-            up.pinged = false;
+            up.pinged = None;
+            if now.saturating_sub(up.since) > PROVEN_QUICK_AFTER
+                && up.quiet < self.options.silence_timeout
+            {
+                up.stretch = 1;
+            }
             if progress {
                 up.progressed = now;
                 up.useful = true;
@@ -242,7 +295,7 @@ impl Link {
     /// Records that more of an incomplete message has arrived, which counts as progress.
     pub fn receives(&mut self, now: Duration) {
         if let State::Up(up) = &mut self.state {
-            (up.heard, up.progressed, up.pinged) = (now, now, false);
+            (up.heard, up.progressed, up.pinged) = (now, now, None);
         }
     }
 
@@ -254,7 +307,7 @@ impl Link {
             && up.large_since.is_some_and(|at| now.saturating_sub(at) > PROVEN_QUICK_AFTER)
             && up.quiet.max(now.saturating_sub(up.heard)) < self.options.silence_timeout
         {
-            (self.slow, up.busy_until) = (false, now);
+            (self.slow, up.busy_until, up.stretch) = (false, now, 1);
         }
         let patient = self.slow || self.options.servers.len() < 2;
         if let State::Up(up) = &mut self.state {
@@ -262,51 +315,69 @@ impl Link {
             if patient {
                 let takes =
                     bytes.saturating_sub(SMALL_MESSAGE_BYTES) as f64 / SLOWEST_BYTES_PER_S as f64;
-                up.busy_until = up.busy_until.max(now + Duration::from_secs_f64(takes));
+                up.busy_until =
+                    up.busy_until.max(now + Duration::from_secs_f64(takes) * up.stretch);
             }
         }
+    }
+
+    /// Records that a message is being sent.
+    pub fn speaks(&mut self, now: Duration) {
+        if let State::Up(up) = &mut self.state {
+            up.spoke = now;
+        }
+    }
+
+    /// The bytes of events at which a frame is full.
+    pub fn frame_bytes(&self) -> usize {
+        FRAME_BYTES_MIN.max(FRAME_BYTES_TARGET >> (2 * self.slowdowns))
     }
 
     /// Whether to send a ping now. True once per period of silence.
     pub fn ping(&mut self, now: Duration) -> bool {
-        match &mut self.state {
-            State::Up(up)
-                if !up.pinged && now >= up.heard.saturating_add(self.options.ping_after) =>
-            {
-                up.pinged = true;
-                true
-            }
-            _ => false,
+        let State::Up(up) = &mut self.state else { return false };
+        let due = up.ping_due(&self.options);
+        if up.pinged.is_some() || now < due {
+            return false;
         }
+        // A late ping shows that the client stalled, and its requests may not have left in that time.
+        up.progressed = now.min(up.progressed + (now - due));
+        up.pinged = Some(now);
+        up.spoke = now;
+        true
     }
 
     /// The reason to drop the connection, if the server has been silent or has owed answers for too
-    /// long. `awaits_answer` says whether it owes any.
-    pub fn stuck(&mut self, awaits_answer: bool, now: Duration) -> Option<&'static str> {
-        let Options { silence_timeout, answer_timeout, .. } = self.options;
+    /// long. `awaits_answer` says whether it owes any. All that arrived before `read_until` has been
+    /// read, so only the time before it counts against the server.
+    pub fn stuck(
+        &mut self,
+        awaits_answer: bool,
+        now: Duration,
+        read_until: Duration,
+    ) -> Option<&'static str> {
         let State::Up(up) = &mut self.state else { return None };
         if !awaits_answer {
             // Everything that was written has arrived.
             (up.progressed, up.busy_until) = (now, up.busy_until.min(now));
         }
-        if now >= up.heard.max(up.busy_until).saturating_add(silence_timeout) {
+        let reason = if up.silent_at(&self.options).is_some_and(|at| read_until >= at) {
             self.slow |= up.large_since.is_some();
-            return Some("the server is silent");
-        }
-        (now >= up.progressed.max(up.busy_until).saturating_add(answer_timeout))
-            .then_some("the server leaves requests unanswered")
+            "the server is silent"
+        } else if read_until >= up.unanswered_at(&self.options) {
+            "the server leaves requests unanswered"
+        } else {
+            return None;
+        };
+        up.has_timed_out = true;
+        Some(reason)
     }
 
     /// The next time to call [`Self::ping`] and [`Self::stuck`].
     pub fn wake_at(&self, awaits_answer: bool) -> Option<Duration> {
         let State::Up(up) = &self.state else { return None };
-        let Options { ping_after, silence_timeout, answer_timeout, .. } = self.options;
-        let silence = match up.pinged {
-            true => up.heard.max(up.busy_until).saturating_add(silence_timeout),
-            false => up.heard.saturating_add(ping_after),
-        };
-        let answer = up.progressed.max(up.busy_until).saturating_add(answer_timeout);
-        Some(if awaits_answer { silence.min(answer) } else { silence })
+        let silence = up.silent_at(&self.options).unwrap_or_else(|| up.ping_due(&self.options));
+        Some(if awaits_answer { silence.min(up.unanswered_at(&self.options)) } else { silence })
     }
 
     /// A jittered pause before attempt number `attempt`.
@@ -398,7 +469,7 @@ mod tests {
                 link.receives(now);
             }
             link.ping(now);
-            if let Some(why) = link.stuck(true, now) {
+            if let Some(why) = link.stuck(true, now, now) {
                 link.lost(now);
                 return (why, ms);
             }
@@ -411,7 +482,7 @@ mod tests {
         let silent = "the server is silent";
         assert_eq!(end_of(&mut link, 1000, 0), (silent, 1200));
         assert_eq!(end_of(&mut link, 1 << 20, 0), (silent, 1200), "it may hang");
-        assert_eq!(end_of(&mut link, 1 << 20, 0), (silent, 8700), "or its way is slow");
+        assert_eq!(end_of(&mut link, 1 << 20, 0), (silent, 2 * 8700), "or its way is slow");
         let mut now = Duration::from_secs(60);
         link.step(now);
         link.up(welcome(), now);
@@ -421,7 +492,9 @@ mod tests {
             link.heard(true, now);
         }
         link.wrote(1 << 20, now);
-        assert_eq!(link.stuck(true, now + MS * 1200), Some(silent), "no: it was quick for long");
+        link.ping(now + MS * 400);
+        now += MS * 1200;
+        assert_eq!(link.stuck(true, now, now), Some(silent), "no: it was quick for long");
     }
 
     #[test]
@@ -435,7 +508,8 @@ mod tests {
         for _ in 0..20 {
             now += MS * 1000;
             link.wrote(10, now);
-            assert_eq!(link.stuck(true, now), None, "{now:?}");
+            link.ping(now);
+            assert_eq!(link.stuck(true, now, now), None, "{now:?}");
         }
     }
 
@@ -468,8 +542,45 @@ mod tests {
         link.step(Duration::ZERO);
         link.up(welcome(), Duration::ZERO);
         link.wrote(1 << 20, Duration::ZERO);
-        assert_eq!(link.stuck(false, MS * 100), None);
-        assert_eq!(link.stuck(false, MS * 1300), Some(silent), "all of it had arrived");
+        assert_eq!(link.stuck(false, MS * 100, MS * 100), None);
+        link.ping(MS * 400);
+        assert_eq!(link.stuck(false, MS * 1300, MS * 1300), Some(silent), "all of it had arrived");
+    }
+
+    #[test]
+    fn after_timeouts_at_a_node_that_answers_again_the_client_sends_less_and_waits_longer() {
+        let mut link = Link::new(Options::new(["a"]), 1, Duration::ZERO);
+        let attempt = |_| (end_of(&mut link, 1000, 0).1, link.frame_bytes() >> 10);
+        let attempts: Vec<_> = (0..7).map(attempt).collect();
+        let wanted = [(1200, 256), (1200, 64), (2400, 16), (4800, 4), (9600, 4), (19_200, 4)];
+        assert_eq!(attempts[..6], wanted);
+        assert_eq!(attempts[6], attempts[5]);
+        link.up(Welcome { node: NodeId(2), ..welcome() }, Duration::from_secs(100));
+        assert_eq!(link.frame_bytes(), FRAME_BYTES_TARGET, "the first node may have hung");
+    }
+
+    #[test]
+    fn the_client_does_not_take_its_own_stall_for_silence() {
+        let mut link = Link::new(Options::new(["a"]), 1, Duration::ZERO);
+        link.step(Duration::ZERO);
+        link.up(welcome(), Duration::ZERO);
+        let woke = MS * 9000;
+        assert!(link.ping(woke));
+        assert_eq!(link.stuck(true, woke, woke), None, "no ping was sent during the stall");
+        assert_eq!(link.stuck(true, woke * 2, woke), None, "the answer may wait in the socket");
+        assert_eq!(link.stuck(true, woke * 2, woke + MS * 800), Some("the server is silent"));
+    }
+
+    #[test]
+    fn a_client_that_only_receives_sends_pings() {
+        let mut link = Link::new(Options::new(["a"]), 1, Duration::ZERO);
+        link.step(Duration::ZERO);
+        link.up(welcome(), Duration::ZERO);
+        let pings = (1..=10).filter(|tenth| {
+            link.receives(MS * 100 * *tenth);
+            link.ping(MS * 100 * *tenth)
+        });
+        assert_eq!(pings.collect::<Vec<_>>(), [4, 8]);
     }
 
     #[test]

@@ -24,12 +24,14 @@ impl Conversation {
     /// write buffer is full.
     pub fn transmit(&mut self, now: Duration) -> Option<ClientMessage> {
         let event_bytes_max = u64::from(self.welcome()?.event_bytes_max);
-        (self.claims.pop().map(ClientMessage::from))
+        let message = (self.claims.pop().map(ClientMessage::from))
             .or_else(|| self.next_settle(now))
             .or_else(|| self.ready.pop_front())
             .or_else(|| self.next_open(now))
             .or_else(|| self.next_consumer_message(now, event_bytes_max))
-            .or_else(|| self.next_publish(now))
+            .or_else(|| self.next_publish(now))?;
+        self.link.speaks(now);
+        Some(message)
     }
 
     fn request(&mut self, asked: RequestPurpose) -> u32 {
@@ -138,10 +140,11 @@ impl Conversation {
 
     /// Lanes take turns.
     fn next_publish(&mut self, now: Duration) -> Option<ClientMessage> {
+        let frame_bytes = self.link.frame_bytes();
         loop {
             let turn = |(&key, lane): (&Key, &mut Box<Lane>)| match lane.tell_of_source() {
                 Some(identity) => Some((key, LaneOutput::Serve { identity })),
-                None => Some((key, lane.say(now)?)),
+                None => Some((key, lane.say_at_most(frame_bytes, now)?)),
             };
             let (last, lanes) = (self.last_lane, &mut self.lanes.active);
             let later = lanes.range_mut((Excluded(last), Unbounded)).find_map(turn);
@@ -210,6 +213,10 @@ impl Conversation {
             ServerMessage::Gap(gap) => self.gap(gap),
             ServerMessage::Goodbye(goodbye) => {
                 self.leave = Some(goodbye.reason.to_string());
+                Ok(())
+            }
+            ServerMessage::Pong(crate::wire::Pong::RECEIVING) => {
+                self.link.receives(now);
                 Ok(())
             }
             // The driver keeps the addresses.

@@ -425,6 +425,11 @@ impl Conversation {
 
     /// Handles deadlines, lease renewals and liveness checks.
     pub fn tick(&mut self, now: Duration) {
+        self.tick_having_read(now, now);
+    }
+
+    /// Like [`Self::tick`], when messages that arrived after `read_until` may still be unread.
+    pub(super) fn tick_having_read(&mut self, now: Duration, read_until: Duration) {
         self.give_up_openings(now);
         for (key, consumer) in &mut self.consumers {
             consumer.renew(now, &mut self.last_batch);
@@ -444,7 +449,7 @@ impl Conversation {
             self.last_nonce += 1;
             self.ready.push_back(crate::wire::Ping { nonce: self.last_nonce }.into());
         }
-        if let Some(reason) = self.link.stuck(awaits_answer, now) {
+        if let Some(reason) = self.link.stuck(awaits_answer, now, read_until) {
             self.leave.get_or_insert_with(|| reason.to_string());
         }
         self.sweep();

@@ -44,10 +44,19 @@ impl Connector {
 
     /// Connects to `addr` (`HOST:PORT`) and completes the handshake. The caller applies a timeout.
     pub async fn connect(&self, addr: &str) -> io::Result<Stream> {
+        self.connect_over(addr, TcpNet.dial(addr)).await
+    }
+
+    /// Like [`Connector::connect`], over the connection that `dial` makes.
+    pub async fn connect_over(
+        &self,
+        addr: &str,
+        dial: impl Future<Output = io::Result<tokio::net::TcpStream>>,
+    ) -> io::Result<Stream> {
         let name = server_name(addr.rsplit_once(':').map_or(addr, |(host, _)| host))?;
         let config = self.config(Arc::default()).await.map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
-        let socket = Socket::new(TcpNet.dial(addr).await?);
+        let socket = Socket::new(dial.await?);
         let session = connector.connect(name, socket).await.map_err(|e| self.failed(addr, e))?;
         let (connector, addr) = (self.clone(), addr.to_string());
         Ok(encrypted(session.into(), Box::new(move |error| connector.read_failed(&addr, error))))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ClusterId, Direction, Name, NodeId, Qos, Subscription};
+use crate::types::{ClusterId, Direction, Name, NodeId, Qos, Rejection, Subscription};
 
 /// A bridge's definition and status.
 ///
@@ -21,7 +21,7 @@ pub struct BridgeReport {
     pub state: String,
     /// The node that runs the bridge: the leader, if one is known.
     pub leader_node: Option<NodeId>,
-    /// Events waiting to be forwarded, over all legs. For imports, as last reported by the peer.
+    /// Due events that wait to be forwarded, over all legs. For imports, as last reported by the peer.
     pub lag_events: u64,
     /// The age of the oldest waiting event, in seconds.
     pub lag_s: f64,
@@ -35,7 +35,8 @@ pub struct BridgeReport {
     pub echo_refused: u64,
     /// Events not forwarded because they are addressed to other clusters.
     pub addressed_elsewhere: u64,
-    /// Events not forwarded because they had reached the hop limit.
+    /// Events that had reached the hop limit, or that a member may not pass on. They are dead letters
+    /// at the source.
     pub hops_refused: u64,
     /// Events that the destination rejected permanently. They are dead letters at the source.
     pub dead_lettered: u64,
@@ -112,4 +113,112 @@ pub struct BridgeRemoved {
     /// Proxies at the peer whose removal was not confirmed, as `CHANNEL/PROXY`. They keep
     /// accumulating events until they are removed there.
     pub left_at_peer: Vec<String>,
+}
+
+/// What `bridges` does not say about each bridge, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BridgeDetailList {
+    /// The details by the name of their bridge.
+    pub bridges: BTreeMap<Name, BridgeDetails>,
+}
+
+/// The part of a bridge's status that [`BridgeReport`] lacks.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BridgeDetails {
+    /// Whether the sources of all legs have just reported their lag. Otherwise it is an estimate.
+    pub lag_known: bool,
+    /// Events that the legs' proxies have discarded because of a limit, as far as is known.
+    pub discarded: u64,
+    /// Events that have expired at the legs' proxies, as far as is known.
+    pub expired: u64,
+    /// When the last error occurred, in milliseconds since the Unix epoch.
+    pub last_error_ms: Option<u64>,
+    /// The same for each leg, in the order of `legs`.
+    pub ledgers: Vec<LegDetails>,
+}
+
+/// The part of a leg's status that [`LegReport`] lacks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LegDetails {
+    /// Whether the source has just reported these figures.
+    pub lag_known: bool,
+    /// Events that wait at the leg's proxy, whether they are due or not.
+    pub pending: u64,
+    /// Events that the proxy has discarded because of a limit.
+    pub discarded: u64,
+    /// Events that have expired at the proxy.
+    pub expired: u64,
+}
+
+/// The result of `update_bridge`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BridgeUpdated {
+    /// As in [`BridgeRemoved`], for the imports that were removed.
+    pub left_at_peer: Vec<String>,
+}
+
+/// The result of `check_bridge`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BridgeCheck {
+    /// What keeps the bridge from working as it is probably meant to, each with what to do.
+    pub warnings: Vec<(String, String)>,
+}
+
+/// A leg that a bridge asks its peer about.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegQuery {
+    /// The channel at the peer.
+    pub channel: Name,
+    /// The proxy of an import; `None` for an export.
+    pub proxy: Option<Name>,
+}
+
+/// What a cluster tells the bridge of another about its legs.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct PeerLegs {
+    /// Whether the caller may pass on the events of other clusters.
+    pub may_relay: bool,
+    /// Whether all nodes speak the protocol version that `update_import` needs.
+    pub takes_updates: bool,
+    /// One for each question, in their order.
+    pub legs: Vec<PeerLeg>,
+}
+
+/// One leg in [`PeerLegs`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct PeerLeg {
+    /// Why the leg cannot run.
+    pub refusal: Option<Rejection>,
+    /// `None` for an export, and while an import's proxy does not exist.
+    pub ledger: Option<LegLedger>,
+    /// Whether the proxy would deliver events that are addressed to other clusters.
+    pub lacks_address: bool,
+}
+
+/// The events of a leg's proxy, as its cluster counts them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LegLedger {
+    pub pending: u64,
+    /// Those of the pending events that wait for no start time.
+    pub due: u64,
+    /// For how long the oldest of them has been due.
+    pub oldest_ms: u64,
+    pub discarded: u64,
+    pub expired: u64,
+    /// Bytes of events that types and filters have kept from being sent.
+    pub spared_bytes: u64,
 }

@@ -1,5 +1,7 @@
 //! Admin values that describe member clusters and their status reports.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::types::{ChannelSet, ClusterId, MemberCluster, Name, NodeId};
@@ -88,4 +90,25 @@ pub struct ClusterEntry {
     pub last_seen_ms: Option<u64>,
     /// The cluster's latest report.
     pub report: Option<ClusterReport>,
+}
+
+/// What `clusters` does not say about each member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberDetailList {
+    /// The details by the name of their member.
+    pub members: BTreeMap<Name, MemberDetails>,
+}
+
+/// The part of a member cluster's definition that [`ClusterEntry`] lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MemberDetails {
+    /// Whether the member may pass on the events of other clusters.
+    pub relay: bool,
+    /// When the token before the last rotation stops working, in milliseconds since the Unix epoch.
+    /// `None` if it has.
+    pub old_token_until_ms: Option<u64>,
 }

@@ -465,4 +465,53 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn remove_access_key(name: Option<Name>, id: String) -> Answer<AccessKeyReport> = RemoveAccessKey {
         kind: Change, on: Leader, since: ACCESS_KEYS, needs: Operator
     }
+
+    /// Changes a bridge, all or nothing. The legs that stay keep their waiting events.
+    pub fn update_bridge(&name: Name, &update: BridgeUpdate) -> Answer<BridgeUpdated> = UpdateBridge {
+        kind: Change, on: Leader, since: Some((15, "a change of a bridge")), needs: Operator
+    }
+
+    /// Asks the peer of a bridge whether it would let the bridge run, for up to a few seconds.
+    pub fn check_bridge(&name: Name) -> Answer<BridgeCheck> = CheckBridge {
+        kind: Read, on: Leader, since: BRIDGE_DETAILS, needs: Operator
+    }
+
+    /// Reports what `bridges` lacks: whether the lag is known, and the events that were lost.
+    pub fn bridge_details() -> Answer<BridgeDetailList> = BridgeDetails {
+        kind: Read, on: Leader, since: BRIDGE_DETAILS, needs: Monitor
+    }
+
+    /// Gives a member cluster the token with this digest. The old one keeps working for `overlap_ms`.
+    /// A repeat with the same digest changes nothing.
+    pub fn rotate_cluster(&name: Name, token: TokenDigest, overlap_ms: u64) -> Answer<MemberDetails> = RotateCluster {
+        kind: Idempotent, on: Leader, since: Some((15, "a new token for a member cluster")), needs: Operator
+    }
+
+    /// Says whether a member cluster may pass on the events of other clusters.
+    pub fn permit_relay(&name: Name, relay: bool) -> Answer<MemberDetails> = PermitRelay {
+        kind: Idempotent, on: Leader, since: RELAY, needs: Operator
+    }
+
+    /// Reports what `clusters` lacks: which members may relay, and which have two tokens.
+    pub fn member_details() -> Answer<MemberDetailList> = MemberDetails {
+        kind: Read, on: Leader, since: RELAY, needs: Monitor
+    }
+
+    /// Tells the bridge of another cluster about its legs, as far as the caller may use them.
+    #[doc(hidden)]
+    pub fn peer_legs(legs: Vec<LegQuery>, known_as: Option<Name>) -> Answer<PeerLegs> = PeerLegs {
+        kind: Read, on: Leader, since: BRIDGE_DETAILS, needs: Nothing
+    }
+
+    /// Changes the proxy of another cluster's import, and limits it to the events for `known_as`.
+    #[doc(hidden)]
+    pub fn update_import(&channel: Name, &proxy: Name, &update: ProxyUpdate, known_as: Option<Name>) -> () = UpdateImport {
+        kind: Idempotent, on: Leader, since: Some((15, "a change of an import")), needs: Bridge(Right::Consume, channel)
+    }
+
+    /// Removes the proxy of another cluster's import.
+    #[doc(hidden)]
+    pub fn remove_import(&channel: Name, &proxy: Name) -> () = RemoveImport {
+        kind: Idempotent, on: Leader, since: Some((15, "the removal of an import")), needs: Bridge(Right::Consume, channel)
+    }
 }}}

@@ -7,8 +7,8 @@ use tarpc::context::Context;
 use super::server::{AdminStream, RequestHandler};
 use super::*;
 use crate::types::{
-    AccessKey, BridgeSpec, Code, HostLoad, Name, NodeId, Rejection, Rights, Seq, SeqRanges, Side,
-    Start, Subscription, TokenDigest, TypePattern,
+    AccessKey, BridgeSpec, BridgeUpdate, Code, HostLoad, Name, NodeId, ProxyUpdate, Rejection,
+    Rights, Seq, SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
 };
 
 /// Whether the client may send a request again after its answer was lost.

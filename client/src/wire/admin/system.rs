@@ -35,6 +35,9 @@ pub struct StatusReport {
     /// The nodes whose timing is stretched.
     #[serde(default)]
     pub stretched_timing: Vec<StretchedTiming>,
+    /// What `bridges` lacks, by the name of the bridge. Empty in a stale answer.
+    #[serde(default)]
+    pub bridge_details: std::collections::BTreeMap<Name, super::BridgeDetails>,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aqueduct_client::unstable::QosEntry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -10,12 +11,17 @@ use utoipa_axum::routes;
 use super::input::{QosInput, subscription};
 use super::{Admin, Reply, made, ok, split, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
-use crate::adapters::http::warning::{Warned, Warnings};
+use crate::adapters::http::warning::{Warned, Warning, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::support::reports::if_supported;
-use crate::types::{BridgeSpec, Code, Direction, Leg, Level, Name, Rejection, TypePattern, parse};
-use crate::wire::admin::{Answer, BridgeChange, BridgeRemoved, BridgeReport, LegFilter};
+use crate::support::reports::{DroppedEvents, bridge_warnings, details_of_bridges, if_supported};
+use crate::types::{
+    BridgeSpec, BridgeUpdate, Code, Direction, Leg, LegUpdate, Level, Name, Rejection, TypePattern,
+    parse,
+};
+use crate::wire::admin::{
+    Answer, BridgeChange, BridgeDetails, BridgeRemoved, BridgeReport, LegFilter,
+};
 
 /// The port of a server whose address has none.
 const CLIENT_PORT: u16 = 7400;
@@ -23,17 +29,19 @@ const CLIENT_PORT: u16 = 7400;
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(list_bridges, add_bridge))
-        .routes(routes!(get_bridge, remove_bridge))
+        .routes(routes!(get_bridge, change_bridge, remove_bridge))
         .routes(routes!(pause_bridge))
         .routes(routes!(resume_bridge))
         .routes(routes!(reseed_bridge))
 }
 
-/// A bridge with the filters of its legs.
+/// A bridge with its details and the filters of its legs.
 #[derive(Serialize, ToSchema)]
 struct BridgeView {
     #[serde(flatten)]
     bridge: BridgeReport,
+    #[serde(flatten)]
+    details: BridgeDetails,
     filters: Vec<LegFilter>,
 }
 
@@ -46,9 +54,11 @@ struct BridgeViews {
 async fn views(admin: &Admin) -> Result<Answer<BridgeViews>, AdminError> {
     let (head, list) = split(admin.bridges().await?);
     let filters = if_supported(admin.bridge_filters().await)?.unwrap_or_default();
+    let details = details_of_bridges(admin).await?.bridges;
     let view = |bridge: BridgeReport| {
+        let details = details.get(&bridge.name).cloned().unwrap_or_default();
         let legs = bridge.legs.iter().filter_map(|leg| filters.of(&bridge.name, leg));
-        BridgeView { filters: legs.cloned().collect(), bridge }
+        BridgeView { filters: legs.cloned().collect(), details, bridge }
     };
     Ok(with(&head, BridgeViews { bridges: list.bridges.into_iter().map(view).collect() }))
 }
@@ -120,11 +130,9 @@ impl LegRequest {
 #[utoipa::path(post, path = "/v1/bridges", tag = "bridges", request_body = BridgeRequest,
     responses((status = 201, description = "It was defined.", body = Answer<Warned<BridgeView>>)))]
 async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
-    let servers = body.servers.iter().map(|server| parse::server(server, CLIENT_PORT));
-    let servers = servers.collect::<Result<_, _>>();
     let spec = BridgeSpec {
         tag: 0,
-        servers: servers.map_err(|why| ApiError::malformed(format!("servers: {why}")))?,
+        servers: servers(&body.servers)?,
         token: body.token.unwrap_or_default().trim().into(),
         legs: body.legs.into_iter().flatten().map(LegRequest::into_leg).collect(),
         priorities: body.priorities.unwrap_or_default(),
@@ -132,18 +140,137 @@ async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
         known_as: body.known_as,
         standby_for: body.standby_for,
     };
-    let (head, bridge) = split(caller.admin().define_bridge(&body.name, &spec).await?);
+    let admin = caller.admin();
+    let (head, bridge) = split(admin.define_bridge(&body.name, &spec).await?);
     let filters = spec.legs.iter().map(|leg| LegFilter::new(&body.name, leg)).collect();
-    let mut warnings = Warnings::default();
+    let mut warnings = warnings_of(&admin, &body.name).await;
     spec.legs.iter().for_each(|leg| warnings.check_filter(leg.types.filter()));
-    made(true, &with(&head, warnings.about(BridgeView { bridge, filters })))
+    let view = BridgeView { bridge, details: BridgeDetails::default(), filters };
+    made(true, &with(&head, warnings.about(view)))
+}
+
+fn servers(given: &[String]) -> Result<Vec<String>, ApiError> {
+    let servers = given.iter().map(|server| parse::server(server, CLIENT_PORT));
+    servers.collect::<Result<_, _>>().map_err(|why| ApiError::malformed(format!("servers: {why}")))
+}
+
+async fn warnings_of(admin: &Admin, name: &Name) -> Warnings {
+    let mut warnings = Warnings::default();
+    for (message, hint) in bridge_warnings(admin, name).await {
+        warnings.add(Warning::new(message, hint));
+    }
+    warnings
+}
+
+/// A field that is left out stays as it is.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"legs": [{"way": "export", "channel": "invoices"}]})))]
+struct BridgeChangeRequest {
+    /// Replaces the addresses. They must lead to the same cluster.
+    servers: Option<Vec<String>>,
+    /// Replaces the token.
+    token: Option<String>,
+    /// The legs to add or to change. Others stay.
+    legs: Option<Vec<LegChangeRequest>>,
+    /// The local channels to stop exporting. Their waiting events are dropped.
+    remove_exports: Option<Vec<Name>>,
+    /// The remote channels to stop importing. Their waiting events are dropped.
+    remove_imports: Option<Vec<Name>>,
+    /// Further mappings of priorities. One that maps a priority to itself ends its mapping.
+    #[schema(value_type = Option<BTreeMap<String, i16>>)]
+    priorities: Option<BTreeMap<i16, i16>>,
+    /// The properties to set or unset on the proxies that the legs consume from.
+    qos: Option<QosInput>,
+    /// The name by which events address this cluster.
+    known_as: Option<Name>,
+    /// Makes a bridge without exports the standby of this one.
+    standby_for: Option<Name>,
+}
+
+/// A leg to add or to change. A field that is left out stays as it is.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LegChangeRequest {
+    way: Direction,
+    /// The channel that the leg consumes from: the local one of an export, the remote one of an import.
+    channel: Name,
+    /// The channel that the leg publishes to. For a new leg, by default the one of the same name.
+    destination: Option<Name>,
+    /// Replaces the event types to copy. Empty means all.
+    types: Option<Vec<TypePattern>>,
+    /// Replaces the filter. An empty text removes it.
+    filter: Option<String>,
+}
+
+/// What the removal of a bridge, or of some of its legs, has dropped and left.
+#[derive(Serialize, ToSchema)]
+struct Removal {
+    #[serde(flatten)]
+    removed: BridgeRemoved,
+    /// The events that waited for each leg that was removed.
+    dropped: Vec<DroppedEvents>,
+}
+
+/// The events that wait for some legs of a bridge. None if there is no such bridge.
+async fn waiting(
+    admin: &Admin,
+    name: &Name,
+    is_removed: impl Fn(Direction, &Name) -> bool,
+) -> Result<Vec<DroppedEvents>, AdminError> {
+    let (bridges, details) =
+        (admin.bridges().await?.value.bridges, details_of_bridges(admin).await?);
+    let bridge = bridges.iter().find(|bridge| bridge.name == *name);
+    Ok(bridge.map_or_else(Vec::new, |bridge| DroppedEvents::of(bridge, &details, &is_removed)))
+}
+
+/// Change a bridge; the events that wait for it stay
+#[utoipa::path(patch, path = "/v1/bridges/{bridge}", tag = "bridges", request_body = BridgeChangeRequest,
+    responses((status = 200, description = "It was changed.", body = Answer<Warned<Removal>>)))]
+async fn change_bridge(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<BridgeChangeRequest>,
+) -> Reply {
+    let mut update = BridgeUpdate::default();
+    update.servers = body.servers.as_deref().map(servers).transpose()?;
+    update.token = body.token.map(|token| token.trim().into());
+    for leg in body.legs.into_iter().flatten() {
+        let mut change = LegUpdate::new(leg.way, leg.channel);
+        change.destination = leg.destination;
+        change.patterns = leg.types;
+        change.filter = leg.filter;
+        update.legs.push(change);
+    }
+    for (way, names) in
+        [(Direction::Export, body.remove_exports), (Direction::Import, body.remove_imports)]
+    {
+        update.removed.extend(names.into_iter().flatten().map(|name| (way, name)));
+    }
+    update.priorities = body.priorities.unwrap_or_default();
+    let entries = body.qos.unwrap_or_default().entries(Level::Proxy)?;
+    update.qos = entries.iter().map(QosEntry::setting).collect();
+    update.known_as = body.known_as;
+    update.standby_for = body.standby_for;
+
+    let admin = caller.admin();
+    let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
+    let dropped = waiting(&admin, &name, is_removed).await?;
+    let (head, updated) = split(admin.update_bridge(&name, &update).await?);
+    let mut warnings = warnings_of(&admin, &name).await;
+    update.legs.iter().for_each(|leg| warnings.check_filter(leg.filter.as_deref()));
+    let removed = BridgeRemoved { name, left_at_peer: updated.left_at_peer };
+    ok(&with(&head, warnings.about(Removal { removed, dropped })))
 }
 
 /// Remove a bridge and its proxies
 #[utoipa::path(delete, path = "/v1/bridges/{bridge}", tag = "bridges",
-    responses((status = 200, description = "What is left at the peer.", body = Answer<BridgeRemoved>)))]
+    responses((status = 200, description = "What was dropped, and what is left at the peer.", body = Answer<Removal>)))]
 async fn remove_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    ok(&caller.admin().remove_bridge(&name).await?)
+    let admin = caller.admin();
+    let dropped = waiting(&admin, &name, |_, _| true).await?;
+    let (head, removed) = split(admin.remove_bridge(&name).await?);
+    ok(&with(&head, Removal { removed, dropped }))
 }
 
 /// Stop a bridge; events wait at their source

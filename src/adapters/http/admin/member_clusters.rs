@@ -7,26 +7,62 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::users::present;
-use super::{Reply, made, ok, uncached, with};
+use super::users::{OVERLAP, RotateRequest, present};
+use super::{Admin, Reply, made, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
+use crate::support::reports::if_supported;
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
-use crate::wire::admin::{Answer, ClusterList};
+use crate::wire::admin::{Answer, ClusterEntry, ClusterList, MemberDetails};
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(list_clusters, add_cluster))
         .routes(routes!(change_cluster, remove_cluster))
         .routes(routes!(reseed_cluster))
+        .routes(routes!(rotate_cluster))
+}
+
+/// A cluster with the details of a member.
+#[derive(Serialize, ToSchema)]
+struct ClusterView {
+    #[serde(flatten)]
+    cluster: ClusterEntry,
+    #[serde(flatten)]
+    details: MemberDetails,
+}
+
+/// The member clusters, followed by other clusters that have sent a report.
+#[derive(Serialize, ToSchema)]
+struct ClusterViews {
+    clusters: Vec<ClusterView>,
+}
+
+async fn with_details(admin: &Admin, answer: Answer<ClusterList>) -> Reply {
+    let mut members = if_supported(admin.member_details().await)?.unwrap_or_default().members;
+    let (head, list) = split(answer);
+    let view = |cluster: ClusterEntry| ClusterView {
+        details: members.remove(&cluster.name).unwrap_or_default(),
+        cluster,
+    };
+    ok(&with(&head, ClusterViews { clusters: list.clusters.into_iter().map(view).collect() }))
+}
+
+fn new_token() -> Result<(String, TokenDigest), ApiError> {
+    let mut random = [0; 32];
+    SystemRandom::new().fill(&mut random).map_err(|_| {
+        ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, "this node gets no random bytes")
+    })?;
+    Ok(TokenDigest::of_new(random))
 }
 
 /// List the clusters that exchange events through this one
 #[utoipa::path(get, path = "/v1/clusters", tag = "bridges",
-    responses((status = 200, description = "The clusters.", body = Answer<ClusterList>)))]
+    responses((status = 200, description = "The clusters.", body = Answer<ClusterViews>)))]
 async fn list_clusters(caller: Caller) -> Reply {
-    ok(&caller.admin().clusters().await?)
+    let admin = caller.admin();
+    with_details(&admin, admin.clusters().await?).await
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -36,6 +72,8 @@ struct ClusterRequest {
     name: Name,
     publish: Option<ChannelSet>,
     consume: Option<ChannelSet>,
+    /// Whether it may pass on the events of other clusters.
+    relay: Option<bool>,
 }
 
 /// A member cluster with its token.
@@ -44,6 +82,7 @@ struct ClusterWithToken {
     name: Name,
     publish: ChannelSet,
     consume: ChannelSet,
+    relay: bool,
     /// The token for the member's bridge. It is never shown again.
     token: String,
 }
@@ -52,20 +91,52 @@ struct ClusterWithToken {
 #[utoipa::path(post, path = "/v1/clusters", tag = "bridges", request_body = ClusterRequest,
     responses((status = 201, description = "It was added.", body = Answer<ClusterWithToken>)))]
 async fn add_cluster(caller: Caller, Json(body): Json<ClusterRequest>) -> Reply {
-    let mut random = [0; 32];
-    SystemRandom::new().fill(&mut random).map_err(|_| {
-        ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, "this node gets no random bytes")
-    })?;
-    let (token, digest) = TokenDigest::of_new(random);
+    let (token, digest) = new_token()?;
+    let (admin, relay) = (caller.admin(), body.relay == Some(true));
+    if relay {
+        // An older cluster refuses this, before anything has changed.
+        admin.member_details().await?;
+    }
     let (publish, consume) = (body.publish.unwrap_or_default(), body.consume.unwrap_or_default());
     let member = MemberCluster { name: body.name, token: digest, cluster: None, publish, consume };
-    let answer = caller.admin().add_cluster(&member).await.map_err(|error| match error {
+    let answer = admin.add_cluster(&member).await.map_err(|error| match error {
         AdminError::Unknown { .. } => ApiError::from(error)
             .hint("if /v1/clusters lists a new member of this name, remove it and add it again"),
         error => error.into(),
     })?;
     let MemberCluster { name, publish, consume, .. } = member;
-    uncached(made(true, &with(&answer, ClusterWithToken { name, publish, consume, token })))
+    // The answer has the only copy of the token, so it is no error if this fails.
+    let relay = relay && admin.permit_relay(&name, true).await.is_ok();
+    uncached(made(true, &with(&answer, ClusterWithToken { name, publish, consume, relay, token })))
+}
+
+/// A member cluster with its new token.
+#[derive(Serialize, ToSchema)]
+struct RotatedCluster {
+    name: Name,
+    #[serde(flatten)]
+    details: MemberDetails,
+    /// The token for the member's bridge. It is never shown again.
+    token: String,
+}
+
+/// Give a member cluster a new token, and show it once
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/rotate", tag = "bridges", request_body = RotateRequest,
+    responses((status = 200, description = "The member and its token.", body = Answer<RotatedCluster>)))]
+async fn rotate_cluster(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<RotateRequest>,
+) -> Reply {
+    let (token, digest) = new_token()?;
+    let overlap_ms = body.overlap_ms.unwrap_or(OVERLAP.as_millis() as u64);
+    let answer = caller.admin().rotate_cluster(&name, digest, overlap_ms).await.map_err(|error| match error {
+        AdminError::Unknown { .. } => ApiError::from(error)
+            .hint("rotate again, and change the member's bridge at once: that may end its present token"),
+        error => error.into(),
+    })?;
+    let (head, details) = split(answer);
+    uncached(ok(&with(&head, RotatedCluster { name, details, token })))
 }
 
 /// A field that is left out stays as it is. `null` clears it.
@@ -78,12 +149,14 @@ struct ClusterRightsRequest {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<ChannelSet>)]
     consume: Option<Option<ChannelSet>>,
+    /// Whether it may pass on the events of other clusters.
+    relay: Option<bool>,
 }
 
-/// Set the channels that a member cluster may use
+/// Set what a member cluster may do
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}", tag = "bridges",
     request_body = ClusterRightsRequest,
-    responses((status = 200, description = "All clusters.", body = Answer<ClusterList>)))]
+    responses((status = 200, description = "All clusters.", body = Answer<ClusterViews>)))]
 async fn change_cluster(
     caller: Caller,
     Path(name): Path<Name>,
@@ -91,7 +164,11 @@ async fn change_cluster(
 ) -> Reply {
     let [publish, consume] =
         [body.publish, body.consume].map(|field| field.map(Option::unwrap_or_default));
-    ok(&caller.admin().permit_cluster(&name, publish, consume).await?)
+    let admin = caller.admin();
+    if let Some(relay) = body.relay {
+        admin.permit_relay(&name, relay).await?;
+    }
+    with_details(&admin, admin.permit_cluster(&name, publish, consume).await?).await
 }
 
 /// Remove a member cluster, and revoke its token

@@ -29,7 +29,9 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
     System get_status, ProxyFilters create_proxy, Labels get_labels, ChangeLabels change_labels, \
     Backlogs list_proxies, AddAccessKey add_access_key, AccessKeys list_access_keys, \
-    RemoveAccessKey remove_access_key";
+    RemoveAccessKey remove_access_key, UpdateBridge change_bridge, CheckBridge add_bridge, \
+    BridgeDetails list_bridges, RotateCluster rotate_cluster, PermitRelay change_cluster, \
+    MemberDetails list_clusters";
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -39,6 +41,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "`aqueduct backup` checks and writes the files",
     ),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),
+    ("PeerLegs UpdateImport RemoveImport", "only the bridges of other clusters make them"),
     ("ReportHost ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
     ("HttpUrl", "a step of `Nodes`"),

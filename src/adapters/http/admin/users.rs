@@ -22,7 +22,7 @@ use crate::wire::admin::{
 };
 
 /// How long a token keeps working after a rotation, unless the request says so.
-const OVERLAP: Duration = Duration::from_secs(3600);
+pub(super) const OVERLAP: Duration = Duration::from_secs(3600);
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
@@ -186,9 +186,9 @@ async fn change_user(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"overlap_ms": 600_000})))]
-struct RotateRequest {
+pub(super) struct RotateRequest {
     /// How long the old token keeps working: an hour by default, at most 30 days. After a leak, 0.
-    overlap_ms: Option<u64>,
+    pub overlap_ms: Option<u64>,
 }
 
 /// Give a user a new token, and show it once

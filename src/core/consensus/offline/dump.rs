@@ -235,10 +235,15 @@ impl Content {
 /// Overwrites a secret, a token or its digest in a command, since dumps are passed on in bug reports.
 fn hide_token(command: &mut Command) {
     let digest = match command {
-        Command::AddUser { token, .. } | Command::RotateUser { token, .. } => token,
+        Command::AddUser { token, .. }
+        | Command::RotateUser { token, .. }
+        | Command::RotateCluster { token, .. } => token,
         Command::AddCluster(member) => &mut member.token,
         Command::SeeCluster { speaker: (Some(token), _), .. } => token,
         Command::DefineBridge { wish: spec, .. } => return spec.token.clear(),
+        Command::UpdateBridge { update, .. } => {
+            return update.token.iter_mut().for_each(String::clear);
+        }
         Command::AddAccessKey(record) => {
             record.key.secret_access_key.clear();
             return record.token.clear();

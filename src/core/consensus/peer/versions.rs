@@ -102,6 +102,7 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::SilenceHosts { .. }
             | Command::ExpireHosts { .. }
             | Command::RemoveAccessKey { .. }
+            | Command::ConfirmImportUpdate { .. }
             // Before the first one, which creates `@system`, the leader asks every member.
             | Command::Announce(_)
     )
@@ -119,6 +120,9 @@ fn feature(command: &Command) -> &'static str {
         | Command::RemoveUser { .. } => "users",
         Command::CreateWebhookProxy { .. } | Command::SetWebhook { .. } => "webhooks",
         Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
+        Command::UpdateBridge { .. } => "changes of bridges",
+        Command::RotateCluster { .. } => "new tokens for member clusters",
+        Command::PermitRelay { .. } => "the right to relay",
         Command::ChangeLabels { .. } => "labels",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",

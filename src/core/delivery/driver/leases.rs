@@ -8,7 +8,7 @@ use crate::core::delivery::request::{ConsumerId, LeaseRequest, SessionId, Sessio
 use crate::core::dispatch::{
     Action, Attachment, Claim, ConsumerKey, Departure, Protected, Pull, StateView, Terms,
 };
-use crate::core::machine::Command;
+use crate::core::machine::{Command, Machine, is_of_bridge};
 use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection, SeqRanges, Timestamp};
 use crate::wire::{self, Failed, PullLeased, SettleDelivery, TouchDelivery};
 
@@ -74,6 +74,19 @@ impl Driver {
             self.dispatcher.protect(proxy, key, Protected { identity, pulls });
         }
         self.pause_for_handover(key);
+    }
+
+    /// Lets a consumer inside this leader hold the proxy of an export at once. Its last holder was
+    /// the same bridge inside the last leader.
+    pub(in crate::core::delivery) fn take_export_over(
+        &mut self,
+        machine: &Machine,
+        id: ConsumerId,
+    ) {
+        let proxy = self.bound.get(&id).and_then(|key| machine.proxy(self.proxy_of(*key)?));
+        if let Some(proxy) = proxy.filter(|proxy| is_of_bridge(proxy.name())) {
+            self.dispatcher.expect_no_return(proxy.id());
+        }
     }
 
     /// Handles a session's request of protocol version 14.

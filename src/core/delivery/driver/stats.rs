@@ -8,8 +8,8 @@ use crate::core::delivery::consumers::{ConsumerSource, Page};
 use crate::core::delivery::handle::ProxyStats;
 use crate::core::delivery::request::{ConsumerId, SessionId};
 use crate::core::dispatch::{Attachment, Explanation, StateView, TurnStats};
-use crate::types::{ChannelId, ProxyId, Seq, Timestamp};
-use crate::wire::admin::ProxyBacklog;
+use crate::types::{ChannelId, Outcome, ProxyId, Seq, Timestamp};
+use crate::wire::admin::{LegLedger, ProxyBacklog};
 
 impl Driver {
     /// Explains a proxy and one of its events, with each consumer identified by its session.
@@ -41,6 +41,26 @@ impl Driver {
             backlog.ready = pending - backlog.leased - backlog.delayed;
         }
         Some(backlog)
+    }
+
+    /// The ledger of a bridge's proxy. `None` if there is no such proxy.
+    pub(crate) fn leg_ledger(
+        &mut self,
+        state: &MachinePair,
+        id: ProxyId,
+        now: Timestamp,
+    ) -> Option<LegLedger> {
+        let machine = state.of_proxy(id);
+        let counts = machine.proxy(id)?.counts();
+        let (due, oldest) = self.dispatcher.due(state, id, now)?;
+        Some(LegLedger {
+            pending: state.pending(id),
+            due,
+            oldest_ms: oldest.map_or(0, |oldest| now.millis_since(oldest)),
+            discarded: counts.get(Outcome::Discarded),
+            expired: counts.get(Outcome::Expired),
+            spared_bytes: machine.spared_bytes(id),
+        })
     }
 
     /// Statistics of these durable proxies.

@@ -57,6 +57,11 @@ impl HolderState {
         (self.seen, self.return_deadline) = (false, None);
     }
 
+    /// Gives a holder that is not attached no time to return.
+    pub fn expect_no_return(&mut self) {
+        self.seen = true;
+    }
+
     /// Records a sign of life from the holder.
     pub fn hear(&mut self) {
         (self.spoke, self.silent) = (true, false);

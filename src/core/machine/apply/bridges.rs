@@ -39,24 +39,37 @@ impl Machine {
         let own = |leg: &&Leg| leg.way == Direction::Import || spec.standby_for.is_none();
         let legs: Result<Vec<(ChannelId, &Leg)>, Rejection> =
             spec.legs.iter().filter(own).map(|leg| Ok((self.check_leg(name, leg)?, leg))).collect();
-        let (proxy, qos) = (export_proxy(name), spec.proxy_qos());
         for (channel, leg) in legs?.into_iter().filter(|(_, leg)| leg.way == Direction::Export) {
-            let asked = ProxyRequest {
-                name: &proxy,
-                start: Start::New,
-                admin: None,
-                qos: &qos,
-                types: &leg.types,
-            };
-            self.create_proxy(channel, &asked)?;
+            self.create_export_proxy(channel, name, spec, leg)?;
         }
         let id = BridgeId(self.next_id());
         self.bridges.insert(name.clone(), Arc::new(Bridge::new(id, name.clone(), spec.clone())));
         Ok(Reply::BridgeDefined { bridge: id })
     }
 
+    pub(super) fn create_export_proxy(
+        &mut self,
+        channel: ChannelId,
+        bridge: &Name,
+        spec: &BridgeSpec,
+        leg: &Leg,
+    ) -> Answer {
+        let asked = ProxyRequest {
+            name: &export_proxy(bridge),
+            start: Start::New,
+            admin: None,
+            qos: &spec.proxy_qos(),
+            types: &leg.types,
+        };
+        self.create_proxy(channel, &asked)
+    }
+
     /// The spec of a standby bridge, with the exports of its primary added.
-    fn standby_spec(&self, spec: &BridgeSpec, first: &Name) -> Result<BridgeSpec, Rejection> {
+    pub(super) fn standby_spec(
+        &self,
+        spec: &BridgeSpec,
+        first: &Name,
+    ) -> Result<BridgeSpec, Rejection> {
         let bridge = self.bridge(first).ok_or_else(|| {
             let message = format!("there is no bridge '{first}' to stand by for");
             Rejection::new(Code::UnknownBridge, message).hint("define it first")
@@ -79,12 +92,12 @@ impl Machine {
         Err(Rejection::new(Code::NotAllowed, message))
     }
 
-    fn standby_of(&self, first: &Name) -> Option<&Bridge> {
+    pub(super) fn standby_of(&self, first: &Name) -> Option<&Bridge> {
         self.bridges().find(|bridge| bridge.stands_by_for(first))
     }
 
     /// Validates a leg; returns its local channel.
-    fn check_leg(&self, name: &Name, leg: &Leg) -> Result<ChannelId, Rejection> {
+    pub(super) fn check_leg(&self, name: &Name, leg: &Leg) -> Result<ChannelId, Rejection> {
         let channel = self.channel_by_name(&leg.local).ok_or_else(|| {
             let (way, name) = (leg.way, &leg.local);
             let message = format!("there is no channel '{name}' in this cluster to {way}");
@@ -187,7 +200,7 @@ impl Machine {
         }
     }
 
-    fn bridge_mut(&mut self, id: BridgeId) -> Result<&mut Bridge, Rejection> {
+    pub(super) fn bridge_mut(&mut self, id: BridgeId) -> Result<&mut Bridge, Rejection> {
         let found = self.bridges.values_mut().find(|bridge| bridge.id == id);
         found.map(Arc::make_mut).ok_or_else(|| {
             Rejection::new(Code::UnknownBridge, "the bridge does not exist any more")
@@ -239,7 +252,7 @@ impl Machine {
     }
 }
 
-fn check_spec(name: &Name, spec: &BridgeSpec) -> Result<(), Rejection> {
+pub(super) fn check_spec(name: &Name, spec: &BridgeSpec) -> Result<(), Rejection> {
     let malformed = |message: String| Err(Rejection::new(Code::BadRequest, message));
     if name.as_str().len() > limits::BRIDGE_NAME_BYTES_MAX {
         let max = limits::BRIDGE_NAME_BYTES_MAX;

@@ -5,8 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::step::Answer;
+use super::users::check_overlap;
+use crate::core::machine::federation::members::MemberExtras;
 use crate::core::machine::{ClusterReportRecord, Machine, Reply, ReporterId};
-use crate::types::{ChannelSet, ClusterId, Code, MemberCluster, Name, Rejection, limits};
+use crate::types::{
+    ChannelSet, ClusterId, Code, MemberCluster, Name, Rejection, TokenDigest, limits,
+};
 
 impl Machine {
     pub(super) fn add_cluster(&mut self, member: &MemberCluster) -> Answer {
@@ -16,7 +20,7 @@ impl Machine {
                 Code::ClusterExists,
                 format!("there is a member cluster '{name}', or one with this token"),
             )
-            .hint("remove it first, which revokes its token"));
+            .hint("`aqueduct clusters rotate` gives it a new token, and `clusters set` other channels"));
         }
         self.check_token_is_unused(&member.token)?;
         if let Err(error) = Name::new(member.admin().as_str()) {
@@ -53,7 +57,45 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    pub(super) fn rotate_cluster(
+        &mut self,
+        name: &Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    ) -> Answer {
+        let old = self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?.token;
+        // A repeated request must not end or extend the overlap.
+        if old == token {
+            return Ok(Reply::Done);
+        }
+        check_overlap(&format!("member cluster '{name}'"), overlap_ms)?;
+        self.check_token_is_unused(&token)?;
+        if let Some(member) = self.member_clusters.get_mut(name) {
+            Arc::make_mut(member).token = token;
+        }
+        if let Some(report) = self.cluster_reports.remove(&(Some(old), name.clone())) {
+            self.cluster_reports.insert((Some(token), name.clone()), report);
+        }
+        let previous = (overlap_ms > 0).then(|| (old, self.stamp.plus_millis(overlap_ms)));
+        self.put_member_extras(name, MemberExtras { previous, ..self.member_extras(name) })
+    }
+
+    pub(super) fn permit_relay(&mut self, name: &Name, relay: bool) -> Answer {
+        self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?;
+        self.put_member_extras(name, MemberExtras { relay, ..self.member_extras(name) })
+    }
+
+    fn put_member_extras(&mut self, name: &Name, extras: MemberExtras) -> Answer {
+        if extras == MemberExtras::default() {
+            self.member_extras.remove(name);
+        } else {
+            self.member_extras.insert(name.clone(), extras);
+        }
+        Ok(Reply::Done)
+    }
+
     pub(super) fn remove_cluster(&mut self, name: &Name) -> Answer {
+        self.member_extras.remove(name);
         let removed = self.member_clusters.remove(name);
         let token = removed.as_ref().map(|member| member.token);
         let before = self.cluster_reports.len();

@@ -2,6 +2,7 @@
 //! implement the commands.
 
 mod access_keys;
+mod bridge_updates;
 mod bridges;
 mod dead_letter_channel;
 mod dead_letters;
@@ -146,6 +147,14 @@ impl Machine {
             Command::RemoveCluster { name } => self.remove_cluster(name),
             Command::BindCluster { name, cluster } => self.bind_cluster(name, *cluster),
             Command::DefineBridge { name, wish: spec } => self.define_bridge(name, spec),
+            Command::UpdateBridge { bridge, update } => self.update_bridge(*bridge, update),
+            Command::ConfirmImportUpdate { bridge, remote, update } => {
+                self.confirm_import_update(*bridge, remote, update)
+            }
+            Command::RotateCluster { name, token, overlap_ms } => {
+                self.rotate_cluster(name, *token, *overlap_ms)
+            }
+            Command::PermitRelay { name, relay } => self.permit_relay(name, *relay),
             Command::DeleteBridge { bridge } => self.delete_bridge(*bridge),
             Command::PauseBridge { bridge, paused } => self.pause_bridge(*bridge, *paused),
             Command::BindBridge { bridge, bond } => self.bind_bridge(*bridge, *bond),

@@ -7,7 +7,9 @@ use crate::core::machine::rejections::unknown_user;
 use crate::core::machine::{
     Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
 };
-use crate::types::{ChannelSet, Code, Name, Rejection, Right, Rights, TokenDigest, User};
+use crate::types::{
+    ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+};
 
 impl Machine {
     pub(super) fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
@@ -52,12 +54,7 @@ impl Machine {
         if user.token == token {
             return Ok(Reply::Done);
         }
-        if overlap_ms > TOKEN_OVERLAP_MS_MAX {
-            let days = TOKEN_OVERLAP_MS_MAX / (24 * 3_600_000);
-            let message =
-                format!("the old token of user '{name}' can work for at most {days} days");
-            return Err(Rejection::new(Code::BadRequest, message).hint("choose a shorter overlap"));
-        }
+        check_overlap(&format!("user '{name}'"), overlap_ms)?;
         self.check_token_is_unused(&token)?;
         user.previous = (overlap_ms > 0).then(|| (user.token, self.stamp.plus_millis(overlap_ms)));
         user.token = token;
@@ -75,7 +72,7 @@ impl Machine {
     /// Refuses a token that a user or a member cluster has, so that each token names one principal.
     pub(super) fn check_token_is_unused(&self, token: &TokenDigest) -> Result<(), Rejection> {
         let user = self.user_by_token(token).or_else(|| self.user_by_key_token(token));
-        if user.is_none() && self.member_cluster(token).is_none() {
+        if user.is_none() && self.member_by_token(token, Timestamp(0)).is_none() {
             return Ok(());
         }
         let message = "this token is or was that of a user or a member cluster";
@@ -90,6 +87,16 @@ impl Machine {
         Arc::make_mut(&mut self.users).put(user);
         Ok(Reply::Done)
     }
+}
+
+/// Refuses an overlap of two tokens that is too long.
+pub(super) fn check_overlap(whose: &str, overlap_ms: u64) -> Result<(), Rejection> {
+    if overlap_ms <= TOKEN_OVERLAP_MS_MAX {
+        return Ok(());
+    }
+    let days = TOKEN_OVERLAP_MS_MAX / (24 * 3_600_000);
+    let message = format!("the old token of {whose} can work for at most {days} days");
+    Err(Rejection::new(Code::BadRequest, message).hint("choose a shorter overlap"))
 }
 
 /// Refuses the names under which other principals appear in listings and logs.

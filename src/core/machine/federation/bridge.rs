@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::machine::ImportBinding;
 use crate::core::machine::state_hash::{self, HashKind};
-use crate::types::{BridgeId, BridgeSpec, Direction, Leg, Name, PinnedClusters};
+use crate::types::{BridgeId, BridgeSpec, Direction, Leg, Name, PinnedClusters, ProxyUpdate};
 
 /// What the name of a bridge's proxies begins with.
 const PROXY_PREFIX: &str = "bridge.";
@@ -27,12 +27,58 @@ pub struct Bridge {
     /// Serialized in a separate snapshot section, which builds before protocol version 14 lack.
     #[serde(skip)]
     pub(crate) learned_servers: Vec<String>,
+    /// Serialized in a separate snapshot section, which builds before protocol version 15 lack.
+    #[serde(skip)]
+    pub(crate) changes: BridgeChanges,
+}
+
+/// The state that only a changed bridge has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BridgeChanges {
+    /// The number in the name of each leg's lane. Empty: it is the leg's position.
+    lanes: Vec<u64>,
+    /// What the peer has yet to change at the proxies of imports, by remote channel.
+    pub unsent: BTreeMap<Name, ProxyUpdate>,
 }
 
 impl Bridge {
     pub(crate) fn new(id: BridgeId, name: Name, spec: BridgeSpec) -> Bridge {
-        let (import_bindings, learned_servers) = Default::default();
-        Bridge { id, name, spec, paused: false, bond: None, import_bindings, learned_servers }
+        let (import_bindings, learned_servers, changes) = Default::default();
+        Bridge {
+            id,
+            name,
+            spec,
+            paused: false,
+            bond: None,
+            import_bindings,
+            learned_servers,
+            changes,
+        }
+    }
+
+    /// Replaces the settings. The legs that stay keep their lanes and bindings.
+    pub(crate) fn redefine(&mut self, spec: BridgeSpec) {
+        let highest = self.spec.legs.iter().filter_map(|leg| self.lane_number(leg)).max();
+        let mut next = highest.unwrap_or(0);
+        let number = |leg: &Leg| {
+            self.lane_number(leg).unwrap_or_else(|| {
+                next += 1;
+                next
+            })
+        };
+        self.changes.lanes = spec.legs.iter().map(number).collect();
+        let imports = spec.legs.iter().filter(|leg| leg.way == Direction::Import);
+        self.import_bindings.retain(|remote, _| imports.clone().any(|leg| leg.remote == *remote));
+        if spec.servers != self.spec.servers {
+            self.learned_servers.clear();
+        }
+        self.spec = spec;
+    }
+
+    fn lane_number(&self, leg: &Leg) -> Option<u64> {
+        let is_same = |other: &Leg| other.way == leg.way && other.source() == leg.source();
+        let place = self.spec.legs.iter().position(is_same)?;
+        Some(self.changes.lanes.get(place).copied().unwrap_or(place as u64))
     }
 
     pub fn id(&self) -> BridgeId {
@@ -43,7 +89,7 @@ impl Bridge {
         &self.name
     }
 
-    /// The settings that the bridge was defined with.
+    /// The settings of the bridge.
     pub fn spec(&self) -> &BridgeSpec {
         &self.spec
     }
@@ -86,8 +132,8 @@ impl Bridge {
     /// The name of a leg's lane at its destination. The lane is named so that restarts of the leg
     /// reuse it.
     pub fn lane_name(&self, leg: &Leg) -> Name {
-        let place = self.spec.legs.iter().position(|other| other == leg).unwrap_or_default();
-        Name::made(format!("{PROXY_PREFIX}{:016x}.{place}", self.spec.tag))
+        let number = self.lane_number(leg).unwrap_or_default();
+        Name::made(format!("{PROXY_PREFIX}{:016x}.{number}", self.spec.tag))
     }
 
     /// The name of its proxy in each exported channel.
@@ -109,7 +155,9 @@ impl Bridge {
         let learned = (self.learned_servers.iter().enumerate())
             .map(|server| state_hash::of_value(HashKind::LearnedServer, &(self.id, server)));
         let own = state_hash::of_value(HashKind::Bridge, self);
-        import_bindings.chain(learned).fold(own, u64::wrapping_add)
+        let changes = (self.changes != BridgeChanges::default())
+            .then(|| state_hash::of_value(HashKind::BridgeChanges, &(self.id, &self.changes)));
+        import_bindings.chain(learned).chain(changes).fold(own, u64::wrapping_add)
     }
 }
 

@@ -4,6 +4,7 @@ pub mod bridge;
 pub mod history;
 pub mod hop_dedup;
 pub mod import_binding;
+pub(super) mod members;
 pub mod origin_dedup;
 pub mod reports;
 

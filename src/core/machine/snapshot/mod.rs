@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 16 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 17 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -14,7 +14,8 @@
 //!         from version 13: lease records;
 //!         from version 14: the addresses that bridges have learned;
 //!         from version 15: the shapes of thin chunks;
-//!         from version 16: labels, what is left of start delays, and access keys
+//!         from version 16: labels, what is left of start delays, and access keys;
+//!         from version 17: changes of bridges, and more about member clusters
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -31,7 +32,8 @@ use thiserror::Error;
 
 use self::extension::Extension;
 use self::sections::{
-    BridgeSection, LabelSection, LeaseSection, RetrySection, ThinSection, WebhookSection,
+    BridgeSection, LabelSection, LeaseSection, RetrySection, ThinSection, UpdateSection,
+    WebhookSection,
 };
 use super::federation::hop_dedup::Dated;
 use super::{Channel, Lane, Machine, Proxy};
@@ -56,7 +58,9 @@ const WITH_HOSTS: u8 = 12;
 const WITH_LEASES: u8 = 13;
 const WITH_LEARNED: u8 = 14;
 const WITH_THIN: u8 = 15;
+/// The latest version that builds before protocol version 15 can read.
 const WITH_LABELS: u8 = 16;
+const WITH_UPDATES: u8 = 17;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -64,7 +68,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LABELS}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_UPDATES}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -99,7 +103,9 @@ impl Machine {
         let learned: BTreeMap<&Name, &[String]> =
             learned.filter(|(_, of)| !of.is_empty()).collect();
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
+        let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if !updates.is_empty() => WITH_UPDATES,
             _ if !labels.is_empty() => WITH_LABELS,
             _ if !thin.is_empty() => WITH_THIN,
             _ if !learned.is_empty() => WITH_LEARNED,
@@ -152,6 +158,9 @@ impl Machine {
         if version >= WITH_LABELS {
             put(&mut out, &labels);
         }
+        if version >= WITH_UPDATES {
+            put(&mut out, &updates);
+        }
         out
     }
 
@@ -159,7 +168,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_LABELS).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_UPDATES).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -199,6 +208,9 @@ impl Machine {
         }
         if *version >= WITH_LABELS {
             take::<LabelSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_UPDATES {
+            take::<UpdateSection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

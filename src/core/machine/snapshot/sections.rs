@@ -10,7 +10,9 @@ use super::SnapshotError;
 use crate::core::leases::LeaseTable;
 use crate::core::machine::channel::chunk::Thin;
 use crate::core::machine::channel::extras::Extras;
+use crate::core::machine::federation::bridge::BridgeChanges;
 use crate::core::machine::federation::hop_dedup::HopDedup;
+use crate::core::machine::federation::members::MemberExtras;
 use crate::core::machine::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, KeyRecord, Machine, ReporterId,
 };
@@ -181,5 +183,34 @@ impl LabelSection {
         }
         let keys = Arc::make_mut(&mut machine.access_keys);
         self.access_keys.into_iter().for_each(|record| keys.put(record));
+    }
+}
+
+/// The section of version 17.
+#[derive(Serialize, Deserialize)]
+pub(super) struct UpdateSection {
+    bridges: BTreeMap<Name, BridgeChanges>,
+    members: BTreeMap<Name, MemberExtras>,
+}
+
+impl UpdateSection {
+    pub fn of(machine: &Machine) -> UpdateSection {
+        let changed = machine.bridges().filter(|bridge| bridge.changes != BridgeChanges::default());
+        UpdateSection {
+            bridges: changed.map(|bridge| (bridge.name.clone(), bridge.changes.clone())).collect(),
+            members: machine.member_extras.clone(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bridges.is_empty() && self.members.is_empty()
+    }
+
+    /// Entries without a bridge are dropped, which the hash check then detects.
+    pub fn restore(mut self, machine: &mut Machine) {
+        for (name, bridge) in &mut machine.bridges {
+            Arc::make_mut(bridge).changes = self.bridges.remove(name).unwrap_or_default();
+        }
+        machine.member_extras = self.members;
     }
 }

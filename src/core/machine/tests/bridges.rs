@@ -7,9 +7,9 @@ use crate::core::machine::{
     Command, LaneTarget, Machine, Publish, Reply, Settle, SettlePart, Target,
 };
 use crate::types::{
-    BridgeId, BridgeSpec, ClusterId, Code, Direction, Event, Leg, MemberCluster, Name, NodeId,
-    Opener, Outcome, PinnedClusters, Property, ProxyId, Qos, Route, Seq, SeqRange, Side, Start,
-    Timestamp, TokenDigest,
+    BridgeId, BridgeSpec, BridgeUpdate, ClusterId, Code, Direction, Event, Leg, LegUpdate,
+    MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, Property, ProxyId, Qos, Route,
+    Seq, SeqRange, Side, Start, Timestamp, TokenDigest,
 };
 
 fn name(text: &str) -> Name {
@@ -375,4 +375,131 @@ fn learned_servers_are_stored_for_the_pinned_peer_until_a_reseed() {
     assert_eq!(copy.bridge(&name("a")).unwrap().learned_servers(), ["tls://b:1"]);
     world.apply(Command::BindBridge { bridge, bond: None }).unwrap();
     assert!(world.machine.bridge(&name("a")).unwrap().learned_servers().is_empty());
+}
+
+/// A world whose bridge `a` exports `default` and `orders`, and imports `default`.
+fn world_with_three_legs() -> (World, BridgeId) {
+    use Direction::{Export, Import};
+    let mut world = World::new();
+    world.apply(Command::CreateChannel { name: name("orders"), qos: Qos::default() }).unwrap();
+    let legs = [(Export, "default", ""), (Export, "orders", ""), (Import, "default", "")];
+    let bridge = world.define("a", &legs).unwrap();
+    (world, bridge)
+}
+
+fn update(bridge: BridgeId, edit: impl FnOnce(&mut BridgeUpdate)) -> Command {
+    let mut update = Box::<BridgeUpdate>::default();
+    edit(&mut update);
+    Command::UpdateBridge { bridge, update }
+}
+
+#[test]
+fn the_legs_that_stay_in_a_changed_bridge_keep_their_proxies_and_lanes() {
+    let (mut world, id) = world_with_three_legs();
+    let lanes = |world: &World| {
+        let bridge = world.machine.bridge(&name("a")).unwrap();
+        bridge.spec().legs.iter().map(|leg| bridge.lane_name(leg)).collect::<Vec<_>>()
+    };
+    let proxies = |world: &World| world.machine.all_proxies().map(|of| of.id()).collect::<Vec<_>>();
+    let (lanes_before, proxies_before) = (lanes(&world), proxies(&world));
+    let change = update(id, |update| {
+        update.token = Some("new".into());
+        update.removed.push((Direction::Export, name("default")));
+        update.legs.push(LegUpdate::new(Direction::Import, name("orders")));
+    });
+    assert_eq!(world.apply(change), Ok(Reply::Done));
+    assert_eq!(proxies(&world), proxies_before[1..]);
+    assert_eq!(lanes(&world)[..2], lanes_before[1..]);
+    assert!(!lanes_before.contains(&lanes(&world)[2]));
+    let copy = Machine::decode(&world.machine.encode()).unwrap();
+    assert_eq!(copy.bridge(&name("a")), world.machine.bridge(&name("a")));
+}
+
+#[test]
+fn a_refused_change_of_a_bridge_changes_nothing() {
+    let (mut world, id) = world_with_three_legs();
+    let before = (world.machine.bridge(&name("a")).cloned(), world.proxies());
+    let missing = LegUpdate::new(Direction::Export, name("missing"));
+    let unknown_channel = update(id, |update| {
+        update.removed.push((Direction::Export, name("orders")));
+        update.legs.push(missing);
+    });
+    assert_eq!(world.apply(unknown_channel), Err(Code::UnknownChannel));
+    let unknown_leg = update(id, |update| update.removed.push((Direction::Import, name("orders"))));
+    assert_eq!(world.apply(unknown_leg), Err(Code::BadRequest));
+    assert_eq!(world.apply(update(id, |it| it.servers = Some(vec![]))), Err(Code::BadRequest));
+    assert_eq!((world.machine.bridge(&name("a")).cloned(), world.proxies()), before);
+}
+
+#[test]
+fn a_change_of_an_import_is_kept_until_the_peer_has_applied_its_latest_form() {
+    let (mut world, bridge) = world_with_three_legs();
+    let remote = name("default");
+    let unsent = |world: &World| {
+        world.machine.bridge(&name("a")).unwrap().changes.unsent.get(&remote).cloned()
+    };
+    let mut changes = Vec::new();
+    for filter in ["total > 1", "total > 2"] {
+        let mut leg = LegUpdate::new(Direction::Import, remote.clone());
+        leg.filter = Some(filter.into());
+        world.apply(update(bridge, |update| update.legs.push(leg))).unwrap();
+        changes.push(unsent(&world).unwrap());
+    }
+    for (update, is_left) in changes.into_iter().zip([true, false]) {
+        world
+            .apply(Command::ConfirmImportUpdate { bridge, remote: remote.clone(), update })
+            .unwrap();
+        assert_eq!(unsent(&world).is_some(), is_left);
+    }
+}
+
+#[test]
+fn the_old_token_of_a_member_works_during_the_overlap_and_a_repeat_does_not_extend_it() {
+    let mut world = World::new();
+    let [old, new] = [1, 2].map(|byte| TokenDigest::of_new([byte; 32]).1);
+    let (publish, consume) = Default::default();
+    let member = MemberCluster { name: name("eu"), token: old, cluster: None, publish, consume };
+    world.apply(Command::AddCluster(member)).unwrap();
+    let until = Timestamp(world.index + 1).plus_millis(5);
+    for _ in 0..2 {
+        world
+            .apply(Command::RotateCluster { name: name("eu"), token: new, overlap_ms: 5 })
+            .unwrap();
+    }
+    let works = |token, now| world.machine.member_by_token(&token, now).is_some();
+    assert!(works(old, Timestamp(until.0 - 1)) && !works(old, until) && works(new, until));
+    world.apply(Command::RemoveCluster { name: name("eu") }).unwrap();
+    assert!(world.machine.member_by_token(&old, Timestamp(0)).is_none());
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_a_changed_bridge_are_read() {
+    let (mut world, bridge) = world_with_three_legs();
+    let [old, token] = [1, 2].map(|byte| TokenDigest::of_new([byte; 32]).1);
+    let (publish, consume) = Default::default();
+    let member = MemberCluster { name: name("eu"), token: old, cluster: None, publish, consume };
+    world.apply(Command::AddCluster(member)).unwrap();
+    let mut leg = LegUpdate::new(Direction::Import, name("default"));
+    leg.filter = Some("total > 1".into());
+    let change = update(bridge, |update| {
+        update.servers = Some(vec!["elsewhere:1".into()]);
+        update.removed.push((Direction::Export, name("default")));
+        update.legs.push(leg);
+    });
+    let commands = vec![
+        change,
+        Command::ConfirmImportUpdate { bridge, remote: name("orders"), update: Default::default() },
+        Command::RotateCluster { name: name("eu"), token, overlap_ms: 5 },
+        Command::PermitRelay { name: name("eu"), relay: true },
+    ];
+    let entry = batch(world.machine.tenure(), Timestamp(8), commands);
+    let stored = super::stored::sample("entry-protocol-15", &entry.encode());
+    assert_eq!(crate::core::machine::Batch::decode(stored.into()).as_ref(), Ok(&entry));
+    assert!(world.machine.apply(8, &entry).iter().all(|reply| *reply == Reply::Done));
+
+    let stored = super::stored::sample("machine-version-17", &world.machine.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    assert_eq!((stored[4], machine.bridge(&name("a"))), (17, world.machine.bridge(&name("a"))));
+    let extras = machine.member_extras(&name("eu"));
+    assert_eq!((extras.relay, extras.previous), (true, Some((old, Timestamp(8).plus_millis(5)))));
 }

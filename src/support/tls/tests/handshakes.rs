@@ -50,7 +50,7 @@ async fn clients_are_served_or_told_why_not() {
         *params = CertificateParams::new(["node1.example".into(), "::1".into()]).unwrap();
     });
     let named = NodeTls::new(&named).unwrap();
-    let (ours, system, bridge) = (ca.client(), Network::default(), off.bridge_network());
+    let (ours, system, bridge) = (ca.client(), Network::default(), off.bridge_network(None));
     let (unknown, distrusted) = ("not issued by a CA|--ca-file", "does not trust the CA");
     let misnamed = "not valid for 127.0.0.1: it names node1.example, ::1";
     for (what, network, scheme, node, at_caller, at_node) in [

@@ -509,6 +509,10 @@ impl Model {
             | Command::BindBridge { .. }
             | crate::core::machine::BindImport { .. }
             | Command::RecordLearnedServers { .. }
+            | Command::UpdateBridge { .. }
+            | Command::ConfirmImportUpdate { .. }
+            | Command::RotateCluster { .. }
+            | Command::PermitRelay { .. }
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::SetDeadLetterChannel { .. }

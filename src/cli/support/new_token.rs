@@ -1,4 +1,4 @@
-//! Hands over the token that `user add` or `user rotate` has made, of which there is no other copy.
+//! Hands over the token that a command has made for a user or a member cluster, of which there is no other copy.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use futures::future::LocalBoxFuture;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::args::Format;
@@ -15,11 +16,40 @@ use crate::cli::support::output::{self, escape};
 use crate::cli::support::token;
 use crate::client::AdminError;
 use crate::types::{Name, TokenDigest};
-use crate::wire::admin::{Answer, UserReport};
+use crate::wire::admin::Answer;
 
-/// A user's new token. The cluster receives only its digest.
+/// Whose token it is, with the words that differ between the two kinds.
+pub struct Holder {
+    make: fn([u8; 32]) -> (String, TokenDigest),
+    recognize: fn(&str) -> Option<TokenDigest>,
+    noun: &'static str,
+    /// The command that has `rotate`.
+    command: &'static str,
+    /// The flag that takes the token's file.
+    flag: &'static str,
+}
+
+impl Holder {
+    pub const USER: Holder = Holder {
+        make: TokenDigest::of_new_user,
+        recognize: TokenDigest::of_user,
+        noun: "user",
+        command: "user",
+        flag: "--token-file",
+    };
+    pub const MEMBER: Holder = Holder {
+        make: TokenDigest::of_new,
+        recognize: TokenDigest::of,
+        noun: "member cluster",
+        command: "clusters",
+        flag: "`bridge set --peer-token-file`",
+    };
+}
+
+/// A new token. The cluster receives only its digest.
 pub struct NewToken<'a> {
-    user: &'a Name,
+    holder: &'a Holder,
+    name: &'a Name,
     text: String,
     pub digest: TokenDigest,
     file: Option<StagedFile<'a>>,
@@ -28,24 +58,28 @@ pub struct NewToken<'a> {
 impl<'a> NewToken<'a> {
     /// Makes a token. If it is for a file, writes it beside that file now, so that a path that cannot
     /// be written fails before the cluster is changed.
-    pub fn generate(user: &'a Name, file: Option<&'a Path>) -> Result<NewToken<'a>, Failure> {
-        let (text, digest) = TokenDigest::of_new_user(token::random()?);
+    pub fn generate(
+        holder: &'a Holder,
+        name: &'a Name,
+        file: Option<&'a Path>,
+    ) -> Result<NewToken<'a>, Failure> {
+        let (text, digest) = (holder.make)(token::random()?);
         let stage = |path: &'a Path| {
-            StagedFile::write(path, &text).map_err(|error| {
+            StagedFile::write(path, holder, &text).map_err(|error| {
                 Failure::usage(format!("cannot write {}: {error}", path.display()))
                     .hint("check the path and its permissions; nothing was changed")
             })
         };
-        Ok(NewToken { user, file: file.map(stage).transpose()?, text, digest })
+        Ok(NewToken { holder, name, file: file.map(stage).transpose()?, text, digest })
     }
 
     /// Awaits the request that registers the token, and hands the token over in every case where it
     /// may be valid. `describe` says what was done.
-    pub async fn register(
+    pub async fn register<T: Serialize>(
         self,
         format: Format,
-        request: LocalBoxFuture<'_, Result<Answer<UserReport>, AdminError>>,
-        describe: &dyn Fn(&UserReport) -> String,
+        request: LocalBoxFuture<'_, Result<Answer<T>, AdminError>>,
+        describe: &dyn Fn(&T) -> String,
     ) -> Result<Exit, Failure> {
         let mut interrupts = Interrupts::catch()?;
         let outcome = tokio::select! { biased;
@@ -53,7 +87,7 @@ impl<'a> NewToken<'a> {
             () = interrupts.any() => Err(AdminError::Unknown { reason: "interrupted".into() }),
         };
         let (written, exit) = match outcome {
-            Ok(answer) => (self.show(format, &answer, &describe(&answer.value)), Exit::Ok),
+            Ok(answer) => (self.show(format, json!(answer), &describe(&answer.value)), Exit::Ok),
             Err(error @ AdminError::Unknown { .. }) => {
                 (self.show_unconfirmed(format, error), Exit::Unknown)
             }
@@ -62,17 +96,18 @@ impl<'a> NewToken<'a> {
         let Err(error) = written else { return Ok(exit) };
         // Not as a `Failure`, whose JSON would go to the stdout that has just failed.
         eprintln!(
-            "error: cannot write to stdout: {error}; `aqueduct user rotate {}` makes another token",
-            self.user
+            "error: cannot write to stdout: {error}; `aqueduct {} rotate {}` makes another token",
+            self.holder.command, self.name
         );
         Ok(if exit == Exit::Ok { Exit::CheckFailed } else { exit })
     }
 
     /// Without JSON, stdout has the token alone, so that it can be redirected to a file.
-    fn show(&self, format: Format, answer: &Answer<UserReport>, done: &str) -> io::Result<()> {
+    fn show(&self, format: Format, mut document: serde_json::Value, done: &str) -> io::Result<()> {
+        let flag = self.holder.flag;
         let saved = self.file.as_ref().and_then(StagedFile::publish);
         if format != Format::Table {
-            let mut document = json!(answer);
+            document["name"] = json!(self.name);
             match saved {
                 Some(path) => document["token_file"] = json!(path.to_string_lossy()),
                 None => document["token"] = json!(self.text),
@@ -81,14 +116,11 @@ impl<'a> NewToken<'a> {
         }
         if let Some(path) = saved {
             let path = path.to_string_lossy();
-            output::say(format_args!(
-                "{done}\nIts token is in {}, for --token-file.",
-                escape(&path)
-            ));
+            output::say(format_args!("{done}\nIts token is in {}, for {flag}.", escape(&path)));
             return Ok(());
         }
         eprintln!(
-            "{done}\nIts token is shown only now. Save it to a file for --token-file (`> FILE` and \
+            "{done}\nIts token is shown only now. Save it to a file for {flag} (`> FILE` and \
              --token-out FILE do that):"
         );
         token::write_line(&self.text)
@@ -105,14 +137,14 @@ impl<'a> NewToken<'a> {
             return token::write_line(&self.text);
         }
         let mut document = failure.to_json();
-        (document["name"], document["token"]) = (json!(self.user), json!(self.text));
+        (document["name"], document["token"]) = (json!(self.name), json!(self.text));
         token::write_line(&document.to_string())
     }
 }
 
-/// Whether replacing this file would destroy something else than a user's token.
-fn holds_other_data(path: &Path) -> bool {
-    let is_token = |text: String| TokenDigest::of_user(&text).is_some();
+/// Whether replacing this file would destroy something else than such a token.
+fn holds_other_data(path: &Path, holder: &Holder) -> bool {
+    let is_token = |text: String| (holder.recognize)(&text).is_some();
     fs::metadata(path).is_ok_and(|file| file.len() > 0) && !token::read(path).is_ok_and(is_token)
 }
 
@@ -123,13 +155,16 @@ struct StagedFile<'a> {
 }
 
 impl<'a> StagedFile<'a> {
-    fn write(target: &'a Path, token: &str) -> io::Result<StagedFile<'a>> {
+    fn write(target: &'a Path, holder: &Holder, token: &str) -> io::Result<StagedFile<'a>> {
         // The rename would replace a link or a device instead of writing to it.
         if fs::symlink_metadata(target).is_ok_and(|existing| !existing.is_file()) {
             return Err(io::Error::other("it is not a regular file"));
         }
-        if holds_other_data(target) {
-            return Err(io::Error::other("it exists, and does not hold a user's token"));
+        if holds_other_data(target, holder) {
+            return Err(io::Error::other(format!(
+                "it exists, and does not hold a {}'s token",
+                holder.noun
+            )));
         }
         let temporary = target.with_added_extension(format!("{:08x}.tmp", fastrand::u32(..)));
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;

@@ -1,0 +1,102 @@
+//! What a session concludes from the bytes that do or do not arrive. Pure.
+
+use std::time::Duration;
+
+use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
+
+use crate::types::limits;
+
+/// The interval of checks for silence, and of signs of life.
+const INTERVAL: Duration = Duration::from_millis(limits::SIGN_OF_LIFE_MS);
+/// The silence after which a bridge yields its proxies to one that waits for them. A bridge pings
+/// every 400 ms, and has given up its connection by this time.
+const BRIDGE_SILENCE_MS: u64 = 1_250;
+
+/// The state of one connection.
+#[derive(Debug)]
+pub(super) struct Liveness {
+    /// Silence is counted in checks and not in time, so that a stall of this node does not count.
+    silent_checks: u64,
+    silent_checks_max: u64,
+    next_check: Duration,
+    /// While a frame is incomplete: when it began, or when the client was last told so.
+    receiving_since: Option<Duration>,
+}
+
+impl Liveness {
+    /// For a connection of this protocol version. An older client sends nothing while it receives.
+    pub fn new(version: u16) -> Liveness {
+        let silence_ms = if version >= BRIDGE_UPDATES_SINCE {
+            BRIDGE_SILENCE_MS
+        } else {
+            limits::SESSION_STALL_MS
+        };
+        Liveness {
+            silent_checks: 0,
+            silent_checks_max: silence_ms / limits::SIGN_OF_LIFE_MS,
+            next_check: Duration::ZERO,
+            receiving_since: None,
+        }
+    }
+
+    /// Records that a frame is complete, or that the session does not read.
+    pub fn heard(&mut self) {
+        self.silent_checks = 0;
+        self.receiving_since = None;
+    }
+
+    /// Records that a part of a frame has arrived. Returns whether to tell the client: on a narrow
+    /// link its pings wait behind the frame, and it would take this node for dead.
+    pub fn receives(&mut self, now: Duration) -> bool {
+        self.silent_checks = 0;
+        let since = self.receiving_since.get_or_insert(now);
+        let is_due = now >= *since + INTERVAL;
+        if is_due {
+            *since = now;
+        }
+        is_due
+    }
+
+    /// The time until [`Liveness::is_silent`] is to be asked.
+    pub fn pause(&self, now: Duration) -> Duration {
+        self.next_check.saturating_sub(now)
+    }
+
+    /// Whether a check is due, and finds that a bridge has been silent for too long.
+    pub fn is_silent(&mut self, now: Duration) -> bool {
+        if now < self.next_check {
+            return false;
+        }
+        self.next_check = now + INTERVAL;
+        self.silent_checks += 1;
+        self.silent_checks > self.silent_checks_max
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The time at which a client counts as silent, with a check every `step`.
+    fn silent_at(version: u16, step: Duration) -> Duration {
+        let mut liveness = Liveness::new(version);
+        (0..).map(|nth| step * nth).find(|now| liveness.is_silent(*now)).unwrap()
+    }
+
+    #[test]
+    fn silence_is_counted_in_checks_and_an_older_client_gets_more() {
+        assert_eq!(silent_at(15, INTERVAL / 5), Duration::from_millis(1_250));
+        assert_eq!(silent_at(14, INTERVAL), Duration::from_secs(15));
+        assert_eq!(silent_at(15, Duration::from_secs(60)), Duration::from_secs(300));
+    }
+
+    #[test]
+    fn a_slow_frame_is_no_silence_and_its_sender_is_told_at_intervals() {
+        let mut liveness = Liveness::new(15);
+        let told = (0..100).map(|nth| INTERVAL / 5 * nth).filter(|now| {
+            assert!(!liveness.is_silent(*now));
+            liveness.receives(*now)
+        });
+        assert_eq!(told.count(), 19);
+    }
+}

@@ -1,0 +1,177 @@
+//! Admin operations that the bridges of other clusters call for their legs in this one.
+//!
+//! An import's proxy gets a filter that begins with `IS_FOR('NAME')`, so that events for other
+//! clusters neither count towards its limits nor travel.
+
+use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
+
+use super::context::AdminContext;
+use super::rejections::{find_proxy, unknown_channel};
+use crate::core::access::{Need, Principal};
+use crate::core::filter::Filter;
+use crate::core::machine::{Command, Machine, Proxy, Target, is_of_bridge};
+use crate::transport::Net;
+use crate::types::{Code, MemberCluster, Name, ProxyUpdate, QosKey, Rejection, Right, limits};
+use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
+
+impl<N: Net> AdminContext<N> {
+    /// Tells a bridge about its legs.
+    pub(crate) async fn peer_legs(
+        &self,
+        principal: &Principal,
+        queries: &[LegQuery],
+        known_as: Option<&Name>,
+    ) -> Result<PeerLegs, Rejection> {
+        if queries.len() > limits::BRIDGE_LEGS_MAX {
+            let message = format!("a bridge has at most {} legs", limits::BRIDGE_LEGS_MAX);
+            return Err(Rejection::new(Code::BadRequest, message));
+        }
+        let (may_relay, found): (bool, Vec<_>) = self.replica().read(|machine| {
+            let may_relay = match principal {
+                Principal::Cluster(member) => machine.member_extras(&member.name).relay,
+                _ => true,
+            };
+            let find = |query| {
+                let proxy = find_leg(machine, principal, query)?;
+                Ok(proxy.map(|proxy| (proxy.id(), proxy.types().filter().map(str::to_string))))
+            };
+            (may_relay, queries.iter().map(find).collect())
+        });
+        let ids = found.iter().flatten().flatten().map(|(id, _)| *id).collect();
+        let ledgers = self.delivery().leg_ledgers(ids).await;
+        let leg = |found| match found {
+            Ok(Some((id, filter))) => PeerLeg {
+                refusal: None,
+                ledger: ledgers.get(&id).copied(),
+                lacks_address: addressed(Option::as_deref(&filter), known_as) != filter,
+            },
+            other => PeerLeg { refusal: other.err(), ..PeerLeg::default() },
+        };
+        let takes_updates = self.replica().check_version(BRIDGE_UPDATES_SINCE, "").is_ok();
+        Ok(PeerLegs { may_relay, takes_updates, legs: found.into_iter().map(leg).collect() })
+    }
+
+    /// Changes the proxy of an import. A repeat completes a change that was interrupted.
+    pub(crate) async fn update_import(
+        &self,
+        principal: &Principal,
+        (channel, proxy): (Name, Name),
+        update: ProxyUpdate,
+        known_as: Option<&Name>,
+    ) -> Result<(), Rejection> {
+        if update.qos.iter().any(|(key, _)| *key == QosKey::DEAD_LETTER_CHANNEL) {
+            return Err(Rejection::new(
+                Code::InvalidQos,
+                "an import cannot set dead_letter_channel",
+            ));
+        }
+        let (id, old) = self.replica().read(|machine| {
+            find_import(machine, principal, &channel, &proxy)
+                .map(|of| (of.id(), of.types().clone()))
+        })?;
+        let new = update.applied_to(&old);
+        let filter = addressed(new.filter(), known_as);
+        let target = || Target::Proxy(id);
+        if filter.as_deref() != old.filter() {
+            self.check_filter_of(&new.clone().with_filter(filter.as_deref()))?;
+            self.propose(Command::SetFilter { target: target(), filter }).await?;
+        }
+        if new.without_filter() != old.without_filter() {
+            let (add, remove) = (new.iter().cloned().collect(), old.iter().cloned().collect());
+            self.propose(Command::Subscribe { target: target(), add, remove }).await?;
+        }
+        if !update.qos.is_empty() {
+            self.propose(Command::ChangeQos { target: target(), settings: update.qos }).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the proxy of an import.
+    pub(crate) async fn remove_import(
+        &self,
+        principal: &Principal,
+        channel: &Name,
+        proxy: &Name,
+    ) -> Result<(), Rejection> {
+        let proxy = self
+            .replica()
+            .read(|machine| find_import(machine, principal, channel, proxy).map(Proxy::id))?;
+        self.propose(Command::DeleteProxy { proxy }).await.map(drop)
+    }
+}
+
+/// Checks that a leg can run, and returns its proxy if it has one here.
+fn find_leg<'a>(
+    machine: &'a Machine,
+    principal: &Principal,
+    LegQuery { channel, proxy }: &LegQuery,
+) -> Result<Option<&'a Proxy>, Rejection> {
+    let right = if proxy.is_some() { Right::Consume } else { Right::Publish };
+    principal.decide(Need::Bridge(right, channel))?;
+    let found = machine.channel_by_name(channel).ok_or_else(|| {
+        unknown_channel(channel)
+            .hint(format!("create it there: `aqueduct channel create {channel}`"))
+    })?;
+    let existing = proxy.as_ref().filter(|proxy| found.proxy(proxy).is_some());
+    existing.map(|proxy| find_import(machine, principal, channel, proxy)).transpose()
+}
+
+/// The proxy of an import, if it was made with the same kind of token as the principal's.
+fn find_import<'a>(
+    machine: &'a Machine,
+    principal: &Principal,
+    channel: &Name,
+    name: &Name,
+) -> Result<&'a Proxy, Rejection> {
+    let found = machine.channel_by_name(channel).ok_or_else(|| unknown_channel(channel))?;
+    let proxy = find_proxy(machine, found, name)?;
+    let is_own = match principal {
+        Principal::Cluster(member) => *proxy.admin() == member.admin(),
+        _ => !MemberCluster::has_admin(proxy.admin()),
+    };
+    if is_own && is_of_bridge(name) {
+        return Ok(proxy);
+    }
+    let message =
+        format!("proxy '{name}' of channel '{channel}' was not made by a bridge of {principal}");
+    Err(Rejection::new(Code::NotAllowed, message)
+        .hint("go back to the former token, remove the import when it has no lag, and add it with this one"))
+}
+
+/// The filter with `IS_FOR` for this cluster in front, in place of an earlier one. A filter that has no
+/// room for it stays without; the bridge checks the address too.
+fn addressed(filter: Option<&str>, known_as: Option<&Name>) -> Option<String> {
+    let rest = filter.and_then(|filter| Some(filter.strip_prefix("IS_FOR('")?.split_once("')")?.1));
+    let own = match rest {
+        Some("") => None,
+        Some(rest) => rest.strip_prefix(" AND (").and_then(|own| own.strip_suffix(')')).or(filter),
+        None => filter,
+    };
+    let address = format!("IS_FOR('{}')", known_as.map_or("", Name::as_str));
+    let Some(own) = own else { return Some(address) };
+    let both = format!("{address} AND ({own})");
+    let fits = Some(both.as_str()) == filter || both.parse::<Filter>().is_ok();
+    Some(if fits { both } else { own.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_replaces_an_earlier_one_and_keeps_the_rest_of_the_filter() {
+        let eu = Name::new("eu").unwrap();
+        let longest = format!("a = '{}'", "x".repeat(limits::FILTER_BYTES_MAX - 6));
+        for (filter, known_as, wanted) in [
+            (None, None, "IS_FOR('')"),
+            (Some("IS_FOR('')"), Some(&eu), "IS_FOR('eu')"),
+            (Some("a OR b"), Some(&eu), "IS_FOR('eu') AND (a OR b)"),
+            (Some("IS_FOR('us') AND (a OR b)"), Some(&eu), "IS_FOR('eu') AND (a OR b)"),
+            (Some("IS_FOR('us') OR b"), Some(&eu), "IS_FOR('eu') AND (IS_FOR('us') OR b)"),
+            (Some(&longest), Some(&eu), &longest),
+        ] {
+            assert_eq!(addressed(filter, known_as).unwrap(), wanted);
+            assert_eq!(addressed(Some(wanted), known_as).unwrap(), wanted, "it is stable");
+        }
+    }
+}
