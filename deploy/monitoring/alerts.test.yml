@@ -393,6 +393,52 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, member: eu}
             exp_annotations: {summary: "The member cluster eu has not reported for 5 minutes"}
+  - name: AqueductPoolDown
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_pool_hosts_up{job="aqueduct",instance="n1",pool="web"}', values: 0x60}
+      - {series: 'aqueduct_pool_hosts_up{job="aqueduct-quiet",instance="n1",pool="web"}', values: 1x60}
+      - {series: 'aqueduct_pool_hosts_held{job="aqueduct",instance="n1",pool="web"}', values: 0x60}
+      - {series: 'aqueduct_pool_hosts_held{job="aqueduct-quiet",instance="n1",pool="web"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductPoolDown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, pool: web}
+            exp_annotations: {summary: "The pool web has no host that is up"}
+  - name: AqueductPoolHeld
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_pool_hosts_held{job="aqueduct",instance="n1",pool="web"}', values: 3x60}
+      - {series: 'aqueduct_pool_hosts_held{job="aqueduct-quiet",instance="n1",pool="web"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductPoolHeld
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, pool: web}
+            exp_annotations: {summary: "The agents of the pool web are silent; its weights are held for an hour at most"}
+  - name: AqueductBalancerStale
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_balancer_weights_age_seconds{job="aqueduct",instance="n1",balancer="lb1"}', values: 0+60x60}
+      - {series: 'aqueduct_balancer_weights_age_seconds{job="aqueduct-quiet",instance="n1",balancer="lb1"}', values: 2x60}
+    alert_rule_test:
+      - alertname: AqueductBalancerStale
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, balancer: lb1}
+            exp_annotations: {summary: "The balancer on lb1 has stale weights"}
+  - name: AqueductHostNameConflict
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_host_name_conflict{job="aqueduct",instance="n1",host="web1"}', values: 1x60}
+      - {series: 'aqueduct_host_name_conflict{job="aqueduct-quiet",instance="n1",host="web1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductHostNameConflict
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, host: web1}
+            exp_annotations: {summary: "Several agents report as the host web1"}
   - name: AqueductWebhookFailing
     interval: 1m
     input_series:

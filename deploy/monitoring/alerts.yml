@@ -198,6 +198,25 @@ groups:
         expr: min by (job, member) (aqueduct_member_last_contact_seconds) > 300
         labels: {severity: warning}
         annotations: {summary: "The member cluster {{ $labels.member }} has not reported for 5 minutes"}
+      - alert: AqueductPoolDown
+        expr: max by (job, pool) (aqueduct_pool_hosts_up + aqueduct_pool_hosts_held) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The pool {{ $labels.pool }} has no host that is up"}
+      - alert: AqueductPoolHeld
+        expr: max by (job, pool) (aqueduct_pool_hosts_held) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The agents of the pool {{ $labels.pool }} are silent; its weights are held for an hour at most"}
+      - alert: AqueductBalancerStale
+        expr: min by (job, pool, balancer) (aqueduct_balancer_weights_age_seconds) > 60
+        labels: {severity: warning}
+        annotations: {summary: "The balancer on {{ $labels.balancer }} has stale weights"}
+      - alert: AqueductHostNameConflict
+        expr: max by (job, host) (aqueduct_host_name_conflict) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Several agents report as the host {{ $labels.host }}"}
       - alert: AqueductWebhookFailing
         expr: max by (job, channel, consumer) (aqueduct_webhook_state{state=~"failing|blocked"}) == 1
         for: 5m

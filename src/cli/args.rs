@@ -188,6 +188,15 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     Snapshot(Snapshot),
     /// Start a local cluster, kill its leader, and check that no acknowledged event is lost
     Demo(Demo),
+    /// Take the leader of your cluster away under test traffic, and check that nothing is lost
+    #[command(after_help = "Examples:
+  aqueduct drill
+  aqueduct drill --fault 'ssh \"$DRILL_NODE_HOST\" sudo systemctl kill -s KILL aqueduct'
+
+The commands run in sh, with the leader's DRILL_NODE_ID, DRILL_NODE_HOST and DRILL_NODE_ADDR.
+Exit codes: 0 passed, 1 a check failed, 2 a fault had no effect or the cluster did not heal, \
+3 the cluster cannot spare a node.")]
+    Drill(Drill),
     /// Measure throughput, latency and failover
     #[command(subcommand)]
     Bench(Bench),
@@ -195,6 +204,26 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     Completions(Completions),
     /// Write a manual page for each command
     Manual(Manual),
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct Drill {
+    /// How often to take the leader away.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rounds: u32,
+    /// The command that kills or stops the leader [default: hand leadership over].
+    #[arg(long, value_name = "COMMAND")]
+    pub fault: Option<String>,
+    /// The command that brings the node back; not needed if a supervisor restarts it.
+    #[arg(long, value_name = "COMMAND", requires = "fault")]
+    pub heal: Option<String>,
+    /// The longest time for each command, and for the node to be healthy again.
+    #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = seconds)]
+    pub wait: f64,
+    /// Do not ask before the first round.
+    #[arg(short, long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

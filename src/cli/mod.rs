@@ -146,6 +146,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Demo(flags) => {
             unless_interrupted(demo::run(common, flags).boxed_local()).boxed_local()
         }
+        Command::Drill(flags) => demo::drill::run(common, flags).boxed_local(),
         Command::Node(flags) => node::run(common, flags).boxed_local(),
         Command::Agent(flags) => agent::run(common, flags).boxed_local(),
         Command::Hosts { command } => {

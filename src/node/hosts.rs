@@ -8,11 +8,12 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use crate::operations::admin::AdminContext;
+use crate::operations::hosts::pool_counts;
 use crate::support::env::load::LoadMeter;
 use crate::support::metrics::Sample;
 use crate::transport::Network;
 use crate::types::{HOST_REPORT_EVERY_MS, HostLoad};
-use crate::wire::admin::HostEntry;
+use crate::wire::admin::HostList;
 
 const REPORT_EVERY: Duration = Duration::from_millis(HOST_REPORT_EVERY_MS);
 /// A host is found to be down at most this much too late.
@@ -68,15 +69,38 @@ async fn review(admin: &AdminContext<Network>) {
     }
 }
 
-/// Adds the series of each host. Only the leader has them.
-pub fn metrics(hosts: &[HostEntry], sample: &mut Sample) {
-    for host in hosts {
+/// Adds the series of each pool, balancer and host. Only the leader has them.
+pub fn metrics(list: &HostList, sample: &mut Sample) {
+    for (pool, counts) in pool_counts(&list.hosts) {
+        let labels = [("pool", pool.as_str())];
+        sample.gauge_of(
+            "pool_hosts_up",
+            "The hosts of a pool that are up.",
+            &labels,
+            counts.up.into(),
+        );
+        let help = "The silent hosts of a pool that keep their last weights.";
+        sample.gauge_of("pool_hosts_held", help, &labels, counts.held.into());
+    }
+    for balancer in &list.balancers {
+        let labels = [("balancer", balancer.name.as_str()), ("pool", balancer.pool.as_str())];
+        let help = "The time since the agent of a load balancer last had current weights.";
+        sample.gauge_of(
+            "balancer_weights_age_seconds",
+            help,
+            &labels,
+            balancer.age_ms as f64 / 1e3,
+        );
+    }
+    for host in &list.hosts {
         let pool = host.pool.as_ref().map_or("", |pool| pool.as_str());
         let labels = [("host", host.name.as_str()), ("pool", pool)];
         let help = "The traffic weight of a host, from 0 to 100.";
         sample.gauge_of("host_weight", help, &labels, host.weight.into());
         let help = "The age of a host's last report.";
         sample.gauge_of("host_report_age_seconds", help, &labels, host.age_ms as f64 / 1e3);
+        let help = "1 while another agent is refused the host's name.";
+        sample.gauge_of("host_name_conflict", help, &labels, u8::from(host.conflict).into());
         let with = |key, value| [labels[0], labels[1], (key, value)];
         let help = "1 for the state that a host is in.";
         sample.gauge_of("host_state", help, &with("state", host.state.as_str()), 1.0);

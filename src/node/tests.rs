@@ -351,7 +351,8 @@ async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined
     drop(idle);
     let publisher = client.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
     let text = "an event in the first database of the log";
-    publisher.publish(&Event::of_body(text)).await.unwrap();
+    // A small event of a quiet channel would stay in memory.
+    publisher.publish(&Event::of_body(text.to_string() + &" ".repeat(400 << 10))).await.unwrap();
     // A large backlog would not be read from the log, so fill another channel.
     let other: Name = "other".parse().unwrap();
     admin(&ready.admin).create_channel(&other, &[]).await.unwrap();

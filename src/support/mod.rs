@@ -4,6 +4,7 @@ pub mod env;
 pub mod event_times;
 pub mod metrics;
 pub mod planted;
+pub mod qos_warnings;
 pub mod reports;
 pub mod tls;
 pub mod trace_context;

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use self::web_host::WebHost;
 use crate::agent::process::{AGENT, Agent, host, until};
 use crate::real_clients::tools;
-use crate::support::{Cluster, cluster};
+use crate::support::{Cluster, cluster, secured_cluster};
 
 const NAMES: [&str; 3] = ["web1", "web2", "web3"];
 /// The requests of one sample.
@@ -169,4 +169,49 @@ async fn a_drain_ends_in_every_haproxy_and_a_maintenance_that_was_set_in_one_sta
     follow(false).await;
     second.until("all hosts are back", is_even).await;
     assert_eq!(first.sample().await, [0, 0, REQUESTS]);
+}
+
+#[tokio::test]
+async fn no_request_fails_when_the_token_all_agents_and_the_cluster_are_lost_in_turn() {
+    let Some(program) = tools::on_path("haproxy") else { return };
+    let mut cluster = secured_cluster(1, "").await;
+    let token = cluster.add_user("fleet", &["--host", "web*"]).await;
+    let mut hosts = futures::future::join_all(NAMES.map(|n| WebHost::start(&cluster, n))).await;
+    for host in &mut hosts {
+        host.use_token(&cluster, &token).await;
+    }
+    let balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
+    let haproxy = Haproxy::start(&program, &cluster, &hosts, &balancer).await;
+    // A sample panics if a request fails.
+    let until_held = async |cluster: &Cluster, count: usize| {
+        let held = async || {
+            let listed = cluster.lines(&["hosts", "ls"]).await.remove(0);
+            let hosts = listed["hosts"].as_array().unwrap().iter();
+            (hosts.filter(|host| host["held_weight"].is_u64()).count(), haproxy.sample().await)
+        };
+        until("all hosts serve", held, |(held, counts)| *held == count && is_even(*counts)).await;
+    };
+    until_held(&cluster, 0).await;
+
+    let rotated = cluster.lines(&["user", "rotate", "fleet", "--overlap", "0"]).await.remove(0);
+    until_held(&cluster, 3).await;
+    let warnings = cluster.status().await.unwrap()["host_warnings"].to_string();
+    assert!(warnings.contains("pool 'web' is held"), "{warnings}");
+    for host in &mut hosts {
+        host.use_token(&cluster, rotated["token"].as_str().unwrap()).await;
+    }
+    until_held(&cluster, 0).await;
+
+    hosts[0].agent.child.kill().await.unwrap();
+    hosts[1].agent.terminate().await;
+    hosts[2].agent.terminate().await;
+    until_held(&cluster, 3).await;
+    let killed = cluster.kill_leader().await;
+    assert!(is_even(haproxy.sample().await));
+    cluster.restart(killed).await;
+    until_held(&cluster, 3).await;
+
+    cluster.kill_leader().await;
+    hosts.pop();
+    haproxy.until("the dead host gets nothing", |[a, b, c]| c == 0 && a.min(b) > 0).await;
 }

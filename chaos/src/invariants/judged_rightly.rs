@@ -8,7 +8,8 @@
 //! - *Expired*: the event's deadline is not after that timestamp. Its accept time is known from a
 //!   delivery, or else is at least the latest timestamp seen when it was published. The proxy's
 //!   timeout is taken as the smallest value it may have had.
-//! - *Discarded*: the proxy may have had a limit.
+//! - *Discarded*: the proxy may have had a limit. If its policy was always `fifo`, at least as many events
+//!   as that limit can have been newer; with `lifo`, at least as many were older.
 //! - *Held by a client*: a client received the event in the tenure of the decision and has not
 //!   settled it, and the lease cannot have expired by the timestamp. Nothing is concluded if the
 //!   client left, a fault was active or an operator made a change at any time since `attach_lag`
@@ -65,6 +66,8 @@ struct Channel {
     accepted: Table<u64>,
     /// The number of published events that can expire.
     can_end: u64,
+    /// The number of published events, which no sequence exceeds.
+    published: u64,
 }
 
 #[derive(Default)]
@@ -110,6 +113,7 @@ impl JudgedRightly {
             let channel = self.place(channel);
             self.published.insert(event, Published { at, channel, asks, floor: self.stamp });
             self.channels[channel].can_end += u64::from(asks.ends());
+            self.channels[channel].published += 1;
         }
     }
 
@@ -149,7 +153,7 @@ impl JudgedRightly {
         let calm_since = if self.faulty.1 > 0 { at } else { self.faulty.0 };
         let quiet_since = calm_since.max(self.redefined);
         let lag = self.lag;
-        let limited = self.definitions.least(name, "max_events_per_consumer").is_some();
+        let limit = self.definitions.least(name, "max_events_per_consumer");
         let consumer = entry(&mut self.consumers, name);
         let held = seqs.iter().find(|seq| {
             consumer.out.get(seq).is_some_and(|out| {
@@ -166,12 +170,34 @@ impl JudgedRightly {
             DropReason::Discarded => consumer.discarded.extend(seqs),
         }
         if judgement == DropReason::Discarded {
-            return match limited {
-                true => Ok(()),
-                false => Err(format!("{seqs:?} of {name} were discarded, which has no limit")),
+            return match limit {
+                Some(limit) => self.check_choice(name, limit, seqs),
+                None => Err(format!("{seqs:?} of {name} were discarded, which has no limit")),
             };
         }
         self.check_ends(name, seqs.iter().map(|seq| (*seq, stamp)).collect())
+    }
+
+    /// Checks that a policy has not discarded an event that it should have kept.
+    fn check_choice(&self, name: &str, limit: u64, seqs: &[u64]) -> Result<(), String> {
+        let changes = self.definitions.changes(name).iter();
+        let mut policies = changes.filter_map(|change| change.to.property("discard_policy"));
+        let at_start = self.definitions.changes(name).first();
+        let policy = at_start.and_then(|of| of.to.property("discard_policy")).unwrap_or("fifo");
+        let channel = self.consumers.get(name).and_then(|of| self.channels.get(of.channel));
+        let last = channel.map_or(0, |channel| channel.published);
+        let is_constant = policies.all(|other| other == policy);
+        let is_wrong = |seq: &&u64| match policy {
+            "fifo" => **seq + limit > last,
+            "lifo" => **seq <= limit,
+            _ => false,
+        };
+        match seqs.iter().find(is_wrong).filter(|_| is_constant) {
+            Some(seq) => {
+                Err(format!("{policy} discarded seq {seq} of {last}, which {name} had room for"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Checks expiries. The check of an unidentified event is deferred until it is identified.
@@ -373,10 +399,21 @@ mod tests {
     }
 
     #[test]
+    fn fifo_keeps_the_newest_events_and_lifo_the_oldest() {
+        for (policy, right, wrong) in [("fifo", 1, 2), ("lifo", 3, 2)] {
+            let qos = [("max_events_per_consumer", "2"), ("discard_policy", policy)];
+            let story = || story().subscribed_as(0, &qos).event(1, 1).event(2, 2).event(3, 3);
+            holds(one(), judge_as(story(), DropReason::Discarded, 1, &[right]));
+            catches(one(), judge_as(story(), DropReason::Discarded, 1, &[wrong]), "had room for");
+        }
+    }
+
+    #[test]
     fn without_a_limit_nothing_is_discarded() {
-        let limit = [("max_events_per_consumer", "5")];
-        let discarded =
-            |story: HistoryBuilder| judge_as(story.event(1, 1), DropReason::Discarded, 1, &[1]);
+        let limit = [("max_events_per_consumer", "1")];
+        let discarded = |story: HistoryBuilder| {
+            judge_as(story.event(1, 1).event(2, 2), DropReason::Discarded, 1, &[1])
+        };
         holds(one(), discarded(story().subscribed_as(0, &limit)));
         catches(one(), discarded(story().subscribed(0)), "which has no limit");
         let counted = view(1, &[ProxyView { discarded: 1, ..proxy(0, 0) }]);

@@ -56,6 +56,8 @@ pub struct Rules {
     pub delivery_ms_max: Option<u64>,
     /// Longest time from the start of a node that was killed until it serves, in milliseconds.
     pub restart_ms_max: Option<u64>,
+    /// Longest time that an admin client with all addresses waits for a status, in milliseconds.
+    pub status_ms_max: Option<u64>,
     /// The first fault overloads the leader, and publishes must be fast again within this time.
     pub relieved_within: Option<Duration>,
 }
@@ -85,6 +87,7 @@ impl Default for Rules {
             failover_ms_max: None,
             delivery_ms_max: None,
             restart_ms_max: None,
+            status_ms_max: None,
             relieved_within: None,
         }
     }

@@ -22,6 +22,7 @@ mod remote;
 mod report;
 mod run;
 mod stall_monitor;
+mod status_watch;
 mod table;
 
 use crate::invariants::Rules;

@@ -284,8 +284,17 @@ impl Run<'_> {
         if needs.rejoins {
             census.spawn(members::watch(nemesis.testbed.registry(), self.recorder.clone()));
         }
+        let registry = nemesis.testbed.registry();
+        let statuses = async {
+            let Some(limit) = self.scenario.rules().status_ms_max.map(Duration::from_millis) else {
+                return std::future::pending().await;
+            };
+            let admin = registry.admin("status-watch", &registry.nodes(), limit);
+            super::status_watch::watch(admin, &*self.recorder, limit).await;
+        };
         tokio::select! {
             () = self.play(&mut nemesis, &plan, recording) => {}
+            () = statuses => {}
             () = watching.follow(&running) => {}
         }
         self.heal_and_drain(&mut nemesis, running, remote, watching).await

@@ -1,5 +1,6 @@
 //! [`Client`], and the guards that tie the lifetime of the connection and its consumers to handles.
 
+use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
@@ -39,6 +40,30 @@ impl Drop for ClientGuard {
     }
 }
 
+/// Logs the start and the end of each outage, and not the attempts in between.
+async fn log_outages(mut events: mpsc::Receiver<ConnectionEvent>) {
+    let mut is_connected = true;
+    while let Some(event) = events.recv().await {
+        match event {
+            ConnectionEvent::Reconnecting { reason, .. } if is_connected => {
+                is_connected = false;
+                tracing::warn!(?reason, "the connection to the cluster is lost; reconnecting");
+            }
+            ConnectionEvent::Connected { server, .. } if !is_connected => {
+                is_connected = true;
+                tracing::info!(?server, "connected to the cluster again");
+            }
+            _ => {}
+        }
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("cluster", &self.cluster()).finish_non_exhaustive()
+    }
+}
+
 /// Connection events buffered per observer.
 const OBSERVED_MAX: usize = 256;
 
@@ -66,7 +91,9 @@ impl Client {
         env: E,
         options: Options,
     ) -> Result<Client, Rejection> {
-        Client::connect_at_most(net, env, options, newest_version()).await
+        let client = Client::connect_at_most(net, env.clone(), options, newest_version()).await?;
+        env.spawn(log_outages(client.observe()));
+        Ok(client)
     }
 
     /// Like [`Client::connect_with`], but offers no protocol version above `version_max`. For the
@@ -299,7 +326,7 @@ impl Attachment {
         Ok(attachment)
     }
 
-    /// Stops deliveries. Verdicts can still be given.
+    /// Stops deliveries. Verdicts can still be given, and guarded leases are still renewed.
     pub fn leave(&self) {
         let shared = &self.client_guard.shared;
         shared.lock().conversation.leave_consumer(self.key);
@@ -313,6 +340,28 @@ impl Attachment {
         self.client_guard.shared.wait(&self.notify, has_left).await;
     }
 
+    /// Waits until the verdicts are confirmed, or given up at the consumer's deadline.
+    ///
+    /// # Errors
+    /// The reason why some were lost during the wait.
+    pub async fn finish_settling(&self) -> Result<(), Rejection> {
+        let shared = &self.client_guard.shared;
+        let refused = shared.lock().conversation.consumer(self.key).map(|consumer| {
+            consumer.limit_settling(shared.now());
+            consumer.settling.totals().refused
+        });
+        shared.wake.notify_one();
+        let finished = self.wait(|consumer| {
+            if !consumer.settling.is_idle() {
+                return consumer.failed().cloned().map(Err);
+            }
+            let totals = consumer.settling.totals();
+            let lost = totals.last_refusal.clone().filter(|_| Some(totals.refused) > refused);
+            Some(lost.map_or(Ok(()), Err))
+        });
+        finished.await
+    }
+
     /// Waits until `ready` returns a value for the consumer.
     pub async fn wait<T>(
         &self,
@@ -322,6 +371,12 @@ impl Attachment {
         let shared = &self.client_guard.shared;
         let answer = shared.wait(&self.notify, |state| ready(state.conversation.consumer(key)?));
         answer.await
+    }
+}
+
+impl fmt::Debug for Attachment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attachment").field("consumer", &self.key.0).finish_non_exhaustive()
     }
 }
 

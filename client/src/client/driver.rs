@@ -50,6 +50,14 @@ pub struct Driver<N, E> {
     pub shared: Arc<Shared>,
 }
 
+impl<N, E> Drop for Driver<N, E> {
+    /// Without its task, the client's calls would wait for ever.
+    fn drop(&mut self) {
+        let reason = Rejection::new(Code::ShuttingDown, "the client's runtime has ended");
+        self.shared.end_with(reason.hint("connect a client in the runtime that uses it"));
+    }
+}
+
 impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(mut self) {

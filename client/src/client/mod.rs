@@ -5,6 +5,7 @@
 //! - [`Publisher`] publishes events on a *lane*, a numbered stream that makes resending safe.
 //! - [`PullSupplier`] publishes events when the cluster polls for them.
 //! - [`Subscriber`] receives events as they arrive, and [`Puller`] fetches them on request.
+//! - [`Worker`] runs a handler for each event, with retries and a clean stop.
 //! - [`Settler`] acknowledges or rejects the events that a durable consumer received.
 //!
 //! A lost connection or a change of leader is a pause, not an error. The client reconnects, reopens
@@ -66,6 +67,7 @@ mod fake;
 mod fallback;
 pub(crate) mod greet;
 pub mod handshake;
+mod job;
 pub(crate) mod members;
 mod options;
 mod outcome;
@@ -82,12 +84,14 @@ mod switch;
 mod tests;
 mod tls_failures;
 mod token;
+mod worker;
 
 #[cfg(feature = "admin")]
 pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 #[doc(inline)]
 pub use conversation::{Settlements, Verdict};
+pub use job::{Job, JobError};
 use members::KnownMembers;
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
@@ -96,6 +100,7 @@ pub use pull_supplier::{PullSupplier, Source};
 pub use puller::Puller;
 pub use subscriber::{LeaseGuard, Settler, Subscriber};
 pub use token::{DeliveryToken, TokenError};
+pub use worker::Worker;
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;

@@ -115,7 +115,8 @@ impl Backoff {
 /// cluster recognize those that are sent again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum LaneChoice {
-    /// A new, unnamed lane.
+    /// An unnamed lane. It is new, unless the client has dropped many publishers of the channel: then it
+    /// continues one of their lanes. With [`PublishOptions::first_sequence`] it is always new.
     #[default]
     Fresh,
     /// The channel's lane of this name, created if necessary, so that a restarted program can
@@ -214,8 +215,8 @@ pub struct SubscribeOptions {
     pub credit_bytes: u64,
     /// The limit on unconfirmed verdicts, at which settling waits. Default: 65,536.
     pub unconfirmed_max: usize,
-    /// The time limit for attaching, and the time that a fetch waits for a server beyond its own
-    /// `wait`. Default: 30 s.
+    /// The time limit for attaching and for leaving, and the time that a fetch waits for a server beyond
+    /// its own `wait`. Default: 30 s.
     pub deadline: Duration,
 }
 

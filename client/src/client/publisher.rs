@@ -1,5 +1,6 @@
 //! [`Publisher`]: pipelined publishing on a lane.
 
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use crate::types::{Code, Event, EventBytes, LaneId, Name, Rejection, limits};
 /// Publishes events on one lane, in the order in which they are queued. Created by
 /// [`Client::publisher`](super::Client::publisher).
 ///
-/// After the publisher is dropped, its queued events are still sent as long as the client is open;
+/// Clones share the lane. After the last is dropped, its queued events are still sent as long as the client is open;
 /// call [`Publisher::flush`] to wait for them. A [bridged](PublishOptions::bridged) publisher
 /// abandons them instead.
+#[derive(Clone)]
 pub struct Publisher {
     client_guard: Arc<ClientGuard>,
     key: Key,
@@ -29,11 +31,29 @@ pub struct Publisher {
     interest: bool,
     best_effort: bool,
     bridged: bool,
+    _lane_guard: Arc<LaneGuard>,
+}
+
+/// Releases a lane when its last publisher is dropped.
+struct LaneGuard {
+    client_guard: Arc<ClientGuard>,
+    key: Key,
+    bridged: bool,
+}
+
+impl fmt::Debug for Publisher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Publisher")
+            .field("channel", &self.channel)
+            .field("lane", &self.identity.lane)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A future for the outcome of one event, from [`Publisher::send`]. Dropping it does not cancel the
 /// publish.
 #[must_use = "await it to learn whether the event was accepted"]
+#[derive(Debug)]
 pub struct Receipt {
     sequence: u64,
     answer: oneshot::Receiver<Result<Ack, PublishError>>,
@@ -79,6 +99,7 @@ impl Publisher {
         let identity = LaneIdentity { lane: LaneId::default(), epoch: 0 };
         let (interest, best_effort) = (true, false);
         let mut publisher = Publisher {
+            _lane_guard: Arc::new(LaneGuard { client_guard: client_guard.clone(), key, bridged }),
             client_guard,
             key,
             notify,
@@ -109,7 +130,11 @@ impl Publisher {
     }
 
     /// The lane's id, for reopening it with [`LaneChoice::Existing`](super::LaneChoice::Existing).
+    /// After this call, the lane is never passed on to another publisher.
     pub fn lane(&self) -> LaneId {
+        if let Some(lane) = self.client_guard.shared.lock().conversation.lane(self.key) {
+            lane.is_reserved = true;
+        }
         self.identity.lane
     }
 
@@ -353,7 +378,7 @@ fn encode(event: &Event) -> Result<EventBytes, PublishError> {
     })
 }
 
-impl Drop for Publisher {
+impl Drop for LaneGuard {
     fn drop(&mut self) {
         let mut state = self.client_guard.shared.lock();
         if let Some(lane) = state.conversation.lane(self.key).filter(|_| self.bridged) {

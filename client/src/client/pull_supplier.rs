@@ -39,6 +39,7 @@ where
 ///
 /// The cluster polls every `poll_interval`, and again at once after a full batch. It does not poll
 /// while the channel is full, or while the lane or its admin is suspended.
+#[derive(Debug)]
 pub struct PullSupplier {
     publisher: Publisher,
 }

@@ -13,7 +13,9 @@ use crate::wire::Delivery;
 /// A consumer that fetches events on request. Created by [`Client::puller`](super::Client::puller).
 ///
 /// It dereferences to a [`Settler`] for settling the events. Any other client can settle them by
-/// [token](Settler::token). Dropping the puller detaches it.
+/// [token](Settler::token). Dropping the puller detaches it, once no
+/// [`LeaseGuard`](super::LeaseGuard) is left.
+#[derive(Debug)]
 pub struct Puller {
     settler: Settler,
     channel: Name,
@@ -48,15 +50,21 @@ impl Puller {
     /// expire instead.
     ///
     /// # Errors
-    /// As [`Settler::flush`].
+    /// As [`Settler::flush`], and `no_leader` if verdicts are still unconfirmed at
+    /// [`SubscribeOptions::deadline`].
     pub async fn leave(self, unprocessed: &[Seq]) -> Result<(), Rejection> {
+        self.finish(unprocessed).await?;
+        self.settler.flush().await.map(drop)
+    }
+
+    /// Like [`Puller::leave`], but fails only for verdicts that are lost now.
+    pub(super) async fn finish(&self, unprocessed: &[Seq]) -> Result<(), Rejection> {
         let attachment = &self.settler.attachment;
         // Once the server confirms, no delivery is in transit.
         attachment.detach_and_wait().await;
         let shared = &attachment.client_guard.shared;
         shared.lock().conversation.release_pulled(attachment.key, unprocessed);
-        shared.wake.notify_one();
-        self.settler.flush().await.map(drop)
+        attachment.finish_settling().await
     }
 
     /// Fetches up to `max` events, waiting up to `wait` for the first. The result may be empty. If

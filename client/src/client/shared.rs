@@ -91,9 +91,14 @@ impl Shared {
 
     /// Ends the conversation, which resolves every pending call.
     pub fn end(&self) {
+        self.end_with(Rejection::new(Code::ShuttingDown, "the client was closed"));
+    }
+
+    /// Like [`Shared::end`], for this reason.
+    pub fn end_with(&self, reason: Rejection) {
         let mut state = self.lock();
         if state.conversation.ended().is_none() {
-            state.conversation.end(Rejection::new(Code::ShuttingDown, "the client was closed"));
+            state.conversation.end(reason);
         }
         state.notify_handles(self);
         drop(state);

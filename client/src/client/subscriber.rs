@@ -15,13 +15,14 @@ use crate::wire::Delivery;
 /// A consumer that receives events as they arrive. Created by
 /// [`Client::subscribe`](super::Client::subscribe).
 ///
-/// It dereferences to a [`Settler`] for settling the events. Dropping the subscriber detaches it;
-/// verdicts already given are still sent as long as the client is open.
+/// It dereferences to a [`Settler`] for settling the events. Dropping the subscriber detaches it,
+/// once no [`LeaseGuard`] is left; verdicts already given are still sent as long as the client is open.
 ///
 /// The client renews the leases of events in its buffer. Once taken, an event must be settled
 /// within its lease or covered by [`Settler::keep_leased`]. For an exclusive consumer, buffered
 /// events are renewed only while the application takes, settles or guards events, so that a hung
 /// holder is replaced.
+#[derive(Debug)]
 pub struct Subscriber {
     settler: Settler,
     channel: Name,
@@ -32,6 +33,7 @@ pub struct Subscriber {
 
 /// Renews the leases of some deliveries until it is dropped. Created by [`Settler::keep_leased`].
 #[must_use = "the leases are renewed only while the guard lives"]
+#[derive(Debug)]
 pub struct LeaseGuard {
     attachment: Arc<Attachment>,
     number: Option<u64>,
@@ -43,6 +45,9 @@ impl Drop for LeaseGuard {
         let consumer = state.conversation.consumer(self.attachment.key);
         if let Some((consumer, number)) = consumer.zip(self.number) {
             consumer.unguard(number);
+            if consumer.is_draining() {
+                self.attachment.client_guard.shared.wake.notify_one();
+            }
         }
     }
 }
@@ -52,7 +57,7 @@ impl Drop for LeaseGuard {
 ///
 /// The methods queue a [`Verdict`], which is final only when the cluster has committed it.
 /// [`Settler::flush`] waits for that.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Settler {
     pub(super) attachment: Arc<Attachment>,
 }
@@ -84,8 +89,27 @@ impl Subscriber {
     /// Detaches and waits for the cluster's confirmation. Unsettled events go to other consumers at
     /// once, and no failed attempt is counted. If the connection ends without a detach, as when the
     /// process dies, each unsettled delivery counts as a failed attempt.
-    pub async fn leave(self) {
+    ///
+    /// Unconfirmed verdicts are resent until [`SubscribeOptions::deadline`]. Their loss is then logged,
+    /// and [`Settler::flush`] reports it. While a [`LeaseGuard`] lives, only the events that the program
+    /// has not taken go to others, and the detach follows the last guard.
+    pub async fn leave(mut self) {
+        self.stop_taking();
         self.settler.attachment.detach_and_wait().await;
+        if let Err(error) = self.settler.attachment.finish_settling().await {
+            tracing::warn!(channel = %self.channel, %error, "a consumer's last verdicts were lost");
+        }
+    }
+
+    fn stop_taking(&mut self) {
+        self.local_leases = None;
+        let attachment = &self.settler.attachment;
+        attachment.leave();
+        let put_back: Vec<Seq> = self.local.drain(..).map(|delivery| delivery.seq).collect();
+        let conversation = &mut attachment.client_guard.shared.lock().conversation;
+        if conversation.consumer(attachment.key).is_some_and(|consumer| consumer.is_draining()) {
+            conversation.release_pulled(attachment.key, &put_back);
+        }
     }
 
     /// Returns a handle for settling this consumer's events from another task.
@@ -425,7 +449,8 @@ impl Settler {
     }
 
     /// Renews the leases of these deliveries in the background until the guard is dropped. Use it
-    /// for work that may outlast `ack_wait`. The work must not block the client's task.
+    /// for work that may outlast `ack_wait`. The work must not block the client's task. The leases
+    /// outlast the subscriber or puller.
     pub fn keep_leased(&self, seqs: &[Seq]) -> LeaseGuard {
         let attachment = self.attachment.clone();
         let shared = &self.attachment.client_guard.shared;
@@ -475,7 +500,7 @@ impl Settler {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        self.settler.attachment.leave();
+        self.stop_taking();
     }
 }
 

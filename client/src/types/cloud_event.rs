@@ -17,6 +17,7 @@
 //! - `attributes` maps context attributes to and from an event, whatever the format.
 //! - `syntax` checks timestamps and URIs.
 //! - `data` maps `data` and `data_base64` to and from a body.
+//! - `fields` sets and reads the usual attributes and JSON data of an event.
 //! - `json` reads and writes the JSON event format.
 //! - `http` reads and writes the binary mode of HTTP.
 //!
@@ -24,6 +25,7 @@
 
 pub(crate) mod attributes;
 mod data;
+mod fields;
 mod http;
 mod json;
 mod syntax;

@@ -251,6 +251,16 @@ impl Nack {
     pub const RELEASE: u64 = u64::MAX;
     /// The protocol version that introduced [`Nack::RELEASE`].
     pub const RELEASE_SINCE: u16 = 13;
+    /// A special `delay_ms`, from protocol version 15 on: the proxy's `redelivery_delay`, or without one
+    /// [`Nack::backoff_ms`].
+    #[doc(hidden)]
+    pub const BACK_OFF: u64 = u64::MAX - 1;
+
+    /// The delay after this many failures: it doubles from a second to a minute.
+    #[doc(hidden)]
+    pub fn backoff_ms(failures: u32) -> u64 {
+        (1_000 << (failures.clamp(1, 7) - 1)).min(60_000)
+    }
 }
 
 /// Events to move to the dead-letter channel.

@@ -77,6 +77,29 @@ def test_a_handler_that_cannot_run_a_job_is_refused(client: Client, channel: str
     assert sum(client.backlog(channel, "p")) == 1
 
 
+def test_no_job_is_acknowledged_whose_work_an_async_handler_only_returned(
+    cluster: Cluster, channel: str
+) -> None:
+    client, done = cluster.client(), []
+
+    async def send(delivery: Delivery) -> None:
+        done.append(delivery.data)
+
+    async def forgets_await(delivery: Delivery) -> object:
+        return send(delivery)
+
+    async def returns_generator(delivery: Delivery) -> object:
+        return (delivery for _ in range(1))
+
+    client.publish(channel, 1)
+    with pytest.raises(TypeError):
+        client.work(channel, "p", returns_generator)
+    client.work(channel, "p", forgets_await, until_empty=True)
+    assert done == [1]
+    with pytest.raises(TypeError):
+        client.publish(channel, NewEvent(1, key="lost"))
+
+
 def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
     class Order(pydantic.BaseModel):
         placed: datetime = pydantic.Field(serialization_alias="placedAt")

@@ -5,6 +5,7 @@ import { types } from "node:util";
 import { checkType, distinctText, given, givenEntries } from "./arguments.js";
 import type { Delivery, Event, NewEvent } from "./events.js";
 import { JsonText, parse, stringify, type ToJson } from "./json.js";
+import { wallClock } from "./timers.js";
 
 /** An event that is ready to be sent. */
 export interface Encoded {
@@ -68,7 +69,7 @@ function keyText(key: unknown): string {
 }
 
 function times(event: Partial<NewEvent>): { aqstartms?: string; aqtimeoutms?: number } {
-  const now = Date.now();
+  const now = wallClock();
   const start = startTime(event, now);
   const aqstartms = start === undefined ? undefined : String(Math.max(1, Math.round(start)));
   if (event.expiresInMs === undefined) return { aqstartms };

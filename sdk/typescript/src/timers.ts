@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
+import { runInNewContext } from "node:vm";
 
 // Copied at load, because a program's tests may replace both the global timers and those of the module.
 const { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers;
@@ -14,6 +15,9 @@ const TICKS = 8;
 export function now(): number {
   return performance.now();
 }
+
+/** Milliseconds since 1970. It comes from a context of its own, which no fake clock of a test reaches. */
+export const wallClock = runInNewContext("Date.now") as () => number;
 
 /** Resolves when the event loop has read the input that is waiting. */
 export function nextTurn(): Promise<void> {

@@ -45,6 +45,16 @@ test("calls, retries and a worker go on under mock timers", async (context) => {
   assert.deepEqual([await program.ended, program.output], [[0, null], "job\n"]);
 });
 
+test("a delay counts from the real time under a fake clock", async (context) => {
+  const { channel } = await setUp();
+  const program = runProgram(context, `${WITH_CLIENT}
+    import { mock } from "node:test";
+    mock.timers.enable({ now: 1000 });
+    await client.publish("${channel}", "job", { delayMs: 600000 });
+    console.log((await client.backlog("${channel}", "p")).delayed);`, { flags: ["--no-warnings"] });
+  assert.deepEqual([await program.ended, program.output], [[0, null], "1\n"]);
+});
+
 test("the manual's recipe for Express publishes, works and ends at SIGTERM", async (context) => {
   const manual = readFileSync(`${process.env.ROOT}/docs/SDK.md`, "utf8");
   const [, recipe] = /^### Express\n.*?^```js\n(.*?)^```/ms.exec(manual);

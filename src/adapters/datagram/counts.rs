@@ -18,9 +18,9 @@ pub enum DropReason {
     QueueFull,
     /// Its event is larger than `event_bytes_max` or the channel.
     TooLarge,
-    /// The cluster refused it: for example, the channel is missing or stayed full.
+    /// The cluster refused it: for example, the channel is missing.
     Refused,
-    /// The cluster did not answer in time. It may have been published.
+    /// Its lane ended before the answer. It may have been published.
     Unanswered,
     /// The node was out of service, or stopped before the cluster answered.
     OutOfService,

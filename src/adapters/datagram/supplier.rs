@@ -8,12 +8,15 @@ use tokio::sync::mpsc;
 use super::queue::Queue;
 use super::{Counts, DropReason};
 use crate::adapters::interface::LocalDialer;
-use crate::client::{LaneChoice, PublishError, Publisher, Receipt};
+use crate::client::{PublishError, PublishOptions, Publisher, Receipt};
 use crate::support::env::Watch;
 use crate::types::{Code, Name, Rejection};
 
 /// Pause before another lane is opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// In place of a deadline: datagrams wait for the cluster as long as the queue has room for later ones.
+const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Where datagrams are published, and by whom.
 pub struct Supplier {
@@ -53,7 +56,8 @@ impl Supplier {
     }
 
     async fn open(&self, token: &str) -> Result<Publisher, Rejection> {
-        self.dialer.connect(token).await?.publisher(self.channel.clone(), LaneChoice::Fresh).await
+        let options = PublishOptions { deadline: FOREVER, ..PublishOptions::default() };
+        self.dialer.connect(token).await?.publisher(self.channel.clone(), options).await
     }
 }
 
@@ -100,6 +104,7 @@ async fn feed(
 fn drop_reason(error: &PublishError) -> DropReason {
     match error {
         PublishError::Refused(why) if why.code == Code::EventTooLarge => DropReason::TooLarge,
+        PublishError::Refused(why) if why.code == Code::ShuttingDown => DropReason::OutOfService,
         PublishError::Refused(_) => DropReason::Refused,
         PublishError::Unknown(_) => DropReason::Unanswered,
     }

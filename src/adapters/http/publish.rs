@@ -7,10 +7,12 @@
 //! | `events`, `plain`, `extensions` | make the events of a request, and check all before any is published |
 //! | `publishers` | the lanes that the requests of one account share |
 //! | `dedup_ids` | makes a busy channel remember more ids |
+//! | `event_warnings` | warns of priorities and times that have no effect |
 //! | `answer` | turns the outcome of each event into a status and a body |
 
 pub(super) mod answer;
 mod dedup_ids;
+mod event_warnings;
 mod events;
 mod extensions;
 mod mode;
@@ -135,5 +137,8 @@ async fn publish_as(
     let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
     let outcomes = publishers::publish(caller.account(), &channel, &events).await?;
     dedup_ids::count(&caller, &channel, &events);
+    if outcomes.each.iter().all(Result::is_ok) {
+        event_warnings::check(&caller, &channel, &events, &mut warnings).await;
+    }
     Ok(answer::of(&events, outcomes, warnings))
 }

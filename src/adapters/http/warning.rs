@@ -3,9 +3,13 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::client::AdminClient;
 use crate::core::filter::{Filter, ParseError};
 use crate::support::event_times::UNIX_SECONDS;
-use crate::types::Start;
+use crate::support::qos_warnings;
+use crate::transport::Network;
+use crate::types::{QosKey, Start};
+use crate::wire::admin::Target;
 
 /// The warnings of one answer. Further ones are left out.
 const WARNINGS_MAX: usize = 8;
@@ -58,6 +62,18 @@ impl Warnings {
         {
             let hint = format!("for Unix seconds write time:{time}000");
             self.add(Warning::new(format!("time:{time} is in 1970"), hint));
+        }
+    }
+
+    /// Checks the properties that were just set at a target.
+    pub async fn check_qos(
+        &mut self,
+        admin: &AdminClient<Network>,
+        target: &Target,
+        set: &[QosKey],
+    ) {
+        for (message, hint) in qos_warnings::of_settings(admin, target, set).await {
+            self.add(Warning::new(message, hint));
         }
     }
 

@@ -96,6 +96,7 @@ fn settings(
         agent_check: flags.agent_check.clone(),
         pool: flags.pool.clone(),
         host: if flags.no_report { None } else { Some(host(flags, files)?) },
+        balancer: machine_name().ok().filter(|_| flags.no_report && flags.agent_check.is_some()),
     })
 }
 

@@ -14,6 +14,7 @@ use crate::support::reports::{filters_of, if_supported};
 use crate::types::{EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
+    Target,
 };
 
 /// Runs a `channel` command.
@@ -24,6 +25,8 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             let qos = values::qos(Level::Channel, &changes(flags))?;
             let answer = admin.create_channel_with(&flags.name, &qos).await?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
+            let target = Target::Channel { channel: flags.name.clone() };
+            super::qos::warn_of(&admin, &target, &changes(flags)).await;
         }
         Channel::Ls => output::result(common.output, &admin.channel_listing().await?, list),
         Channel::Show { name } => {

@@ -16,6 +16,9 @@ pub async fn run(common: &Common, command: &Hosts) -> Result<Exit, Failure> {
             let mut answer = admin.hosts().await?;
             answer.value.hosts.retain(|host| pool.is_none() || host.pool == *pool);
             output::result(common.output, &answer, |answer| table(&answer.value.hosts));
+            if common.output == output::Format::Table {
+                answer.value.warnings.iter().for_each(|of| output::warn(&of.message, &of.hint));
+            }
         }
         Hosts::Drain { name } => {
             output::result(common.output, &admin.drain_host(name).await?, |_| {
@@ -54,6 +57,7 @@ fn row(host: &HostEntry) -> [String; 8] {
     let percent = |value: Option<u8>| value.map_or("-".into(), |value| format!("{value}%"));
     let state = match host.state {
         HostState::Down if host.drained => "down, drained".into(),
+        HostState::Down if host.held_weight.is_some() => "down, held".into(),
         state => state.to_string(),
     };
     let age = match host.age_ms {

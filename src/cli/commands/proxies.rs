@@ -80,10 +80,14 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
         qos: values::qos_spec(Level::Proxy, &changes(flags))?,
         types: expression::subscription(&flags.types, flags.filter.as_deref())?,
     };
-    if let Some(url) = &flags.webhook.webhook {
-        return webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await;
-    }
     let admin_client = connect::admin(common)?;
+    let target = Target::Proxy { channel: flags.of.channel.clone(), proxy: spec.name.clone() };
+    let settings: Vec<_> = changes(flags).iter().map(QosEntry::setting).collect();
+    if let Some(url) = &flags.webhook.webhook {
+        let exit = webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await?;
+        super::qos::warn_of(&admin_client, &target, &settings).await;
+        return Ok(exit);
+    }
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
     let filters = filters_of_proxy(&admin_client, &flags.of.channel, &spec.name).await.ok();
@@ -92,6 +96,7 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
         let head = webhook::report::created(&report.value);
         format!("{head}\n{}", added.as_ref().map(FilterFields::filter_lines).unwrap_or_default())
     });
+    super::qos::warn_of(&admin_client, &target, &settings).await;
     Ok(Exit::Ok)
 }
 

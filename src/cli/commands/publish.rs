@@ -70,6 +70,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         );
     }
     note_best_effort(&publisher);
+    times::warn_of_flags(common, flags).await;
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;

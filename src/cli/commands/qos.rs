@@ -6,9 +6,10 @@ use serde::Serialize;
 use crate::cli::args::{Common, Qos};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output, values};
+use crate::support::qos_warnings;
 use crate::support::reports::PropertyList;
-use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosValues};
-use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
+use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues};
+use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation, Target};
 
 /// Runs a `qos` command.
 pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
@@ -21,8 +22,11 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
         Qos::Set { target, changes } => {
             let target = target.target();
             let spec = values::qos_spec(target.level(), changes)?;
-            let (answer, cut) = connect::admin(common)?.change_qos_as_text(&target, &spec).await?;
+            let admin = connect::admin(common)?;
+            let (answer, cut) = admin.change_qos_as_text(&target, &spec).await?;
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
+            warn_of(&admin, &target, &changes.iter().map(QosEntry::setting).collect::<Vec<_>>())
+                .await;
         }
         Qos::Validate { target, wish: settings } => {
             let spec: QosSpec = settings.iter().cloned().collect();
@@ -33,6 +37,14 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Warns of properties that were just set, and do not do what they seem to.
+pub async fn warn_of(admin: &connect::Admin, target: &Target, set: &[QosSetting]) {
+    let keys: Vec<_> = set.iter().map(|(key, _)| *key).collect();
+    for (message, hint) in qos_warnings::of_settings(admin, target, &keys).await {
+        output::warn(&message, &hint);
+    }
 }
 
 /// The result of `qos set` in JSON.

@@ -5,7 +5,7 @@ use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, ClockWarning, StatusReport, StretchedTiming};
+use crate::wire::admin::{Answer, Audit, StatusReport, StretchedTiming};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -41,13 +41,16 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         [] => String::new(),
         bridges => format!("\n\n{}", bridge::table(bridges, &answer.value.bridge_details)),
     };
-    let warnings: String = answer.value.clocks.warnings.iter().map(warning).collect();
+    let clocks = answer.value.clocks.warnings.iter();
+    let warnings: String = clocks.map(|of| warning(&of.message, &of.hint)).collect();
     let stretched: String = answer.value.stretched_timing.iter().map(stretched_timing).collect();
+    let hosts = answer.value.host_warnings.iter().map(|of| warning(&of.message, &of.hint));
+    let hosts: String = hosts.collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
-    format!("{head}\n\n{nodes}{warnings}{stretched}\n\n{channels}{bridges}")
+    format!("{head}\n\n{nodes}{warnings}{stretched}\n\n{channels}{bridges}{hosts}")
 }
 
-fn warning(ClockWarning { message, hint, .. }: &ClockWarning) -> String {
+fn warning(message: &str, hint: &str) -> String {
     format!("\n\nwarning: {}\n  hint: {}", output::escape(message), output::escape(hint))
 }
 

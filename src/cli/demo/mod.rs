@@ -7,6 +7,7 @@
 //! order and dead letters (`alerts`), and a third a slow job that runs once (`job`).
 
 mod alerts;
+pub mod drill;
 mod global;
 mod job;
 mod tally;
@@ -15,20 +16,18 @@ mod view;
 
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
-
 use self::alerts::AlertReport;
 use self::job::{JobReport, SlowJob};
 use self::tally::{FilterReport, Report};
-use self::traffic::{FILTERED, Outage, PULL, PUSH, Plan, SharedTally};
+use self::traffic::{FILTERED, Outage, SharedTally, Traffic};
 use self::view::{View, ViewState};
 use super::args::{Common, Demo};
 use super::local::{LocalCluster, Outlives};
 use super::support::connect;
 use super::support::exit::{Exit, Failure};
 use super::support::output;
-use crate::client::{Client, LaneChoice, Options, SubscribeOptions};
-use crate::types::{Name, Start, Subscription};
+use crate::client::{Client, Options};
+use crate::types::Name;
 
 /// Refresh interval of the view.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
@@ -71,27 +70,10 @@ async fn run_scenario(
 ) -> Result<Report, Failure> {
     let (tally, outage) = (SharedTally::new(), Outage::default());
     let client = Client::connect(Options::new(common.servers.clone()).name("demo")).await?;
-    let channel = Name::default_channel();
-    let consumer = |name: &str| -> Result<SubscribeOptions, Failure> {
-        let name = Name::new(name).map_err(|e| Failure::usage(e.to_string()))?;
-        Ok(SubscribeOptions::durable(name).from(Start::All))
-    };
-    let subscriber = client.subscribe(channel.clone(), consumer(PUSH)?).await?;
-    let puller = client.puller(channel.clone(), consumer(PULL)?).await?;
-    let types = Subscription::default().with_filter(Some(&traffic::filter()));
-    let options = SubscribeOptions { types, ..consumer(FILTERED)? };
-    let reviewer = client.subscribe(channel.clone(), options).await?;
-    let lane = client.publisher(channel, LaneChoice::Fresh).await?;
     alerts::publish(common, &client).await?;
     let job = SlowJob::start(common, &client).await?;
-
-    let (stop, stopped) = watch::channel(false);
-    let pushed = tokio::spawn(traffic::consume_pushed(subscriber, PUSH, tally.clone()));
-    let reviewed = tokio::spawn(traffic::consume_pushed(reviewer, FILTERED, tally.clone()));
-    let pulled = tokio::spawn(traffic::consume_pulled(puller, tally.clone()));
-    let plan = Plan { rate: flags.rate, side: None };
-    let supply = traffic::supply(lane, plan, tally.clone(), outage.clone(), stopped);
-    let supply = tokio::spawn(supply);
+    let channel = Name::default_channel();
+    let mut traffic = Traffic::start(&client, &channel, flags.rate, (&tally, &outage)).await?;
 
     let mut context = DemoContext {
         common,
@@ -103,13 +85,10 @@ async fn run_scenario(
     };
     context.show_and_kill(flags, cluster, &client).await?;
     context.view.say("\nstopping the supplier; consumers receive the rest ...");
-    stop.send_replace(true);
-    supply.await.map_err(anyhow::Error::from)?;
+    traffic.stop_supplier().await?;
     let slow_job = job.finish().await;
     let audit_equal = context.drain_and_audit().await;
-    pushed.abort();
-    pulled.abort();
-    reviewed.abort();
+    drop(traffic);
     let alerts = alerts::consume(&client).await?;
     let report = tally.lock().report(audit_equal, alerts, cluster.servers());
     Ok(Report { slow_job, ..report })

@@ -1,6 +1,7 @@
 //! Counts the demo's acknowledged events and their deliveries to each consumer.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use roaring::RoaringTreemap;
 use serde::Serialize;
@@ -56,6 +57,9 @@ pub struct Tally {
     pub filtered: Received,
     pub kills: u64,
     pub failover_ms: Vec<u64>,
+    last_ack: Option<Instant>,
+    /// The longest time between two acknowledgements since it was last taken.
+    longest_gap: Duration,
 }
 
 /// The closing report. Its JSON is a stable interface.
@@ -103,6 +107,19 @@ impl Tally {
     /// Notes an acknowledged event.
     pub fn ack(&mut self, seq: Seq) {
         self.acked.insert(seq);
+        self.longest_gap = self.take_gap();
+        self.last_ack = Some(Instant::now());
+    }
+
+    /// The longest time without an acknowledgement since the last call, which may still last.
+    pub fn take_gap(&mut self) -> Duration {
+        let current = self.last_ack.map(|at| at.elapsed()).unwrap_or_default();
+        std::mem::take(&mut self.longest_gap).max(current)
+    }
+
+    /// What each consumer has received.
+    pub fn consumers(&self) -> impl Iterator<Item = &Received> {
+        self.received.values().chain([&self.filtered])
     }
 
     pub fn acked(&self) -> u64 {
@@ -115,7 +132,7 @@ impl Tally {
         unfiltered + self.filter_report().missing
     }
 
-    fn filter_report(&self) -> FilterReport {
+    pub fn filter_report(&self) -> FilterReport {
         let seen = &self.filtered.seen;
         FilterReport {
             delivered: seen.len(),
@@ -126,15 +143,14 @@ impl Tally {
 
     /// The report on what happened so far.
     pub fn report(&self, audit_equal: bool, alerts: AlertReport, servers: Vec<String>) -> Report {
-        let consumers = || self.received.values().chain([&self.filtered]);
         Report {
             acked: self.acked(),
             unknown: self.unknown,
             refused: self.refused,
             delivered: self.received.iter().map(|(n, r)| (n.clone(), r.distinct())).collect(),
             lost: self.missing(),
-            duplicates: consumers().map(|r| r.duplicates).sum(),
-            unmarked_duplicates: consumers().map(|r| r.unmarked_duplicates).sum(),
+            duplicates: self.consumers().map(|r| r.duplicates).sum(),
+            unmarked_duplicates: self.consumers().map(|r| r.unmarked_duplicates).sum(),
             kills: self.kills,
             failover_ms: self.failover_ms.clone(),
             audit_equal,

@@ -5,10 +5,15 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
 
 use super::tally::{Received, Tally};
-use crate::client::{Client, Delivery, PublishError, Publisher, Puller, Receipt, Subscriber};
-use crate::types::Event;
+use crate::cli::support::exit::Failure;
+use crate::client::{
+    Client, Delivery, LaneChoice, PublishError, Publisher, Puller, Receipt, SubscribeOptions,
+    Subscriber,
+};
+use crate::types::{Event, Name, Start};
 
 /// Name of the push consumer.
 pub const PUSH: &str = "billing";
@@ -68,6 +73,47 @@ impl Plan {
     }
 }
 
+/// The supplier and the three consumers of one channel. Dropping this ends the consumers.
+pub struct Traffic {
+    stop: watch::Sender<bool>,
+    supplier: JoinHandle<()>,
+    _consumers: JoinSet<()>,
+}
+
+impl Traffic {
+    /// Attaches the consumers, and publishes `rate` events a second.
+    pub async fn start(
+        client: &Client,
+        channel: &Name,
+        rate: u64,
+        (tally, outage): (&SharedTally, &Outage),
+    ) -> Result<Traffic, Failure> {
+        let consumer = |name: &str| -> Result<SubscribeOptions, Failure> {
+            let name = Name::new(name).map_err(|e| Failure::usage(e.to_string()))?;
+            Ok(SubscribeOptions::durable(name).from(Start::All))
+        };
+        let subscriber = client.subscribe(channel.clone(), consumer(PUSH)?).await?;
+        let puller = client.puller(channel.clone(), consumer(PULL)?).await?;
+        let reviewer =
+            client.subscribe(channel.clone(), consumer(FILTERED)?.filter(filter())).await?;
+        let lane = client.publisher(channel.clone(), LaneChoice::Fresh).await?;
+        let mut consumers = JoinSet::new();
+        consumers.spawn(consume_pushed(subscriber, PUSH, tally.clone()));
+        consumers.spawn(consume_pushed(reviewer, FILTERED, tally.clone()));
+        consumers.spawn(consume_pulled(puller, tally.clone()));
+        let (stop, stopped) = watch::channel(false);
+        let plan = Plan { rate, side: None };
+        let supplier = tokio::spawn(supply(lane, plan, tally.clone(), outage.clone(), stopped));
+        Ok(Traffic { stop, supplier, _consumers: consumers })
+    }
+
+    /// Stops the supplier, and waits for its last answers.
+    pub async fn stop_supplier(&mut self) -> Result<(), Failure> {
+        self.stop.send_replace(true);
+        Ok((&mut self.supplier).await.map_err(anyhow::Error::from)?)
+    }
+}
+
 /// Publishes events until `stop`, then waits for the last answers.
 pub async fn supply(
     lane: Publisher,
@@ -77,7 +123,7 @@ pub async fn supply(
     stop: watch::Receiver<bool>,
 ) {
     let started = Instant::now();
-    let mut answers = tokio::task::JoinSet::new();
+    let mut answers = JoinSet::new();
     for n in 0u64.. {
         let due = started + Duration::from_nanos(n * 1_000_000_000 / plan.rate.max(1));
         tokio::time::sleep_until(due.into()).await;

@@ -20,8 +20,8 @@ use super::{Action, Attachment, ConsumerKey, Departure, Mode, Pull, StateView};
 use crate::core::schedule::Claim;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
-    limits,
+    ChannelId, Code, ConsumerIdentity, ProxyId, RedeliveryDelays, Rejection, SeqRange, SeqRanges,
+    Tenure, Timestamp, limits,
 };
 
 /// Extra turns per poll for proxies with more to settle. Each covers thousands of events, while
@@ -36,7 +36,7 @@ const EXTRA_TURNS_MAX: usize = 16;
 pub struct Dispatcher {
     pub(super) tenure: Tenure,
     /// The previous leader handed over in order, so no event can have crashed it.
-    handed_over: bool,
+    pub(super) handed_over: bool,
     pub(super) consumers: Consumers,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
     pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
@@ -324,6 +324,27 @@ impl Dispatcher {
         let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
         let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
         self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, now));
+    }
+
+    /// Like [`Dispatcher::nack`] without a delay. If the proxy has no `redelivery_delay`, `delay_ms` gives
+    /// one for each event's number of failures.
+    pub(crate) fn back_off(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        ranges: &SeqRanges,
+        delay_ms: fn(u32) -> u64,
+        now: Timestamp,
+    ) {
+        self.change(proxy, ranges, |queue, range| {
+            let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE;
+            let in_flight = queue.window.range(range).filter(|slot| slot.state.is_in_flight());
+            let failures: Vec<_> = in_flight.map(|slot| (slot.seq, slot.failed)).collect();
+            for (seq, before) in failures {
+                let until = (!has_own).then(|| now.plus_millis(delay_ms(before.saturating_add(1))));
+                queue.nack(SeqRange::one(seq), from, until, now);
+            }
+        });
     }
 
     /// Whether an [`Action::Delay`] is to come.

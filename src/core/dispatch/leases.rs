@@ -27,6 +27,9 @@ impl Dispatcher {
                 self.run_queue.wake(Owner::Proxy(proxy));
             }
         }
+        if !self.handed_over {
+            view.channels().into_iter().for_each(|channel| self.defer_discards(view, channel, now));
+        }
     }
 
     /// Whether records are written.

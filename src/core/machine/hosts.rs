@@ -36,6 +36,14 @@ impl Host {
         }
     }
 
+    /// Since when it has been down for lack of reports.
+    pub(crate) fn silent_since(&self) -> Option<Timestamp> {
+        match self.health {
+            HostHealth::Silent(since) => Some(since),
+            _ => None,
+        }
+    }
+
     /// Whether `ExpireHosts` with this time removes it. A drained host stays, or it would take
     /// requests as soon as it is back.
     pub fn expires(&self, silent_before: Timestamp) -> bool {
@@ -67,6 +75,17 @@ impl Machine {
                 .hint("remove those that are gone with `aqueduct hosts forget`"));
         }
         Ok(())
+    }
+
+    /// The host to forget so that `name` can be added to a full list: the one that has been silent
+    /// longest, and a drained one only if there is no other.
+    pub(crate) fn host_in_the_way(&self, name: &Name) -> Option<&Name> {
+        if self.hosts.len() < HOSTS_MAX || self.host(name).is_some() || is_host_of_node(name) {
+            return None;
+        }
+        let silent =
+            self.hosts().filter_map(|(name, of)| Some((of.drained, of.silent_since()?, name)));
+        silent.min().map(|(.., name)| name)
     }
 
     /// Whether a snapshot needs the version that came with hosts.

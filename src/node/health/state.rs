@@ -14,12 +14,12 @@ use crate::node::{hosts, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors, ProxyId};
-use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostEntry};
+use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostList};
 
 /// The state of a node in service, as one scrape sees it.
 pub(super) struct State {
     copy: StateCopy,
-    hosts: Vec<HostEntry>,
+    hosts: HostList,
     bridges: Option<(BridgeList, BridgeDetailList)>,
     clusters: Vec<ClusterEntry>,
     subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
@@ -41,7 +41,7 @@ impl State {
         State {
             copy,
             backlogs,
-            hosts: admin.hosts().unwrap_or_default().hosts,
+            hosts: admin.hosts().unwrap_or_default(),
             bridges: if leads { Some(admin.bridge_reports().await) } else { None },
             clusters: if leads { admin.clusters().await.clusters } else { Vec::new() },
             subscriber_errors,

@@ -111,6 +111,7 @@ impl<N: Net> Call<'_, N> {
             Nodes {} => Ok(admin.answer(None, admin.node_list().await)),
             HttpUrl {} => Ok(admin.http_url()),
             ReportHost { report } => admin.report_host(report).await,
+            ReportBalancer { name, pool, stops } => admin.report_balancer(name, pool, stops),
             ReportNode { node, load } => admin.report_node(node, load),
             Hosts {} => call.read(async { admin.hosts() }).await,
             DrainHost { name, drained } => call.changed(admin.drain_host(name, drained).await),

@@ -24,12 +24,29 @@ impl<N: Net> AdminContext<N> {
     pub(crate) async fn report_host(&self, report: HostReport) -> Result<HostReported, Rejection> {
         let report = hosts::checked(report)?;
         self.replica().check_version(HOSTS_SINCE, "hosts")?;
+        let gone =
+            self.with_watch(|_, view| view.machine.host_in_the_way(&report.name).cloned())?;
+        if let Some(name) = gone.filter(|_| report.problem.as_deref() != Some(HostReport::STOPPED))
+        {
+            // Another new host may have come first, and then this one tries again.
+            let _ = self.propose_for_hosts(Command::ForgetHost { name }).await;
+        }
         if let Some(command) = self.with_watch(|watch, view| watch.report(&report, view))?? {
-            self.propose_for_hosts(command).await?;
+            self.propose_for_hosts(command).await.map_err(hosts::until_room)?;
         }
         let pool = report.pool.as_ref().filter(|_| report.with_pool);
         let pool = self.with_watch(|watch, view| watch.pool(pool?, view))?;
         Ok(HostReported::new(self.host(&report.name)?, pool))
+    }
+
+    /// Records the report of a load balancer's agent.
+    pub(crate) fn report_balancer(
+        &self,
+        name: Name,
+        pool: Name,
+        stops: bool,
+    ) -> Result<(), Rejection> {
+        self.with_watch(|watch, view| watch.report_balancer(name, pool, stops, view))
     }
 
     /// Records a member's report, and returns the list for its copy.
@@ -113,8 +130,8 @@ impl<N: Net> AdminContext<N> {
         for command in self.with_watch(|watch, view| watch.review(view))? {
             self.propose(command).await?;
         }
-        // This also covers changes whose request was dropped before their commit.
-        self.with_watch(|watch, view| watch.announce_changes(view))
+        // This announces the changes, also those whose request was dropped before their commit.
+        self.with_watch(|_, _| ())
     }
 
     fn host(&self, name: &Name) -> Result<HostEntry, Rejection> {
@@ -147,7 +164,11 @@ impl<N: Net> AdminContext<N> {
             let (announcer, last) = (self.access().announcer(), self.host_state().last.lock());
             (tenure, self.with_view(|view| Watch::new(announcer.clone(), &last, view)))
         });
-        Ok(self.with_view(|view| work(watch, view)))
+        Ok(self.with_view(|view| {
+            // No answer may show silent hosts without their hold.
+            watch.announce_changes(view);
+            work(watch, view)
+        }))
     }
 
     fn with_view<T>(&self, work: impl FnOnce(View) -> T) -> T {

@@ -50,8 +50,19 @@ impl<N: Net> AdminContext<N> {
             AdminServiceRequest::Whoami {}.check_version("the leader", version)?;
         }
         request.check_version(&format!("the leader, node {},", leader.id), version)?;
-        let response = service.send(context_until(deadline), request).await;
-        response.map_err(|error| answer_lost(leader, &error))
+        // A leader that hangs never answers, and a read can be repeated at its successor.
+        let is_read = request.is_read();
+        let mut leadership = self.replica().leadership();
+        let replaced =
+            leadership.wait_for(|now| now.leader.as_ref().is_some_and(|now| now.id != leader.id));
+        tokio::select! { biased;
+            response = service.send(context_until(deadline), request) => {
+                response.map_err(|error| answer_lost(leader, &error))
+            }
+            Some(_) = replaced, if is_read => {
+                Err(unreachable_member(format!("{leader} was replaced before it answered")))
+            }
+        }
     }
 
     /// Connects to a member's peer port, as this node or for a client. Also returns the negotiated

@@ -288,6 +288,9 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
         };
         line.effective = PropertyValue::of(line.property.into(), holds as i64);
     }
+    if matches!(found.level, Level::Admin | Level::Proxy) {
+        show_shorter_timeout(&mut properties, found.channel.qos().value(QosKey::TIMEOUT));
+    }
     Ok(QosReport {
         channel: found.channel.name().clone(),
         level: found.level,
@@ -298,6 +301,21 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
         qos: levels.first().map(|(_, own)| (*own).clone()).unwrap_or_default(),
         properties,
     })
+}
+
+/// An event is accepted with its channel's timeout, which a consumer's longer one does not extend.
+fn show_shorter_timeout(properties: &mut [PropertyReport], of_channel: Option<i64>) {
+    let is = |line: &PropertyReport, key: QosKey| key == line.property.into();
+    let is_ignored = (properties.iter()).any(|line| {
+        is(line, QosKey::STOP_TIME_SUPPORTED) && line.effective == PropertyValue::Flag(false)
+    });
+    let Some(of_channel) = of_channel.filter(|ms| *ms > 0 && !is_ignored) else { return };
+    if let Some(line) = properties.iter_mut().find(|line| is(line, QosKey::TIMEOUT))
+        && !matches!(line.effective, PropertyValue::Number(own) if (1..=of_channel).contains(&own))
+    {
+        line.effective = PropertyValue::Number(of_channel);
+        line.effective_from = crate::types::QosSource::Channel;
+    }
 }
 
 /// Parses `requested`. The rejection lists every invalid entry.

@@ -7,7 +7,7 @@ use super::report;
 use crate::core::consensus::MemberInfo;
 use crate::support::version;
 use crate::transport::Net;
-use crate::types::{Code, Rejection};
+use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::{AdminServiceClient, ClusterStatus, NodeReport, Role, SnapshotReport};
 
 /// The time limit for another member's status report.
@@ -64,18 +64,36 @@ impl<N: Net> AdminContext<N> {
     /// The cluster's status, with the channels as this node's state machine has them.
     pub async fn cluster_status(&self) -> ClusterStatus {
         let channels = self.channel_reports().await;
-        let nodes = self.nodes().await;
+        let mut nodes = self.nodes().await;
         let (bridges, _) = self.bridge_reports().await;
         let leadership = self.leadership();
+        let known = (leadership.term, leadership.leader.map(|leader| leader.id));
+        let (term, leader) = keep_one_leader(&mut nodes, known);
         ClusterStatus {
             cluster_id: self.cluster(),
-            leader: leadership.leader.map(|leader| leader.id),
-            term: leadership.term,
+            leader,
+            term,
             nodes,
             channels,
             bridges: bridges.bridges,
         }
     }
+}
+
+/// Returns the latest term with its leader, of which this node knows `known`. A node that has just woken
+/// may still report that it leads an earlier term, and is shown as the follower that it is about to be.
+fn keep_one_leader(
+    nodes: &mut [NodeReport],
+    known: (u64, Option<NodeId>),
+) -> (u64, Option<NodeId>) {
+    let leaders = nodes.iter().filter(|node| node.role == Role::Leader);
+    let latest = leaders.map(|node| (node.term, Some(node.id))).filter(|of| of.0 > known.0).max();
+    let (term, leader) = latest.unwrap_or(known);
+    for node in nodes.iter_mut().filter(|node| node.role == Role::Leader && node.term < term) {
+        node.role = Role::Follower;
+        node.state = "catching up".into();
+    }
+    (term, leader)
 }
 
 /// The report for a member that did not answer.

@@ -54,6 +54,8 @@ pub struct Settings {
     pub pool: Option<Name>,
     /// The host to report. Without one, the agent only reads the weights of the pool.
     pub host: Option<Host>,
+    /// The name under which an agent without a host says that its weights are current.
+    pub balancer: Option<Name>,
 }
 
 /// The host that an agent reports.
@@ -109,7 +111,7 @@ impl Agent {
         Ok(Agent { client_addr, agent_check_addr, reporter, _tasks: tasks })
     }
 
-    /// Reports until `stop` completes, and then tells the cluster that the host is down.
+    /// Reports until `stop` completes, and then tells the cluster so.
     pub async fn run(mut self, stop: impl Future<Output = ()>) {
         tokio::select! { biased;
             () = stop => {}

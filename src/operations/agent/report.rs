@@ -25,6 +25,8 @@ use aqueduct_client::unstable::KnownMembers;
 const INTERVAL: Duration = Duration::from_millis(HOST_REPORT_EVERY_MS);
 /// The least time from an attempt that got no answer to the next.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval at which a balancer's agent says that its weights are current.
+const BALANCER_INTERVAL: Duration = Duration::from_secs(3);
 /// The time over which the first processor load is measured.
 const FIRST_MEASUREMENT: Duration = Duration::from_millis(200);
 
@@ -40,6 +42,9 @@ pub struct Reporter {
     /// The next report, which the measuring tasks keep current. `None`: only weights are read.
     report: Option<Arc<Mutex<HostReport>>>,
     pool: Option<Name>,
+    balancer: Option<Name>,
+    /// When to say next that the weights are current.
+    balancer_due: Instant,
     weights: Arc<Weights>,
     /// When the weights that were last read were current.
     weights_at: Option<Instant>,
@@ -55,7 +60,8 @@ impl Reporter {
         weights: Arc<Weights>,
         tasks: &mut JoinSet<()>,
     ) -> Reporter {
-        let Settings { mut servers, network, token, agent_check, pool, host, .. } = settings;
+        let Settings { mut servers, network, token, agent_check, pool, host, balancer, .. } =
+            settings;
         // Spreads the agents over the nodes.
         fastrand::shuffle(&mut servers);
         let mut options = AdminOptions::new(servers);
@@ -85,6 +91,8 @@ impl Reporter {
             token,
             report: shared,
             pool,
+            balancer,
+            balancer_due: Instant::now(),
             weights,
             weights_at: None,
             next: Instant::now(),
@@ -134,10 +142,11 @@ impl Reporter {
 
     /// Tells the cluster that the agent stops, so that it need not wait for the silence.
     pub async fn last(&self) {
+        self.report_balancer(true).await;
         let Some(mut report) = self.report.as_ref().map(|report| report.lock().clone()) else {
             return;
         };
-        (report.problem, report.with_pool) = (Some("the agent has stopped".into()), false);
+        (report.problem, report.with_pool) = (Some(HostReport::STOPPED.into()), false);
         let _ = timeout(INTERVAL, self.admin.report_host(&report)).await;
     }
 
@@ -176,7 +185,12 @@ impl Reporter {
                 || self.admin.whoami().await.is_err_and(|error| !is_transient(&error));
             return Ok(());
         };
-        let answer = self.admin.traffic(pool).await?;
+        let answer = self.admin.traffic(pool).await;
+        if matches!(&answer, Err(AdminError::Refused(why)) if why.code == Code::BadRequest) {
+            // Only the leader says that no host is in the pool.
+            self.weights.empty_pool();
+        }
+        let answer = answer?;
         let at = Instant::now().checked_sub(Duration::from_millis(answer.stale_ms));
         if at >= self.weights_at {
             self.weights_at = at;
@@ -184,8 +198,18 @@ impl Reporter {
         }
         if answer.stale_ms > HOST_DOWN_AFTER_MS {
             self.reconnect();
+        } else if self.balancer_due <= Instant::now() {
+            self.balancer_due = Instant::now() + BALANCER_INTERVAL;
+            self.report_balancer(false).await;
         }
         Ok(())
+    }
+
+    /// A failure needs no handling: the leader then calls the weights stale, or is too old to care.
+    async fn report_balancer(&self, stops: bool) {
+        if let Some((name, pool)) = self.balancer.as_ref().zip(self.pool.as_ref()) {
+            let _ = timeout(INTERVAL, self.admin.report_balancer(name, pool, stops)).await;
+        }
     }
 
     /// Moves to the next server.

@@ -48,6 +48,12 @@ impl Weights {
         self.known.lock().pool = Some(pool.hosts);
     }
 
+    /// The last host has left the pool. A pool that was never known stays unknown, since its name may be
+    /// mistyped.
+    pub fn empty_pool(&self) {
+        self.known.lock().pool.iter_mut().for_each(Vec::clear);
+    }
+
     /// The agent-check answer for the host `name`, or for the own host if that is empty. A load
     /// balancer keeps what an answer does not mention, so an unknown value is left out.
     pub fn answer(&self, name: &str) -> String {

@@ -15,8 +15,11 @@
 //! Nothing here reads a clock or waits: `admin/hosts.rs` proposes the commands, and `node/hosts.rs` has
 //! the timers.
 
+mod claim;
 mod events;
+mod holds;
 mod last_known;
+mod pools;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -24,6 +27,7 @@ mod watch;
 mod weight;
 
 pub use last_known::{LastKnown, pool_weights};
+pub use pools::pool_counts;
 pub use report::{check_load, checked};
-pub use watch::{View, Watch};
+pub use watch::{View, Watch, until_room};
 pub use weight::{smoothed, weight, weight_of_load};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::{LastKnown, View, Watch};
 use crate::core::machine::{Batch, Command, Machine};
 use crate::core::system::{Announcer, Kind};
-use crate::types::{Code, HOST_FORGET_AFTER_MS, HostLoad, Name, NodeId, Timestamp};
+use crate::types::{Code, HOST_FORGET_AFTER_MS, HostLoad, HostState, Name, NodeId, Timestamp};
 use crate::wire::admin::{HostList, HostReport};
 
 const NODES: &[NodeId] = &[NodeId(1), NodeId(2)];
@@ -85,9 +85,31 @@ impl World {
     }
 
     fn weights(&self) -> String {
-        let hosts = self.watch.pool(&name("web"), self.view()).into_iter().flat_map(|p| p.hosts);
+        let hosts =
+            self.watch.list(self.view()).hosts.into_iter().filter(|host| host.pool.is_some());
         let texts = hosts.map(|host| format!("{} {} {}", host.name, host.state, host.weight));
         texts.collect::<Vec<_>>().join(", ")
+    }
+
+    /// The hosts to which a load balancer sends requests.
+    fn served(&self) -> String {
+        let hosts = self.watch.pool(&name("web"), self.view()).into_iter().flat_map(|p| p.hosts);
+        let texts = hosts.filter(|host| host.state == HostState::Up).map(|host| {
+            format!("{} {}{}", host.name, host.weight, if host.held { " held" } else { "" })
+        });
+        texts.collect::<Vec<_>>().join(", ")
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.watch.list(self.view()).warnings.into_iter().map(|warning| warning.message).collect()
+    }
+
+    /// Lets seconds pass, in each of which these hosts report.
+    fn run(&mut self, seconds: u64, reports: &[&HostReport]) {
+        for _ in 0..seconds {
+            reports.iter().for_each(|report| self.report(report).unwrap());
+            self.wait(1_000);
+        }
     }
 
     /// What was announced since the last call.
@@ -185,21 +207,126 @@ fn a_silent_host_is_forgotten_after_an_hour_whoever_leads() {
 }
 
 #[test]
-fn of_two_agents_with_one_name_the_earlier_is_refused_while_the_later_reports() {
+fn hosts_that_fall_silent_together_keep_their_weights_until_most_are_back() {
     let mut world = World::new();
-    for (wait, instance, outcome) in [
-        (0, 1, Ok(())),
-        (0, 2, Ok(())),
-        (1_000, 1, Err(Code::NotAllowed)),
-        (0, 2, Ok(())),
-        (2_900, 1, Err(Code::NotAllowed)),
-        (100, 1, Ok(())),
+    let [a, b, c, dead, mut failing] =
+        ["a", "b", "c", "dead", "failing"].map(|host| report(host, 20));
+    failing.problem = Some("HTTP 500".into());
+    world.run(1, &[&a, &b, &c, &dead, &failing]);
+    world.run(10, &[&a, &b, &c, &failing]);
+    assert_eq!(world.served(), "a 80, b 80, c 80", "no hold begins while a host is up");
+    world.run(1, &[&c]);
+    world.wait(3_000);
+    let held = "a 80 held, b 80 held, c 80 held";
+    assert_eq!(world.served(), held);
+    assert!(world.weights().starts_with("a down 0") && world.warnings()[0].contains("is held: 3"));
+    world.fail_over(10_000);
+    assert_eq!(world.served(), held);
+    world.run(2, &[&a]);
+    assert_eq!(world.served(), "a 80, b 80 held, c 80 held");
+    world.run(1, &[&a, &b]);
+    assert_eq!((world.served().as_str(), world.warnings().len()), ("a 80, b 80", 0));
+}
+
+#[test]
+fn a_hold_outlives_a_restart_of_all_nodes_and_ends_by_a_drain_or_by_forgetting() {
+    let mut world = World::new();
+    for host in ["a", "b", "c"] {
+        let mut stopped = report(host, 0);
+        world.report(&stopped).unwrap();
+        stopped.problem = Some(HostReport::STOPPED.into());
+        world.report(&stopped).unwrap();
+    }
+    world.watch = Watch::new(world.announcer.clone(), &LastKnown::default(), world.view());
+    assert_eq!(world.served(), "a 100 held, b 100 held, c 100 held");
+    world.drain("a", true);
+    world.commit(vec![Command::ForgetHost { name: name("b") }]);
+    assert_eq!(world.served(), "c 100 held");
+    world.wait(HOST_FORGET_AFTER_MS + 100);
+    assert_eq!(
+        (world.served(), world.warnings()),
+        ("".into(), vec!["pool 'web' has no host that is up".into()])
+    );
+}
+
+#[test]
+fn a_failed_check_takes_the_last_host_out_also_when_its_agent_falls_silent() {
+    let (mut world, mut a) = (World::new(), report("a", 0));
+    world.run(1, &[&a]);
+    a.problem = Some("HTTP 500".into());
+    world.run(1, &[&a]);
+    world.wait(5_000);
+    assert_eq!(world.served(), "");
+}
+
+#[test]
+fn an_agent_that_reports_keeps_its_name_and_gets_it_back_after_a_restart() {
+    let mut world = World::new();
+    let (refused, stops) = (Err(Code::Fenced), Some(HostReport::STOPPED));
+    // The wait before it (`None`: a failover), and the report's instance, service and problem.
+    for (wait, instance, service, problem, outcome) in [
+        (Some(0), 1, "own:80", None, Ok(())),
+        (Some(0), 2, "clone:80", None, refused),
+        (Some(2_900), 3, "own:80", None, refused),
+        (Some(100), 2, "clone:80", None, refused),
+        (Some(0), 3, "own:80", None, Ok(())),
+        (Some(0), 2, "clone:80", stops, Ok(())),
+        (Some(0), 4, "own:80", None, refused),
+        (Some(0), 3, "own:80", stops, Ok(())),
+        (Some(0), 2, "clone:80", None, refused),
+        (Some(0), 5, "own:80", Some("a clone without a service"), Ok(())),
+        (Some(0), 4, "own:80", None, Ok(())),
+        (Some(0), 5, "own:80", Some("a clone without a service"), refused),
+        (None, 2, "clone:80", None, refused),
+        (Some(0), 4, "own:80", None, Ok(())),
+        (Some(10_000), 2, "clone:80", None, Ok(())),
     ] {
         let mut report = report("a", 0);
-        report.instance = instance;
-        world.wait(wait);
-        assert_eq!(world.report(&report), outcome, "at {} ms", world.ms);
+        (report.instance, report.service) = (instance, Some(service.into()));
+        report.problem = problem.map(String::from);
+        match wait {
+            Some(ms) => world.wait(ms),
+            None => world.fail_over(60_000),
+        }
+        assert_eq!(world.report(&report), outcome, "{instance} at {} ms", world.ms);
+        let is_shown = world.warnings().iter().any(|warning| warning.contains("several agents"));
+        assert!(is_shown || outcome.is_ok());
     }
+}
+
+#[test]
+fn the_host_that_has_been_silent_longest_makes_room_and_a_drained_one_last() {
+    let mut world = World::new();
+    let set = |host: String| Command::SetHost {
+        name: name(&host),
+        pool: None,
+        service: None,
+        healthy: true,
+    };
+    world.commit((0..crate::types::HOSTS_MAX).map(|number| set(format!("h{number}"))).collect());
+    assert_eq!(world.machine.host_in_the_way(&name("new")), None);
+    assert_eq!(world.report(&report("new", 0)), Err(Code::Overloaded));
+    for (host, in_the_way) in [("h1", "h1"), ("h3", "h3"), ("h2", "h3")] {
+        world.ms += 100;
+        world.commit(vec![Command::SilenceHosts { names: vec![name(host)] }]);
+        world.drain("h1", true);
+        assert_eq!(world.machine.host_in_the_way(&name("new")), Some(&name(in_the_way)));
+    }
+    assert_eq!(world.machine.host_in_the_way(&name("h7")), None);
+}
+
+#[test]
+fn a_balancer_that_stops_reading_weights_is_reported_unless_it_said_so() {
+    let mut world = World::new();
+    for (balancer, stops) in [("lb1", false), ("lb2", false), ("lb2", true)] {
+        let view = view(&world.machine, world.start, world.ms);
+        world.watch.report_balancer(name(balancer), name("web"), stops, view);
+    }
+    world.wait(10_000);
+    world.fail_over(60_000);
+    assert_eq!(world.warnings(), [""; 0]);
+    world.wait(1_000);
+    assert_eq!(world.warnings(), ["the balancer on lb1 has had no weights of pool 'web' for 11 s"]);
 }
 
 #[test]

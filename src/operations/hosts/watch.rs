@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::claim::Claim;
+use super::holds::Holds;
+use super::pools::{self, Balancers};
 use super::{LastKnown, events, pool_weights, smoothed, weight, weight_of_load};
 use crate::core::machine::{Command, Host, HostHealth, Machine};
 use crate::core::system::Announcer;
@@ -12,7 +15,7 @@ use crate::types::{
 };
 use crate::wire::admin::{HostEntry, HostList, HostReport, PoolWeights};
 
-const DOWN_AFTER: Duration = Duration::from_millis(HOST_DOWN_AFTER_MS);
+pub(super) const DOWN_AFTER: Duration = Duration::from_millis(HOST_DOWN_AFTER_MS);
 /// A leader that was not reviewing for longer than this may have reports that it has not read.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -35,37 +38,31 @@ struct Sample {
     weight: Option<u32>,
     problem: Option<String>,
     at: Instant,
-    /// The instance of the agent, if this leader has had a report. A node has 0.
-    instance: Option<u64>,
-    /// The instance before that.
-    replaced: Option<u64>,
+    claim: Claim,
     /// For a node: whether it is down. For other hosts that is a fact.
     is_down: bool,
 }
 
 impl Sample {
     fn new(at: Instant) -> Sample {
-        let (load, weight, problem, instance, replaced, is_down) = Default::default();
-        Sample { load, weight, problem, at, instance, replaced, is_down }
+        let (load, weight, problem, claim, is_down) = Default::default();
+        Sample { load, weight, problem, at, claim, is_down }
     }
 
     /// The sample behind an entry that an earlier leader made at this time.
     fn inherited(host: &HostEntry, at: Instant) -> Sample {
         Sample {
             load: host.load,
-            weight: Some(host.weight).filter(|weight| *weight > 0),
+            weight: host.held_weight.or(Some(host.weight)).filter(|weight| *weight > 0),
             problem: host.reason.clone(),
             is_down: host.state == HostState::Down,
             ..Sample::new(at.checked_sub(Duration::from_millis(host.age_ms)).unwrap_or(at))
         }
     }
 
-    fn record(&mut self, load: HostLoad, instance: u64, now: Instant) {
+    fn record(&mut self, load: HostLoad, now: Instant) {
         let target = weight_of_load(load);
         self.weight = Some(self.weight.map_or(target, |previous| smoothed(previous, target)));
-        if self.instance != Some(instance) {
-            self.replaced = self.instance.replace(instance);
-        }
         (self.load, self.at, self.is_down) = (load, now, false);
     }
 }
@@ -76,6 +73,8 @@ impl Sample {
 pub struct Watch {
     announcer: Announcer,
     samples: BTreeMap<Name, Sample>,
+    holds: Holds,
+    balancers: Balancers,
     /// The facts as they were when changes were last announced.
     announced: BTreeMap<Name, Host>,
     /// Silence before this time does not count, because no leader was listening.
@@ -92,7 +91,10 @@ impl Watch {
         let facts = view.machine.hosts().map(|(name, host)| (name.clone(), host.clone()));
         let (listens_since, reviewed) = (view.now, view.now);
         let (samples, announced) = (inherited.collect(), facts.collect());
-        Watch { announcer, samples, announced, listens_since, reviewed }
+        let earlier = last.list().map(|(list, _)| list.clone()).unwrap_or_default();
+        let holds = Holds::inherit(&earlier.hosts, view.machine);
+        let balancers = Balancers::inherit(&earlier.balancers, view.now);
+        Watch { announcer, samples, holds, balancers, announced, listens_since, reviewed }
     }
 
     /// Records an agent's report. Returns the command to propose if the facts differ from it.
@@ -102,21 +104,41 @@ impl Watch {
         view: View,
     ) -> Result<Option<Command>, Rejection> {
         let HostReport { name, pool, service, .. } = report.clone();
-        view.machine.admit_host(&name)?;
+        let host = view.machine.host(&name);
+        if report.problem.as_deref() == Some(HostReport::STOPPED) {
+            let sample = self.samples.entry(name.clone()).or_insert_with(|| Sample::new(view.now));
+            let is_released = host.is_some_and(|host| sample.claim.release(report, host));
+            if is_released {
+                sample.problem.clone_from(&report.problem);
+            }
+            return Ok(is_released.then(|| Command::SilenceHosts { names: vec![name] }));
+        }
+        view.machine.admit_host(&name).map_err(until_room)?;
         let sample = self.samples.entry(name.clone()).or_insert_with(|| Sample::new(view.now));
-        if sample.replaced == Some(report.instance) && view.now - sample.at < DOWN_AFTER {
+        // The time without a leader is no silence, unless the host was silent before it.
+        let heard = match host.and_then(Host::silent_since) {
+            Some(_) => sample.at,
+            None => sample.at.max(self.listens_since),
+        };
+        if !sample.claim.admits(report, host, view.now - heard, view.now) {
+            // An agent that gets `not_allowed` exits, and this one may be the host's own after a restart.
             let message = format!("another agent reports as host '{name}'");
-            return Err(Rejection::new(Code::NotAllowed, message)
+            return Err(Rejection::new(Code::Fenced, message)
                 .hint("give each agent a name of its own with --name"));
         }
-        sample.record(report.load, report.instance, view.now);
+        sample.record(report.load, view.now);
         sample.problem.clone_from(&report.problem);
         let healthy = report.problem.is_none();
         let health = if healthy { HostHealth::Healthy } else { HostHealth::Failing };
-        let is_known = (view.machine.host(&name)).is_some_and(|host| {
+        let is_known = host.is_some_and(|host| {
             (&host.pool, &host.service, host.health) == (&pool, &service, health)
         });
         Ok((!is_known).then_some(Command::SetHost { name, pool, service, healthy }))
+    }
+
+    /// Records the report of a load balancer's agent.
+    pub fn report_balancer(&mut self, name: Name, pool: Name, stops: bool, view: View) {
+        self.balancers.report(name, pool, stops, view.now);
     }
 
     /// Records the report of a member.
@@ -127,7 +149,7 @@ impl Watch {
         let sample =
             self.samples.entry(host_of_node(node)).or_insert_with(|| Sample::new(view.now));
         let was_down = sample.is_down;
-        sample.record(load, 0, view.now);
+        sample.record(load, view.now);
         if was_down {
             events::announce(&self.announcer, &self.node_entry(node, view));
         }
@@ -145,7 +167,7 @@ impl Watch {
         });
         view.nodes.iter().for_each(|node| self.review_node(*node, view));
 
-        let reporting = view.machine.hosts().filter(|(_, host)| silent_since(host).is_none());
+        let reporting = view.machine.hosts().filter(|(_, host)| host.silent_since().is_none());
         let silent = reporting.filter(|(name, _)| self.is_silent(name, view.now));
         let names: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
         let silent_before = Timestamp(view.stamp.0.saturating_sub(HOST_FORGET_AFTER_MS * 1000));
@@ -174,13 +196,15 @@ impl Watch {
         now - sample.at.max(self.listens_since) >= DOWN_AFTER
     }
 
-    /// Announces each host whose state, pool or service has changed since the last call.
+    /// Updates the holds, and announces each host whose state, pool or service has changed since the last
+    /// call.
     pub fn announce_changes(&mut self, view: View) {
         if view.machine.hosts().eq(&self.announced) {
             return;
         }
         let facts = view.machine.hosts().map(|(name, host)| (name.clone(), host.clone()));
         let mut before = std::mem::replace(&mut self.announced, facts.collect());
+        self.holds.follow(&before, view.machine);
         for (name, host) in view.machine.hosts() {
             let is_same = before.remove(name).is_some_and(|old| {
                 (old.state(), &old.pool, &old.service) == (host.state(), &host.pool, &host.service)
@@ -200,7 +224,10 @@ impl Watch {
     pub fn list(&self, view: View) -> HostList {
         let nodes = view.nodes.iter().map(|node| self.node_entry(*node, view));
         let hosts = view.machine.hosts().map(|(name, host)| self.entry(name, host, view));
-        HostList::new(nodes.chain(hosts).collect())
+        let mut list = HostList::new(nodes.chain(hosts).collect());
+        list.balancers = self.balancers.list(view.now);
+        list.warnings = pools::warnings(&list);
+        list
     }
 
     /// The host with an agent that has this name.
@@ -218,11 +245,19 @@ impl Watch {
         let mut entry = self.sampled(name.clone(), host.state(), view.now);
         (entry.pool, entry.service) = (host.pool.clone(), host.service.clone());
         entry.drained = host.drained;
-        if let Some(since) = silent_since(host) {
-            entry.age_ms = entry.age_ms.max(view.stamp.millis_since(since) + HOST_DOWN_AFTER_MS);
-            entry.reason = Some(silence());
+        let sample = self.samples.get(name);
+        let problem = sample.and_then(|sample| sample.problem.clone());
+        entry.conflict = sample.is_some_and(|sample| sample.claim.is_contested(view.now));
+        if self.holds.holds(name, host) {
+            let weight = sample.and_then(|sample| sample.weight);
+            entry.held_weight = Some(weight.unwrap_or_else(|| weight_of_load(entry.load)));
+        }
+        if let Some(since) = host.silent_since() {
+            let stopped = problem.filter(|problem| problem == HostReport::STOPPED);
+            let unheard_ms = if stopped.is_some() { 0 } else { HOST_DOWN_AFTER_MS };
+            entry.age_ms = entry.age_ms.max(view.stamp.millis_since(since) + unheard_ms);
+            entry.reason = Some(stopped.unwrap_or_else(silence));
         } else if host.health == HostHealth::Failing {
-            let problem = self.samples.get(name).and_then(|sample| sample.problem.clone());
             entry.reason = Some(problem.unwrap_or_else(|| "its service fails".into()));
         }
         entry
@@ -247,10 +282,11 @@ impl Watch {
     }
 }
 
-fn silent_since(host: &Host) -> Option<Timestamp> {
-    match host.health {
-        HostHealth::Silent(since) => Some(since),
-        _ => None,
+/// Lets an agent try again when the list is full, since a host that is gone makes room once it is silent.
+pub fn until_room(rejection: Rejection) -> Rejection {
+    match rejection.code {
+        Code::NotAllowed => Rejection { code: Code::Overloaded, ..rejection },
+        _ => rejection,
     }
 }
 

@@ -171,6 +171,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("CloseNodeConnection", json!({"id": "missing"}), OPERATE),
         ("ReportHost", json!({"report": {"name": "orders"}}), HOST),
         ("ReportNode", json!({"node": 99, "load": {}}), NODES),
+        ("ReportBalancer", json!({"name": "missing", "pool": "missing", "stops": true}), MONITOR),
         ("Hosts", none(), MONITOR),
         ("Traffic", json!({"pool": "missing"}), MONITOR),
         ("DrainHost", json!({"name": "orders-missing", "drained": true}), OPERATE),

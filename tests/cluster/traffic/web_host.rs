@@ -52,6 +52,12 @@ impl WebHost {
     pub async fn restart_agent(&mut self, cluster: &Cluster) {
         self.agent = Agent::start(cluster.command(&AGENT), &self.flags).await;
     }
+
+    /// Replaces the agent by one with this token.
+    pub async fn use_token(&mut self, cluster: &Cluster, token: &str) {
+        self.agent.terminate().await;
+        self.agent = Agent::start(cluster.command_as(token, &AGENT), &self.flags).await;
+    }
 }
 
 async fn count_ticks(dir: PathBuf, cpu: Arc<AtomicU64>) {

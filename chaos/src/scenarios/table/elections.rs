@@ -52,6 +52,18 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "status-through-hangs",
+        guards: "an admin client leaves a node that hangs, whichever it is, and its status lists one leader",
+        plan: |_| {
+            let faults = [1, 2, 3].map(|node| pause(Target::Nodes(vec![node])));
+            Plan::of(Span::ms(1_500, 2_000), faults.map(|fault| (fault, Span::ms(7_000, 7_500))))
+        },
+        seconds: 30,
+        rules: |rules| rules.status_ms_max = Some(5_000),
+        required: &[("statuses_in_time", 20)],
+        ..DEFAULT
+    },
+    Scenario {
         name: "quick-transfers",
         guards: "a hand-over of the leadership holds suppliers up for a tenth of a second at most",
         // Proxies need milliseconds to identify a caller, and here all clients connect at once.

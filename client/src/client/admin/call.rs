@@ -14,6 +14,7 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::following::{Refresher, is_for_any_member};
+use super::watchdog::Watched;
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
 use crate::client::Backoff;
 use crate::client::members::LearnedServer;
@@ -22,9 +23,7 @@ use crate::client::tls_failures::{Attempt, TlsFailures};
 use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
 use crate::types::{Code, Rejection, limits};
-use crate::wire::admin::{
-    AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response,
-};
+use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response};
 use crate::wire::{Hello, Service, Welcome, newest_version};
 
 /// The time limit for connecting to one of several servers. It doubles with each round.
@@ -82,7 +81,7 @@ impl Link {
 
 #[derive(Debug, Clone)]
 struct Connection {
-    service: AdminServiceClient,
+    service: Watched,
     /// The server's address.
     addr: String,
     /// The negotiated protocol version.
@@ -98,7 +97,7 @@ struct Connection {
 /// Why one address gave no connection to a node in service.
 enum Missed {
     Failed(DialError, Attempt),
-    OutOfService(AdminServiceClient, Welcome),
+    OutOfService(Watched, Welcome),
 }
 
 impl Missed {
@@ -152,12 +151,14 @@ impl<N: Net> AdminClient<N> {
         let (mut attempt, mut leaderless, mut lost) = (0, None, None);
         let error = loop {
             let failed = match self.service(&request, deadline).await {
-                Ok(service) => match service.send(context(deadline), request.clone()).await {
-                    Ok(response) => match response.rejection().cloned() {
+                Ok(service) => match service.send(deadline, request.clone()).await {
+                    // The next attempt does not use this connection.
+                    None => Failed::Lost("the node has stopped answering".into()),
+                    Some(Ok(response)) => match response.rejection().cloned() {
                         Some(rejection) => self.refused(kind, rejection),
                         None => return Ok(Completed { response, lost }),
                     },
-                    Err(error) => self.broken(error),
+                    Some(Err(error)) => self.broken(error),
                 },
                 Err(failed) => failed,
             };
@@ -195,7 +196,7 @@ impl<N: Net> AdminClient<N> {
         &self,
         request: &AdminServiceRequest,
         deadline: Instant,
-    ) -> Result<AdminServiceClient, Failed> {
+    ) -> Result<Watched, Failed> {
         let Connection { service, addr, version, is_agent, .. } =
             self.connect(request.kind(), is_for_any_member(request), deadline).await?;
         if is_agent && matches!(request, AdminServiceRequest::Leave {}) {
@@ -219,7 +220,7 @@ impl<N: Net> AdminClient<N> {
         any_member: bool,
         deadline: Instant,
     ) -> Result<Connection, Failed> {
-        let present = self.lock().connection.clone();
+        let present = self.lock().connection.clone().filter(|of| of.service.serves(kind));
         let has_others = any_member && self.members.head_start().is_some();
         let fits = |present: &Connection| match any_member {
             true => present.is_in_service || !has_others,
@@ -229,13 +230,10 @@ impl<N: Net> AdminClient<N> {
             // tarpc gives the same error whether a connection closed before or after a request was
             // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
-            let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
-            // Every user may ask who it is, where the server knows that request.
-            let mut read = AdminServiceRequest::Whoami {};
-            if read.check_version(&connection.addr, connection.version).is_err() {
-                read = AdminServiceRequest::ClusterInfo {};
-            }
-            if !kind.changes() || connection.service.send(probe, read).await.is_ok() {
+            let (service, limit) = (&connection.service, Instant::now() + DIAL_MAX.min(left / 2));
+            if !kind.changes()
+                || matches!(service.send(limit, service.probe.clone()).await, Some(Ok(_)))
+            {
                 return Ok(connection);
             }
             self.lock().connection = None;
@@ -288,10 +286,11 @@ impl<N: Net> AdminClient<N> {
         hello: &Hello,
         (first, wants_service): (usize, bool),
         (patience, deadline): (Duration, Instant),
-    ) -> Result<(AdminServiceClient, Welcome), Missed> {
+    ) -> Result<(Watched, Welcome), Missed> {
         let attempt = || async move {
             let patience = patience.min(deadline.saturating_duration_since(Instant::now()));
-            match dial::attempt(&self.net, addr, hello.encode(), patience).await {
+            let dialled = dial::attempt(&self.net, addr, hello.encode(), patience).await;
+            match dialled.map(|(stream, to)| (Watched::start(stream, to.version), to)) {
                 Ok((service, welcome)) if wants_service && welcome.event_bytes_max == 0 => {
                     Err(Missed::OutOfService(service, welcome))
                 }
@@ -304,12 +303,16 @@ impl<N: Net> AdminClient<N> {
     fn connection(
         &self,
         addr: String,
-        (service, welcome): (AdminServiceClient, Welcome),
+        (service, welcome): (Watched, Welcome),
         is_learned: bool,
     ) -> Connection {
         let is_in_service = welcome.event_bytes_max > 0;
         let refresher = (is_in_service && self.members.connected(&addr, &welcome)).then(|| {
-            Arc::new(Refresher::start(service.clone(), self.net.clone(), self.members.clone()))
+            Arc::new(Refresher::start(
+                service.service.clone(),
+                self.net.clone(),
+                self.members.clone(),
+            ))
         });
         let (version, is_agent) = (welcome.version, welcome.incarnation == Welcome::THROUGH_AGENT);
         Connection {

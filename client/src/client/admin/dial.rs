@@ -9,6 +9,7 @@ use crate::client::tls_failures::Attempt;
 use crate::transport::{Net, reunite};
 use crate::types::Rejection;
 use crate::wire::admin::AdminServiceClient;
+use crate::wire::admin::server::AdminStream;
 use crate::wire::{Encoded, Hello, Welcome};
 
 /// Why an admin connection could not be opened.
@@ -40,16 +41,18 @@ pub async fn dial_admin_with<N: Net>(
     hello: Encoded,
     patience: Duration,
 ) -> Result<(AdminServiceClient, Welcome), DialError> {
-    attempt(net, addr, hello, patience).await.map_err(|(error, _)| error)
+    let (stream, welcome) =
+        attempt(net, addr, hello, patience).await.map_err(|(error, _)| error)?;
+    Ok((AdminServiceClient::start(stream), welcome))
 }
 
-/// Like [`dial_admin_with`], and an error comes with its kind. A timeout is undecided.
+/// Dials and performs the handshake. An error comes with its kind. A timeout is undecided.
 pub(super) async fn attempt<N: Net>(
     net: &N,
     addr: &str,
     hello: Encoded,
     patience: Duration,
-) -> Result<(AdminServiceClient, Welcome), (DialError, Attempt)> {
+) -> Result<(Box<dyn AdminStream>, Welcome), (DialError, Attempt)> {
     let unreachable = |reason: String| DialError::Unreachable { addr: addr.into(), reason };
     let failed = |reason: String| (unreachable(reason), Attempt::Unreachable);
     let dialled = async {
@@ -64,7 +67,7 @@ pub(super) async fn attempt<N: Net>(
                 (_, error) => failed(error.to_string()),
             })?;
         let stream = reunite(reader, writer).map_err(|e| failed(e.to_string()))?;
-        Ok((AdminServiceClient::start(Box::new(stream)), welcome))
+        Ok((Box::new(stream) as Box<dyn AdminStream>, welcome))
     };
     match tokio::time::timeout(patience, dialled).await {
         Ok(done) => done,

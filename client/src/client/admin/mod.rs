@@ -2,7 +2,8 @@
 //!
 //! [`AdminClient`] connects to any member, which forwards requests to the leader where necessary.
 //! After a transient failure, such as a dead member or an election, the client retries on the next
-//! server until [`AdminOptions::patience`] has passed. If an answer is lost:
+//! server until [`AdminOptions::patience`] has passed. A node that hangs is left after about two
+//! seconds, also if the caller cancels its requests. If an answer is lost:
 //!
 //! - A read is repeated.
 //! - An idempotent change is repeated, and ends as done or as [`AdminError::Unknown`].
@@ -39,7 +40,9 @@ mod qos;
 mod repair;
 mod system;
 mod users;
+mod watchdog;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -102,16 +105,16 @@ pub enum AdminError {
 
 /// A client for inspecting and changing a cluster.
 ///
-/// It keeps one connection, which it opens on demand. Share it by reference for concurrent
+/// It keeps one connection, which it opens on demand. Clones share it, also for concurrent
 /// requests. See the [module documentation](self) for the retry rules.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct AdminClient<N: Net = TcpNet> {
     options: AdminOptions,
     net: N,
     /// The newest protocol version to offer; `None`: the default of a hello.
     version_max: Option<u16>,
     members: KnownMembers,
-    link: Mutex<Link>,
+    link: Arc<Mutex<Link>>,
 }
 
 impl AdminClient {
@@ -125,7 +128,7 @@ impl<N: Net> AdminClient<N> {
     /// Creates a client that uses the given network.
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
         let members = KnownMembers::new(&options.servers);
-        let link = Mutex::new(Link::new(options.servers.len()));
+        let link = Arc::new(Mutex::new(Link::new(options.servers.len())));
         AdminClient { options, net, version_max: None, members, link }
     }
 

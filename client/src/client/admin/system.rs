@@ -38,12 +38,20 @@ impl<N: Net> AdminClient<N> {
                 details => bridge_details = details?.value.bridges,
             }
         }
+        let mut host_warnings = Vec::new();
+        if !stale {
+            match self.hosts().await {
+                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
+                hosts => host_warnings = hosts?.value.warnings,
+            }
+        }
         Ok(answer.map(|status| StatusReport {
             status,
             system,
             clocks,
             stretched_timing,
             bridge_details,
+            host_warnings,
         }))
     }
 

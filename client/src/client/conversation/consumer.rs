@@ -1,6 +1,7 @@
 //! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
 mod leases;
+mod leaving;
 mod moves;
 mod plain;
 
@@ -100,6 +101,10 @@ pub struct Consumer {
     had_unconfirmed: bool,
     /// Whether a handle exists, which can give verdicts even after the detach.
     pub is_held: bool,
+    /// Whether the application takes no more events, and still guards some.
+    is_draining: bool,
+    /// When a consumer that leaves gives up its unconfirmed verdicts.
+    settle_by: Option<Duration>,
     pub settling: Settling,
     failed: Option<Rejection>,
 }
@@ -146,6 +151,8 @@ impl Consumer {
             stale: BTreeSet::new(),
             had_unconfirmed: false,
             is_held: true,
+            is_draining: false,
+            settle_by: None,
             settling: Settling::default(),
             failed: None,
         }
@@ -229,6 +236,7 @@ impl Consumer {
         let held_events = self.received.len() as u32 + self.withheld.unwrap_or(0);
         let mode = match self.mode {
             Mode::Pull => FlowMode::Pull,
+            Mode::Push if self.is_draining => FlowMode::Push { credit_events: 0, credit_bytes: 0 },
             Mode::Push => FlowMode::Push {
                 credit_events: options.credit_events.saturating_sub(held_events),
                 credit_bytes: options.credit_bytes.saturating_sub(held_bytes),
@@ -443,6 +451,14 @@ impl Consumer {
         self.settling.release(&seqs, batch);
     }
 
+    /// Reports a failed attempt, and leaves the delay to the server.
+    pub(super) fn back_off(&mut self, seq: Seq, batch: &mut u64) {
+        self.stale.remove(&seq);
+        if self.moves.former_id(seq).is_none() {
+            self.settling.back_off(seq, batch);
+        }
+    }
+
     /// Buffers deliveries. An error means that the server far exceeded the credit, and the
     /// connection must be dropped.
     pub fn deliver(&mut self, mut events: Vec<Delivery>) -> Result<(), &'static str> {
@@ -615,7 +631,7 @@ impl Consumer {
         self.event_bytes_max = event_bytes_max;
         let nothing = self.taken_events == 0 && self.taken_bytes == 0;
         let pushed = self.attach_state == AttachState::Attached && self.mode == Mode::Push;
-        if nothing || !pushed || !self.is_credit_due() {
+        if nothing || !pushed || self.is_draining || !self.is_credit_due() {
             return None;
         }
         // A full window overdrawn by its last event is more than one message may grant.
@@ -646,14 +662,15 @@ impl Consumer {
         Some(Err(Rejection::new(Code::NoLeader, message).hint("check the cluster's status")))
     }
 
-    /// Times out an unanswered fetch. Returns whether the handle must be woken.
+    /// Times out an unanswered fetch, and the last verdicts. Returns whether the handle must be woken.
     pub fn tick(&mut self, now: Duration) -> bool {
-        self.fetch.as_mut().is_some_and(|fetch| fetch.tick(now))
+        let is_late = self.fetch.as_mut().is_some_and(|fetch| fetch.tick(now));
+        self.give_up_settling(now) || is_late
     }
 
-    /// The time at which the fetch times out.
+    /// The time at which either times out.
     pub fn patience_ends(&self) -> Option<Duration> {
-        self.fetch.as_ref().and_then(Fetch::give_up_at)
+        self.fetch.as_ref().and_then(Fetch::give_up_at).into_iter().chain(self.settle_by).min()
     }
 
     /// Whether a fetch is going on.
@@ -689,26 +706,6 @@ impl Consumer {
         if let Some(fetch) = &mut self.fetch {
             fetch.refused(again_at);
         }
-    }
-
-    /// Detaches the consumer. Returns whether a `Detach` must be sent.
-    pub fn leave(&mut self) -> bool {
-        let known = matches!(self.attach_state, AttachState::Attached | AttachState::Asked);
-        self.attach_state = AttachState::Leaving;
-        self.settling.refuse_orphans();
-        if self.mode == Mode::Pull {
-            self.untaken.extend(self.received.iter().map(|delivery| delivery.seq));
-        }
-        self.received.clear();
-        known
-    }
-
-    /// Whether the consumer was released and has nothing left to send.
-    pub fn is_over(&self) -> bool {
-        // This runs for every consumer at every message, so the cheap tests come first.
-        !self.is_held
-            && self.attach_state == AttachState::Leaving
-            && (self.failed.is_some() || self.settling.is_idle())
     }
 
     /// Whether the server owes an answer.

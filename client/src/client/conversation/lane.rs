@@ -96,6 +96,10 @@ pub struct Lane {
     reports: VecDeque<AckRange>,
     /// The latest report of expired events, with the count of all.
     pub(in crate::client) expired: Option<ExpiredOnArrival>,
+    /// The spare lane to open in place of a new one.
+    pub(super) spare: Option<LaneId>,
+    /// Whether the application has asked for the lane's id, and so may open it again.
+    pub(in crate::client) is_reserved: bool,
 }
 
 impl Lane {
@@ -123,6 +127,8 @@ impl Lane {
             failed: None,
             reports: VecDeque::new(),
             expired: None,
+            spare: None,
+            is_reserved: false,
         }
     }
 

@@ -9,10 +9,11 @@ use super::lane::{Lane, LaneOutput};
 use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
+use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
-    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck,
-    PullDone, PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
+    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, Nack, OpenLane, Poll, Polled, Publish,
+    PublishAck, PullDone, PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
     ServerMessage, SettleConfirmed, SettleDelivery, Skip, TouchDelivery,
 };
 
@@ -50,7 +51,13 @@ impl Conversation {
                 settling.give_up(&no_lease_terms(version));
                 self.news.insert(key);
             }
-            let settle = settling.say(now, &mut self.last_batch)?;
+            let mut settle = settling.say(now, &mut self.last_batch)?;
+            if version < BRIDGE_UPDATES_SINCE {
+                // The verdict was given while a newer node led.
+                let unknown =
+                    settle.nacks.iter_mut().filter(|nack| nack.delay_ms == Nack::BACK_OFF);
+                unknown.for_each(|nack| nack.delay_ms = Nack::backoff_ms(1));
+            }
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);
@@ -255,7 +262,6 @@ impl Conversation {
             return Err("a lane was opened without a request");
         };
         self.lane_refusals.remove(&key);
-        self.lanes_opened += 1;
         self.holders.insert(answer.lane, key);
         for other in self.lanes.keys_of(answer.lane) {
             if other != key
@@ -349,8 +355,8 @@ impl Conversation {
 
     fn lane_refused(&mut self, key: Key, rejection: Rejection, now: Duration) {
         // Released lanes stay open on the server until the connection closes.
-        let is_used_up = self.lanes_opened >= limits::LANES_PER_SESSION_MAX / 2
-            && self.lanes_opened >= 2 * self.lanes.len();
+        let is_used_up = self.holders.len() >= limits::LANES_PER_SESSION_MAX / 2
+            && self.holders.len() >= 2 * self.lanes.len();
         let Some(lane) = self.lanes.get_mut(&key) else { return };
         let rejection = subject::of_lane(lane, rejection);
         if rejection.code == Code::TooManyLanes && is_used_up {
@@ -362,6 +368,9 @@ impl Conversation {
             let pause = self.link.pause(before);
             self.lane_refusals.insert(key, (before.saturating_add(1), rejection));
             self.lanes_to_ask.insert(key, now + pause);
+        } else if lane.spare.take().is_some() && lane.identity().is_none() {
+            // The spare lane is gone, so ask for a new one.
+            self.lanes_to_ask.insert(key, now);
         } else {
             lane.fail(rejection);
             self.opened(key);

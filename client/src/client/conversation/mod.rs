@@ -38,6 +38,7 @@ mod messages;
 mod position;
 mod renewal;
 mod settling;
+mod spare_lanes;
 #[cfg(test)]
 mod tests;
 
@@ -51,9 +52,11 @@ pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
 use crate::types::{ClusterId, Code, ConsumerIdentity, LaneId, Name, Opener, Rejection, Seq};
+use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 use crate::wire::{Claim, ClientMessage, Nack, RECORDED_LEASES_SINCE, Welcome};
 use lanes::Lanes;
 use link::Link;
+use spare_lanes::SpareLanes;
 
 /// Identifies a lane, a consumer or a settlement by token. A conversation never reuses a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -99,8 +102,9 @@ pub struct Conversation {
     claims: Vec<Claim>,
     /// For each lane that was opened on the current connection, the key that opened it last.
     holders: BTreeMap<LaneId, Key>,
-    /// The number of lanes opened on the current connection.
-    lanes_opened: usize,
+    spare_lanes: SpareLanes,
+    /// The protocol version of the latest connection.
+    version: u16,
     /// Consumers whose detach the server has not confirmed.
     leaving: BTreeSet<Key>,
     /// Keys whose handles must be woken.
@@ -142,7 +146,8 @@ impl Conversation {
             ready: VecDeque::new(),
             claims: Vec::new(),
             holders: BTreeMap::new(),
-            lanes_opened: 0,
+            spare_lanes: SpareLanes::default(),
+            version: 0,
             leaving: BTreeSet::new(),
             news: BTreeSet::new(),
             events: VecDeque::new(),
@@ -166,6 +171,7 @@ impl Conversation {
         let key = self.key();
         self.openings.insert(key, now.saturating_add(options.deadline));
         let mut lane = Lane::new(channel, options);
+        lane.spare = lane.place_of_any().and_then(|place| self.spare_lanes.take(&place));
         if let Some(rejection) = self.link.ended() {
             lane.fail(rejection.clone());
         }
@@ -233,8 +239,23 @@ impl Conversation {
         }
     }
 
-    /// Detaches a consumer. Its verdicts are still sent until they are confirmed.
+    /// Reports the failed attempt number `attempt` of a job, which comes again after a growing delay.
+    pub(super) fn back_off(&mut self, key: Key, seq: Seq, attempt: u32) {
+        if self.version < BRIDGE_UPDATES_SINCE {
+            self.settle(key, &[seq], Verdict::Nack { delay_ms: Nack::backoff_ms(attempt) });
+        } else if let Some(consumer) = self.consumers.get_mut(&key) {
+            consumer.back_off(seq, &mut self.last_batch);
+        }
+    }
+
+    /// Detaches a consumer, once none of its deliveries is guarded. Its verdicts are still sent until
+    /// they are confirmed.
     pub fn leave_consumer(&mut self, key: Key) {
+        let can_release = self.version >= Nack::RELEASE_SINCE;
+        let consumer = self.consumers.get_mut(&key);
+        if consumer.is_some_and(|consumer| consumer.drain(can_release, &mut self.last_batch)) {
+            return;
+        }
         let up = self.link.welcome().is_some();
         if self.consumers.get(&key).is_some_and(|consumer| consumer.settling.has_orphans()) {
             self.news.insert(key);
@@ -251,11 +272,10 @@ impl Conversation {
         self.sweep();
     }
 
-    /// Releases a pull consumer's `unprocessed` deliveries and those that were never taken. An
+    /// Releases a consumer's `unprocessed` deliveries and those that were never taken. An
     /// older server does not support this and lets their leases expire.
     pub(super) fn release_pulled(&mut self, key: Key, unprocessed: &[Seq]) {
-        let is_known = |welcome: &Welcome| welcome.version >= Nack::RELEASE_SINCE;
-        if self.link.welcome().is_some_and(is_known)
+        if self.version >= Nack::RELEASE_SINCE
             && let Some(consumer) = self.consumers.get_mut(&key)
         {
             consumer.release(unprocessed, &mut self.last_batch);
@@ -330,7 +350,7 @@ impl Conversation {
         }
         self.leave = None;
         self.holders.clear();
-        self.lanes_opened = 0;
+        self.version = welcome.version;
         self.connect_by = None;
         self.lanes_to_ask = self.lanes.all().keys().map(|&key| (key, Duration::ZERO)).collect();
         self.event(ConnectionEvent::Connected {
@@ -344,6 +364,8 @@ impl Conversation {
     /// a backup. It has the same proxies, but may have other events at the same sequences. Lanes
     /// detect the change themselves.
     fn cluster_replaced(&mut self) {
+        self.spare_lanes = SpareLanes::default();
+        self.lanes.all().values_mut().for_each(|lane| lane.spare = None);
         let rejection = Rejection::new(Code::WrongCluster, "the cluster is another one now").hint(
             "subscribe again to use the new one; earlier deliveries can no longer be settled",
         );
@@ -431,6 +453,10 @@ impl Conversation {
     /// Like [`Self::tick`], when messages that arrived after `read_until` may still be unread.
     pub(super) fn tick_having_read(&mut self, now: Duration, read_until: Duration) {
         self.give_up_openings(now);
+        let draining = self.consumers.iter().filter(|(_, consumer)| consumer.is_draining());
+        for key in draining.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.leave_consumer(key);
+        }
         for (key, consumer) in &mut self.consumers {
             consumer.renew(now, &mut self.last_batch);
             if consumer.tick(now) {
@@ -553,6 +579,11 @@ impl Conversation {
             let busy =
                 lanes.get(key).is_some_and(|lane| lane.unanswered() > 0 || lane.has_reports());
             if !busy {
+                let spare =
+                    lanes.get(key).and_then(|lane| lane.place_of_any().zip(lane.identity()));
+                if let Some((place, identity)) = spare {
+                    self.spare_lanes.put(place, identity.lane);
+                }
                 lanes.remove(key);
             }
             busy

@@ -66,6 +66,10 @@ impl Renewals {
         self.guarded.clear();
     }
 
+    pub fn has_guards(&self) -> bool {
+        !self.guarded.is_empty()
+    }
+
     pub fn guarded(&self) -> impl Iterator<Item = Seq> + '_ {
         self.guarded.values().flatten().copied()
     }

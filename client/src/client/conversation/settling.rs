@@ -189,6 +189,11 @@ impl Settling {
         self.gather(seqs, Verdict::Nack { delay_ms: Nack::RELEASE }, batch);
     }
 
+    /// Reports a failed attempt, and leaves the delay to the server: see [`Nack::BACK_OFF`].
+    pub(super) fn back_off(&mut self, seq: Seq, batch: &mut u64) {
+        self.gather(&[seq], Verdict::Nack { delay_ms: Nack::BACK_OFF }, batch);
+    }
+
     fn gather(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         if self.fence.token == 0 && self.fencing == 0 {
             return self.settle_part(seqs, &verdict, batch);

@@ -9,6 +9,7 @@ use tarpc::client::{Config, NewClient};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::unconstrained;
 use tokio_util::codec::Framed;
+use tracing::instrument::WithSubscriber;
 
 use super::codec::{ClientCodec, context};
 use super::pipe::{Outgoing, pipe};
@@ -37,6 +38,8 @@ pub async fn connect(mut carrier: Stream, addr: &str) -> io::Result<Stream> {
     config.pending_request_buffer = 2 * CALLS_MAX;
     let NewClient { client, dispatch } =
         FramesClient::new(config, Framed::new(carrier, ClientCodec));
+    // tarpc logs every call at the level INFO.
+    let dispatch = dispatch.with_subscriber(tracing::Dispatch::none());
     let (stream, outgoing, incoming, abandoned) = pipe();
     tokio::spawn(async move {
         // After a failure, `receive` still passes on the answers that came before it.

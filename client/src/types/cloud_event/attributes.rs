@@ -202,7 +202,7 @@ pub(super) fn header_text<'a>(header: &'a Header, name: &str) -> Option<&'a str>
 }
 
 /// The digest of `source` and `id`, which together identify a CloudEvent.
-fn identity(header: &Header) -> Option<DedupKey> {
+pub(super) fn identity(header: &Header) -> Option<DedupKey> {
     Some(DedupKey::of(header_text(header, "source")?, header_text(header, "id")?))
 }
 

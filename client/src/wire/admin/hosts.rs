@@ -22,8 +22,8 @@ pub struct HostReport {
     pub load: HostLoad,
     /// Why the service is not healthy. With a problem the host is down at once.
     pub problem: Option<String>,
-    /// A random number for each start of the agent. Of two agents with one name, the earlier one is
-    /// refused while the later one reports.
+    /// A random number for each start of the agent. Of two agents with one name, the later one is
+    /// refused with `fenced` while the earlier one reports.
     #[serde(default)]
     pub instance: u64,
     /// Whether the answer is to have the weights of the whole pool.
@@ -32,6 +32,9 @@ pub struct HostReport {
 }
 
 impl HostReport {
+    /// The `problem` of an agent's last report. It says nothing about the service.
+    pub const STOPPED: &str = "the agent has stopped";
+
     /// The report of a healthy host in no pool, whose load is not known. It asks for the weights of
     /// the pool.
     pub fn new(name: Name) -> HostReport {
@@ -85,13 +88,33 @@ pub struct HostEntry {
     pub service: Option<String>,
     /// Its id, if it is a node of the cluster.
     pub node: Option<NodeId>,
+    /// The weight that load balancers keep for it although it is silent, because its pool would have no
+    /// host otherwise.
+    pub held_weight: Option<u32>,
+    /// Whether another agent is being refused this name.
+    #[serde(default)]
+    pub conflict: bool,
 }
 
 impl HostEntry {
     /// The entry of a host of which nothing else is known.
     pub fn new(name: Name, state: HostState) -> HostEntry {
         let (pool, weight, load, age_ms, drained, reason, service, node) = Default::default();
-        HostEntry { name, pool, state, weight, load, age_ms, drained, reason, service, node }
+        let (held_weight, conflict) = Default::default();
+        HostEntry {
+            name,
+            pool,
+            state,
+            weight,
+            load,
+            age_ms,
+            drained,
+            reason,
+            service,
+            node,
+            held_weight,
+            conflict,
+        }
     }
 }
 
@@ -102,12 +125,56 @@ impl HostEntry {
 pub struct HostList {
     /// The hosts.
     pub hosts: Vec<HostEntry>,
+    /// The agents that only serve a load balancer.
+    #[serde(default)]
+    pub balancers: Vec<BalancerEntry>,
+    /// The trouble of pools, balancers and names.
+    #[serde(default)]
+    pub warnings: Vec<HostWarning>,
+}
+
+/// An agent that reads the weights of a pool for a load balancer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct BalancerEntry {
+    /// The name of its machine.
+    pub name: Name,
+    /// The pool.
+    pub pool: Name,
+    /// How long ago it last had current weights, in milliseconds.
+    pub age_ms: u64,
+}
+
+impl BalancerEntry {
+    /// Creates the entry.
+    pub fn new(name: Name, pool: Name, age_ms: u64) -> BalancerEntry {
+        BalancerEntry { name, pool, age_ms }
+    }
+}
+
+/// Something about hosts that an operator should mend.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct HostWarning {
+    /// What is wrong.
+    pub message: String,
+    /// What to do.
+    pub hint: String,
+}
+
+impl HostWarning {
+    /// Creates the warning.
+    pub fn new(message: String, hint: &str) -> HostWarning {
+        HostWarning { message, hint: hint.into() }
+    }
 }
 
 impl HostList {
     /// Creates a list of these hosts.
     pub fn new(hosts: Vec<HostEntry>) -> HostList {
-        HostList { hosts }
+        HostList { hosts, ..HostList::default() }
     }
 }
 
@@ -142,11 +209,15 @@ pub struct HostWeight {
     pub weight: u32,
     /// The address of its service, as its agent gave it.
     pub service: Option<String>,
+    /// Whether it is `up` only because its agent is silent, and the pool would have no host otherwise.
+    #[serde(default)]
+    pub held: bool,
 }
 
 impl From<HostEntry> for HostWeight {
     fn from(host: HostEntry) -> HostWeight {
-        let HostEntry { name, state, weight, service, .. } = host;
-        HostWeight { name, state, weight, service }
+        let HostEntry { name, state, weight, service, held_weight, .. } = host;
+        let (state, weight) = held_weight.map_or((state, weight), |held| (HostState::Up, held));
+        HostWeight { name, state, weight, service, held: held_weight.is_some() }
     }
 }

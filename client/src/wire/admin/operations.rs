@@ -514,4 +514,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn remove_import(&channel: Name, &proxy: Name) -> () = RemoveImport {
         kind: Idempotent, on: Leader, since: Some((15, "the removal of an import")), needs: Bridge(Right::Consume, channel)
     }
+
+    /// Says that the agent of a load balancer has current weights of a pool, or that it stops.
+    #[doc(hidden)]
+    pub fn report_balancer(&name: Name, &pool: Name, stops: bool) -> () = ReportBalancer {
+        kind: Read, on: Leader, since: Some((15, "the report of a balancer")), needs: Monitor
+    }
 }}}

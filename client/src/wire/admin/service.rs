@@ -1,8 +1,9 @@
 //! The admin protocol's requests, responses and tarpc service, expanded from the table of operations.
 
 use futures::future::BoxFuture;
-use tarpc::client::{Config, RpcError};
+use tarpc::client::{Config, NewClient, RpcError};
 use tarpc::context::Context;
+use tracing::instrument::WithSubscriber;
 
 use super::server::{AdminStream, RequestHandler};
 use super::*;
@@ -216,6 +217,12 @@ impl AdminServiceRequest {
         self.kind().changes()
     }
 
+    /// Whether any node can answer a repeat of this request, which changes nothing.
+    #[doc(hidden)]
+    pub fn is_read(&self) -> bool {
+        self.kind() == Kind::Read
+    }
+
     /// Whether the client may repeat this request.
     pub(crate) fn kind(&self) -> Kind {
         match self {
@@ -230,6 +237,10 @@ impl AdminServiceClient {
     /// Starts a client on a stream whose handshake is done. Not generic, so that tarpc's client and
     /// the JSON codec are compiled once.
     pub(crate) fn start(stream: Box<dyn AdminStream>) -> AdminServiceClient {
-        AdminServiceClient::new(Config::default(), client_transport(stream)).spawn()
+        let NewClient { client, dispatch } =
+            AdminServiceClient::new(Config::default(), client_transport(stream));
+        // tarpc logs every request at the level INFO. Its failures reach the caller.
+        tokio::spawn(dispatch.with_subscriber(tracing::Dispatch::none()));
+        client
     }
 }

@@ -38,6 +38,9 @@ pub struct StatusReport {
     /// What `bridges` lacks, by the name of the bridge. Empty in a stale answer.
     #[serde(default)]
     pub bridge_details: std::collections::BTreeMap<Name, super::BridgeDetails>,
+    /// The trouble of pools, balancers and names. Empty in a stale answer.
+    #[serde(default)]
+    pub host_warnings: Vec<super::HostWarning>,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

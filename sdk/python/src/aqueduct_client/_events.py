@@ -151,6 +151,8 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
     """The event as a CloudEvent. Refuses options that would lose it or change its meaning."""
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch has NewEvent(data, ...) for each event, not {type(event)}")
+    if isinstance(event.data, NewEvent):
+        raise TypeError("a NewEvent is no data, and its options would be lost: use `publish_batch`")
     body: dict[str, Any]
     if isinstance(event.data, BYTES):
         media = None

@@ -172,10 +172,14 @@ class Jobs:
         job.began = job.began or time.monotonic()
         try:
             result = self._handler(job.delivery) if awaitable is None else awaitable
-            if inspect.isawaitable(result):
-                await result
+            # A handler may return a coroutine whose `await` was forgotten. Its work must be done.
+            while inspect.isawaitable(result):
+                result = await result
         except SystemExit as error:  # it would end the event loop
             raise RuntimeError(f"the handler raised {error!r}") from error
+        if inspect.isgenerator(result) or inspect.isasyncgen(result):
+            self._on_error(TypeError(GENERATOR))
+            raise TypeError(GENERATOR)
 
     def _end_task(self, job: Job, task: "asyncio.Task[object]") -> None:
         self._end(job, asyncio.CancelledError() if task.cancelled() else task.exception())

@@ -104,11 +104,14 @@ async fn create_admin(
 ) -> Reply {
     let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(side.admin_level())?);
     let wanted = subscription(body.types, body.filter.as_deref());
-    let warnings = Warnings::of_filter(wanted.filter());
+    let mut warnings = Warnings::of_filter(wanted.filter());
     match repeated(|| admin.create_admin_with(&channel, side, &name, &qos, &wanted)).await {
         Err(error) if has_code(&error, Code::AdminExists) => {}
         outcome => {
             let ((head, created), filter) = (split(outcome?), wanted.filter().map(String::from));
+            let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
+            let target = crate::wire::admin::Target::Admin { channel, side, admin: name };
+            warnings.check_qos(&admin, &target, &set).await;
             return made(
                 true,
                 &with(&head, warnings.about(AdminView { admin: created.admin, filter })),

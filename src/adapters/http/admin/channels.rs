@@ -10,7 +10,7 @@ use utoipa_axum::routes;
 use super::input::{QosInput, other_qos};
 use super::{Reply, has_code, listing, made, ok, repeated, split, warned, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
-use crate::adapters::http::warning::Warned;
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, Caller};
 use crate::support::reports::if_supported;
 use crate::types::{Code, Level, Name, Rejection};
@@ -66,7 +66,7 @@ struct ChannelRequest {
 
 /// Create a channel, unless it exists with these properties
 #[utoipa::path(put, path = "/v1/channels/{channel}", tag = "channels", request_body = ChannelRequest,
-    responses((status = 201, description = "It was created.", body = Answer<ChannelReport>),
+    responses((status = 201, description = "It was created.", body = Answer<Warned<ChannelReport>>),
         (status = 200, description = "It was there like this.", body = Answer<ChannelReport>)))]
 async fn create_channel(
     caller: Caller,
@@ -76,7 +76,15 @@ async fn create_channel(
     let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(Level::Channel)?);
     let existing = match repeated(|| admin.create_channel_with(&channel, &qos)).await {
         Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
-        outcome => return made(true, &outcome?),
+        outcome => {
+            let (head, created) = super::split(outcome?);
+            let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
+            let mut warnings = Warnings::default();
+            warnings
+                .check_qos(&admin, &crate::wire::admin::Target::Channel { channel }, &set)
+                .await;
+            return made(true, &super::with(&head, warnings.about(created)));
+        }
     };
     let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else { return ok(&existing) };
     let message = format!("channel '{channel}' exists with other properties: {difference}");

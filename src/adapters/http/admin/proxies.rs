@@ -157,11 +157,13 @@ async fn create_proxy(
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<ProxyRequest>,
 ) -> Reply {
+    let qos = body.qos.unwrap_or_default().qos(Level::Proxy)?;
+    let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
     let spec = ProxySpec {
         name,
         start: body.from.unwrap_or_default().0,
         admin: body.admin,
-        qos: body.qos.unwrap_or_default().qos(Level::Proxy)?.to_spec(),
+        qos: qos.to_spec(),
         types: subscription(body.types, body.filter.as_deref()),
     };
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
@@ -182,6 +184,8 @@ async fn create_proxy(
     let filters = filters_of_proxy(&admin, &channel, &proxy.proxy.name).await.ok();
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
+    let target = crate::wire::admin::Target::Proxy { channel, proxy: proxy.proxy.name.clone() };
+    warnings.check_qos(&admin, &target, &set).await;
     let (is_new, ready) = (proxy.created, ProxyReady { proxy, filters, webhook, secret });
     uncached(made(is_new, &with(&head, warnings.about(ready))))
 }

@@ -9,6 +9,7 @@ use super::input::QosInput;
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
 use super::{Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, NoOptions};
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, Caller, ReadingCaller};
 use crate::support::reports::{PropertyDefinition, PropertyList};
 use crate::types::{Level, QosKey, QosValues};
@@ -50,13 +51,15 @@ struct QosChanged {
 /// Properties that are not named stay as they are. If one value is invalid, none is set.
 #[utoipa::path(patch, path = "/qos", tag = "qos",
     request_body(content = QosInput, example = json!({"max_deliveries": 5, "ack_wait": "1m"})),
-    responses((status = 200, description = "The new properties.", body = Answer<QosChanged>)))]
+    responses((status = 200, description = "The new properties.", body = Answer<Warned<QosChanged>>)))]
 async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
-    body.entries(target.level())?;
+    let set: Vec<_> = body.entries(target.level())?.iter().map(|entry| entry.key()).collect();
     let admin = caller.admin();
     let (answer, cut) = repeated(|| admin.change_qos_as_text(&target, &body.0)).await?;
     let (head, values) = split(answer);
-    ok(&with(&head, QosChanged { values, cut }))
+    let mut warnings = Warnings::default();
+    warnings.check_qos(&admin, &target, &set).await;
+    ok(&with(&head, warnings.about(QosChanged { values, cut })))
 }
 
 /// Whether properties could be set.

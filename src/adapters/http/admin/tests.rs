@@ -42,7 +42,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),
     ("PeerLegs UpdateImport RemoveImport", "only the bridges of other clusters make them"),
-    ("ReportHost ReportNode Announce", "only agents and nodes make them"),
+    ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use crate::cli::args::{Common, Publish};
-use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
+use crate::cli::support::{connect, output};
 use crate::support::event_times::UNIX_SECONDS;
-use crate::types::{Name, QosKey, Side};
+use crate::support::qos_warnings;
+use crate::types::{EventQos, Name, QosKey, Side};
 use crate::wire::admin::{PropertyValue, Target};
 
 /// Time limit for the lookup, which only serves a warning.
@@ -25,6 +26,17 @@ pub fn check_flags(start_ms: u64, stop_ms: u64) -> Result<(), Failure> {
         return Err(Failure::usage(message).hint("such events would expire undelivered"));
     }
     Ok(())
+}
+
+/// Warns of a `--priority` that nothing reads, and of an `--event-timeout` within the `start_delay`.
+pub async fn warn_of_flags(common: &Common, flags: &Publish) {
+    let (priority, timeout_ms) = (flags.priority.unwrap_or(0), flags.event_timeout.unwrap_or(0));
+    let event = EventQos { priority, timeout_ms, ..EventQos::default() };
+    if let (true, Ok(admin)) = (qos_warnings::is_checked(&event), connect::admin(common)) {
+        for (message, hint) in qos_warnings::of_event(&admin, &flags.channel, event, 0).await {
+            output::warn(&message, &hint);
+        }
+    }
 }
 
 /// The timeout that events with `--start-time` inherit from their lane, supplier admin or channel;

@@ -76,6 +76,10 @@ impl Driver {
                     (wire::Nack::RELEASE, Some(from)) => {
                         self.dispatcher.postpone(proxy, from, &nack.sequences, now);
                     }
+                    (wire::Nack::BACK_OFF, _) => {
+                        let delay_ms = wire::Nack::backoff_ms;
+                        self.dispatcher.back_off(proxy, from, &nack.sequences, delay_ms, now);
+                    }
                     _ => self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now),
                 }
             }

@@ -105,6 +105,9 @@ pub(crate) struct EventIndex {
     ended: SeqRanges,
     /// Events being discarded for all proxies, kept until no proxy waits for them.
     pub discarded: SeqRanges,
+    /// Until this time nothing is discarded, because consumers may still claim what an earlier leader
+    /// gave them.
+    pub claims_until: Option<Timestamp>,
     /// Entries added since the last rebuild; `kept` is the size right after it.
     entered: usize,
     kept: usize,
@@ -292,7 +295,10 @@ impl EventIndex {
     /// When the next timer is due.
     pub fn next_due(&self) -> Option<Timestamp> {
         let first = |times: &BTreeMap<Timestamp, SeqRanges>| times.keys().next().copied();
-        [first(&self.starts), first(&self.stops), self.filter_due].into_iter().flatten().min()
+        [first(&self.starts), first(&self.stops), self.filter_due, self.claims_until]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// The events that are not to be delivered yet.

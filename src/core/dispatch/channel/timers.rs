@@ -207,7 +207,13 @@ impl Dispatcher {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
         let (started, stopped) = (index.started(now), index.stopped(now));
         let filter_due = index.take_filter_due(now);
+        let claims_ended = index.claims_until.take_if(|until| *until <= now).is_some();
         self.channel_timers.set(channel, None, index.next_due());
+        if claims_ended {
+            self.wake_all(channel);
+            self.discard_overflow(view, channel);
+        }
+        let Some(index) = self.indexes.get(&channel) else { return };
         if filter_due {
             for owner in index.filters.owners() {
                 if let Owner::Volatile(consumer) = owner
@@ -263,9 +269,31 @@ impl Dispatcher {
         events.iter().any(any)
     }
 
-    /// Discards events when the channel has too many pending and does not refuse new ones instead.
+    /// Defers a channel's discards at the start of a tenure, if its pending events may be in flight.
+    /// Young leases have no record, so only their claims tell.
+    pub(crate) fn defer_discards(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        now: Timestamp,
+    ) {
+        let has_limit = |id: ProxyId| {
+            view.overflow(channel).is_some()
+                || view.proxy(id).is_some_and(|of| of.service.max_events > 0)
+        };
+        if view.proxies(channel).into_iter().any(|id| view.pending(id) > 0 && has_limit(id)) {
+            let index = self.indexes.entry(channel).or_default();
+            let before = index.next_due();
+            index.claims_until = Some(now.plus_millis(limits::CLAIM_WAIT_MS));
+            self.channel_timers.set(channel, before, index.next_due());
+        }
+    }
+
+    /// Discards events when too many wait in a channel that does not refuse new ones instead. An event
+    /// that is in flight at any proxy does not count.
     fn discard_overflow(&mut self, view: &impl StateView, channel: ChannelId) {
-        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let index = self.indexes.get_mut(&channel);
+        let Some(index) = index.filter(|index| index.claims_until.is_none()) else { return };
         let Some((excess, policy)) = view.overflow(channel).filter(|(excess, _)| *excess > 0)
         else {
             index.discarded = SeqRanges::new();
@@ -289,7 +317,8 @@ impl Dispatcher {
         if has_patterns {
             self.apply_filters(view, channel);
         }
-        let count = excess.saturating_sub(discarded.max(self.count_settling(view, &proxies)));
+        let leaving = discarded.max(self.count_settling(view, &proxies));
+        let count = excess.saturating_sub(leaving + self.count_in_flight_at_any(&proxies));
         let index = &self.indexes[&channel];
         let candidates = ChannelBacklog {
             view,
@@ -307,6 +336,17 @@ impl Dispatcher {
         if let Some(index) = self.indexes.get_mut(&channel) {
             chosen.iter().for_each(|range| index.discarded.insert_range(range));
         }
+    }
+
+    /// How many events are in flight at any of these proxies.
+    fn count_in_flight_at_any(&self, proxies: &[ProxyId]) -> u64 {
+        let slots =
+            proxies.iter().filter_map(|id| self.queues.get(id)).flat_map(|of| of.window.iter());
+        let mut seqs: Vec<Seq> =
+            slots.filter(|slot| slot.state.is_in_flight()).map(|slot| slot.seq).collect();
+        seqs.sort();
+        seqs.dedup();
+        seqs.len() as u64
     }
 
     /// How many events are pending only until settlements already made are applied.

@@ -419,6 +419,12 @@ impl Queue {
         seqs.into_iter().for_each(|seq| self.requeue(seq, Some(until)));
     }
 
+    /// The number of events that are at consumers.
+    pub fn in_flight(&self) -> u64 {
+        let returned = self.ready.len() + self.retries.ready.len() + self.delayed.len();
+        self.window.len().saturating_sub(returned) as u64
+    }
+
     /// Restarts the leases of these events, each with its own length.
     pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
         self.hear_from(from);

@@ -41,6 +41,13 @@ struct Candidate {
     event: SlotView,
 }
 
+/// The consumers that may get events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recipients {
+    All,
+    Pullers,
+}
+
 /// The inputs of serving: the replicated state, the channel's index and the time.
 #[derive(Debug)]
 pub(crate) struct DispatchContext<'a, F> {
@@ -69,11 +76,17 @@ impl Queue {
         }
         self.count_arrivals(context);
         let settled = self.settled_unreported(context);
+        if may_deliver && self.paces_beside_pulls(consumers) {
+            let allowed = self.rate.allows(self.definition.service.rate, context.now);
+            let batch = events_max.min(usize::try_from(allowed).unwrap_or(usize::MAX));
+            given = self.deliver(context, (batch, Recipients::Pullers), consumers, out);
+            self.rate.spend(given as u64);
+        }
         while may_deliver && given < events_max {
             let paced = self.allowance(context, consumers, settled);
             let allowed = paced.min(self.rate.allows(self.definition.service.rate, context.now));
             let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
-            let gone = self.deliver(context, batch, consumers, out);
+            let gone = self.deliver(context, (batch, Recipients::All), consumers, out);
             self.rate.spend(gone as u64);
             self.pacing.spend(gone as u64);
             if gone < batch && self.turns.front().is_some() && self.may_grow() {
@@ -131,7 +144,13 @@ impl Queue {
         }
     }
 
-    /// How many events pacing allows now; unlimited if a consumer pulls. `settled` comes from
+    /// Whether push consumers are paced while others pull, to which pacing does not apply.
+    fn paces_beside_pulls(&self, consumers: &Consumers) -> bool {
+        let has = |pulls| self.receivers().any(|consumer| consumers.pulls(consumer) == pulls);
+        self.definition.service.pacing_ms > 0 && has(true) && has(false)
+    }
+
+    /// How many events pacing allows now; unlimited if all consumers pull. `settled` comes from
     /// [`Queue::settled_unreported`].
     fn allowance<F: StateView>(
         &mut self,
@@ -140,7 +159,8 @@ impl Queue {
         settled: u64,
     ) -> u64 {
         let service = self.definition.service;
-        if service.pacing_ms == 0 || self.receivers().any(|consumer| consumers.pulls(consumer)) {
+        let pulls = |consumer| consumers.pulls(consumer);
+        if service.pacing_ms == 0 || (self.receivers().any(pulls) && self.receivers().all(pulls)) {
             self.pacing = Pacing::default();
             return u64::MAX;
         }
@@ -159,12 +179,14 @@ impl Queue {
     fn deliver<F: StateView>(
         &mut self,
         context: &DispatchContext<F>,
-        events_max: usize,
+        (events_max, recipients): (usize, Recipients),
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> usize {
         let batch_max = self.definition.service.batch_max as usize;
         let mut given = 0;
+        // The first consumer that was passed over since the last delivery.
+        let mut passed = None;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
             let demand = consumers.demand(consumer);
@@ -172,6 +194,15 @@ impl Queue {
                 self.turns.pop();
                 continue;
             };
+            if recipients == Recipients::Pullers && !consumers.pulls(consumer) {
+                if passed == Some(consumer) {
+                    break;
+                }
+                passed.get_or_insert(consumer);
+                self.turns.rotate();
+                continue;
+            }
+            passed = None;
             let Some(candidate) = self.candidate(context) else { break };
             let delivery = self.lease(candidate, (consumer, user), terms, context.now);
             if consumers.give(consumer, delivery, batch_max, out) {

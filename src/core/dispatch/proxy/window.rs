@@ -54,6 +54,10 @@ pub(crate) enum State {
 }
 
 impl State {
+    pub fn is_in_flight(self) -> bool {
+        matches!(self, State::InFlight { .. })
+    }
+
     /// In flight at this consumer.
     pub fn is_at(self, whose: ConsumerKey) -> bool {
         matches!(self, State::InFlight { consumer, .. } if consumer == whose)

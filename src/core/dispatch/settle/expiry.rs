@@ -167,15 +167,16 @@ impl Queue {
         true
     }
 
-    /// Discards events beyond the proxy's `max_events`.
+    /// Discards events beyond the proxy's `max_events`. Those in flight do not count: they cannot be
+    /// chosen, so every new event would go in their place.
     fn discard_excess(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
         let service = self.definition.service;
-        if service.max_events == 0 {
+        if service.max_events == 0 || index.claims_until.is_some() {
             return false;
         }
         let leaving = self.settling.count() + self.unwanted_at_most(view);
-        let pending = view.pending(self.id).saturating_sub(leaving);
-        let excess = pending.saturating_sub(service.max_events);
+        let waiting = view.pending(self.id).saturating_sub(leaving + self.in_flight());
+        let excess = waiting.saturating_sub(service.max_events);
         // Events that do not fit into `settling` are chosen again once it has room.
         let room = limits::SETTLING_RANGES_MAX.saturating_sub(self.settling.range_count());
         if excess == 0 || room == 0 {

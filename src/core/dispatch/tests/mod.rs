@@ -1,6 +1,7 @@
 //! Scenario scripts, and a property test against the rules of the module head.
 
 mod bulk;
+mod discards;
 mod fake;
 mod history;
 mod model;

@@ -59,7 +59,9 @@ impl Rig {
         let (publish, consume) = (ChannelSet::default(), consume.parse().unwrap());
         let member = MemberCluster { name, token, cluster: None, publish, consume };
         assert_eq!(self.cluster.apply(Command::AddCluster(member)), Reply::Done);
+        // As in a new session with that token.
         self.session.params.member = Some(token);
+        self.session.member_at_start = None;
     }
 
     /// Attaches to a durable proxy.

@@ -14,7 +14,7 @@ impl Lane {
         Some(match self.identity {
             Some(identity) => LaneTarget::Reopened(identity.lane),
             None => match &self.options.lane {
-                LaneChoice::Fresh => LaneTarget::Fresh,
+                LaneChoice::Fresh => self.spare.map_or(LaneTarget::Fresh, LaneTarget::Existing),
                 LaneChoice::Named(name) => LaneTarget::Named(name.clone()),
                 LaneChoice::Existing(lane) => LaneTarget::Existing(*lane),
             },
@@ -37,6 +37,16 @@ impl Lane {
                     matches!(&self.options.lane, LaneChoice::Named(own) if own == name)
                 }
             }
+    }
+
+    /// The channel and supplier admin, if any unnamed lane of theirs serves this publisher as well.
+    pub(in crate::client) fn place_of_any(&self) -> Option<(Name, Option<Name>)> {
+        let options = &self.options;
+        let is_any = options.lane == LaneChoice::Fresh
+            && options.first_sequence.is_none()
+            && !(options.polled || options.bridged || self.is_reserved)
+            && self.failed.is_none();
+        is_any.then(|| (self.channel.clone(), self.admin()))
     }
 
     /// The supplier admin to ask for.

@@ -35,6 +35,10 @@ function ofHost({ name, node, state, drained, reason }) {
   return alarm("bad", `Host ${name} is down`, sentence(reason), ["hosts"]);
 }
 
+function ofPool({ message, hint }) {
+  return alarm("bad", capitalized(message), sentence(hint), ["hosts"]);
+}
+
 function ofBridge({ name, state, lag_events, lag_s }) {
   if (!isAlarming(bridgeTone(state))) return null;
   const text = `${plural(lag_events, "event")} waiting, the oldest for ${duration(lag_s * 1000)}.`;
@@ -63,6 +67,7 @@ function ofLetters(kept) {
 export function alarms({
   nodes = [],
   hosts = [],
+  hostWarnings = [],
   bridges = [],
   members = [],
   channels = [],
@@ -81,6 +86,7 @@ export function alarms({
     ofMoreWebhooks(failingWebhooks - webhooks.length),
     ...bridges.map(ofBridge),
     ...members.map(ofMember),
+    ...hostWarnings.map(ofPool),
     ...hosts.map(ofHost),
     ofLetters(deadLetters),
   ];

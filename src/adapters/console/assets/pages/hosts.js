@@ -66,8 +66,13 @@ function buttons(host) {
 }
 
 function stateCell(host) {
-  const text = host.state === "down" && host.drained ? "down, drained" : host.state;
-  return [state(text, hostTone(host)), host.reason && detail(visible(host.reason))];
+  let text = host.state === "down" && host.drained ? "down, drained" : host.state;
+  if (host.held_weight) text = "down, held";
+  return [
+    state(text, hostTone(host)),
+    host.reason && detail(visible(host.reason)),
+    host.conflict && detail("another agent reports under this name"),
+  ];
 }
 
 function describe({ hosts }) {

@@ -1,0 +1,181 @@
+//! [`Worker`]: runs a handler for each event of a durable consumer.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::task::JoinSet;
+
+use super::job::{Job, JobError, Reaction};
+use super::{Client, Delivery, LeaseTerms, Puller, Settler, SubscribeOptions};
+use crate::types::{Code, Name, Rejection};
+use crate::wire::RECORDED_LEASES_SINCE;
+
+/// How long one fetch waits for an event.
+const FETCH_WAIT: Duration = Duration::from_secs(20);
+
+type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync;
+
+/// Runs a handler for each event of a durable consumer. Created by [`Client::worker`].
+///
+/// | the handler | the event |
+/// |---|---|
+/// | returns `Ok` | is acknowledged |
+/// | returns [`JobError::retry`] | comes again after that time |
+/// | returns [`JobError::give_up`] | becomes a dead letter |
+/// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay`. Without one, the delay doubles from 1 s to 60 s |
+///
+/// A worker fetches only the events that it can start at once, and renews their leases while they run.
+/// It keeps trying while the cluster is away.
+#[must_use = "a worker does nothing until `run` is awaited"]
+pub struct Worker {
+    client: Client,
+    channel: Name,
+    options: SubscribeOptions,
+    concurrency: u32,
+    job_timeout: Duration,
+    stop: BoxFuture<'static, ()>,
+}
+
+impl Client {
+    /// Prepares a worker for the durable consumer that `options` names, which is created if it is missing.
+    pub fn worker(&self, channel: Name, options: SubscribeOptions) -> Worker {
+        Worker {
+            client: self.clone(),
+            channel,
+            options,
+            concurrency: 1,
+            job_timeout: Duration::MAX,
+            stop: std::future::pending().boxed(),
+        }
+    }
+}
+
+impl Worker {
+    /// Runs up to `jobs` handlers at once, each as a task of its own. Default: 1.
+    pub fn concurrency(self, jobs: u32) -> Worker {
+        Worker { concurrency: jobs, ..self }
+    }
+
+    /// Cancels a handler that runs for this long, and fails its attempt. Default: no limit.
+    pub fn job_timeout(self, limit: Duration) -> Worker {
+        Worker { job_timeout: limit, ..self }
+    }
+
+    /// Stops taking events when `stop` completes, such as `tokio::signal::ctrl_c()`. Running handlers
+    /// finish, and their events are settled.
+    pub fn until(self, stop: impl Future + Send + 'static) -> Worker {
+        Worker { stop: stop.map(drop).boxed(), ..self }
+    }
+
+    /// Works until the worker is [stopped](Worker::until). Dropping the future cancels the running
+    /// handlers, whose events come again when their leases end.
+    ///
+    /// # Errors
+    /// After the running handlers have finished:
+    /// - `bad_request` if the options name no consumer, or the concurrency is 0.
+    /// - What ends the consumer, such as `unknown_channel`, a removed proxy or a revoked token.
+    /// - `no_leader` if the last verdicts are not confirmed within [`SubscribeOptions::deadline`].
+    pub async fn run<F>(
+        self,
+        handler: impl Fn(Job) -> F + Send + Sync + 'static,
+    ) -> Result<(), Rejection>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        self.work(Arc::new(move |job| handler(job).boxed())).await
+    }
+
+    async fn work(mut self, handler: Arc<Handler>) -> Result<(), Rejection> {
+        let Some(mut puller) = self.attach().await? else { return Ok(()) };
+        let mut running = JoinSet::new();
+        let ended = loop {
+            let free = self.concurrency - running.len() as u32;
+            let version = self.client.server().map_or(0, |server| server.version);
+            let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
+            let fetched = tokio::select! { biased;
+                () = &mut self.stop => break Ok(()),
+                Some(_) = running.join_next() => continue,
+                fetched = puller.fetch_with(free, FETCH_WAIT, terms), if free > 0 => fetched,
+            };
+            let deliveries = match fetched {
+                Ok(deliveries) => deliveries,
+                Err(rejection) if rejection.code == Code::NoLeader => continue,
+                Err(rejection) => break Err(rejection),
+            };
+            for delivery in deliveries {
+                let lease = puller.keep_leased(&[delivery.seq]);
+                let job = run_job(handler.clone(), delivery, puller.settler(), self.job_timeout);
+                running.spawn(job.map(move |()| drop(lease)));
+            }
+        };
+        puller.attachment.leave();
+        while running.join_next().await.is_some() {}
+        ended.and(puller.finish(&[]).await)
+    }
+
+    /// `None` if the worker is stopped first.
+    async fn attach(&mut self) -> Result<Option<Puller>, Rejection> {
+        if self.options.name.is_none() || self.concurrency == 0 {
+            let message = "a worker needs a durable consumer, and a concurrency of at least 1";
+            return Err(Rejection::new(Code::BadRequest, message)
+                .hint("name the consumer with SubscribeOptions::durable"));
+        }
+        loop {
+            let attached = tokio::select! { biased;
+                () = &mut self.stop => return Ok(None),
+                attached = self.client.puller(self.channel.clone(), self.options.clone()) => attached,
+            };
+            match attached {
+                Err(rejection) if rejection.code == Code::NoLeader && !self.client.is_closed() => {}
+                attached => return attached.map(Some),
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker")
+            .field("channel", &self.channel)
+            .field("consumer", &self.options.name)
+            .field("concurrency", &self.concurrency)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Runs the handler for one delivery, and queues the verdict.
+async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, limit: Duration) {
+    let (seq, attempt) = (delivery.seq, delivery.delivery);
+    let handled = async {
+        let event = delivery.event.decode().map_err(JobError::give_up)?;
+        handler(Job { event, delivery }).await
+    };
+    let outcome = match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await
+    {
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(_)) => Err("the handler panicked".into()),
+        Err(_) => Err(format!("the handler ran for {limit:?}").into()),
+    };
+    // A verdict is refused only when the consumer has ended, which the worker reports.
+    let _ = match outcome.map_err(|error| error.0) {
+        Ok(()) => settler.ack(&[seq]).await,
+        Err(Reaction::Retry(delay)) => {
+            settler.nack(&[seq], delay.max(Duration::from_millis(1))).await
+        }
+        Err(Reaction::GiveUp(reason)) => {
+            tracing::warn!(seq, ?reason, "a job is given up");
+            settler.terminate(&[seq], &reason).await
+        }
+        Err(Reaction::BackOff(error)) => {
+            tracing::warn!(seq, attempt, error = ?error.to_string(), "a job has failed");
+            let shared = &settler.attachment.client_guard.shared;
+            shared.lock().conversation.back_off(settler.attachment.key, seq, attempt);
+            shared.wake.notify_one();
+            Ok(())
+        }
+    };
+}

@@ -1,0 +1,70 @@
+//! Properties and events without effect are warned of at once, and others are not.
+
+use crate::support::{both, cluster};
+
+#[tokio::test]
+async fn the_command_line_warns_of_what_has_no_effect() {
+    let cluster = cluster(1, &[]).await;
+    for (line, warning) in [
+        ("channel create a --qos start_delay=2s,timeout=1s", "expire undelivered"),
+        ("qos set a timeout=1m", ""),
+        ("proxy create a w --qos timeout=1h", "timeout of 60000 ms is shorter"),
+        ("qos set a --proxy w timeout=1s", "expire undelivered"),
+        ("qos set a --proxy w timeout=30s", ""),
+        ("pub a x --event-timeout 2s", "expire undelivered"),
+        ("qos set a --proxy w scheduling_weight=9", "scheduling_policy is not weighted"),
+        ("qos set a scheduling_policy=weighted", ""),
+        ("qos set a --proxy w scheduling_weight=8", ""),
+        ("admin create a group --qos scheduling_priority=1", "scheduling_policy is not priority"),
+        ("pub a x --priority 5", "order_policy=priority"),
+        ("qos set a priority=5", "order_policy=priority"),
+        ("qos set a --admin default order_policy=priority", ""),
+        ("pub a x --priority 5", ""),
+    ] {
+        let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
+        let notes = String::from_utf8_lossy(&output.stderr);
+        let is_right = notes.contains(warning) && notes.is_empty() == warning.is_empty();
+        assert!(output.status.success() && is_right, "{line}: {}", both(&output));
+    }
+    cluster.lines(&["qos", "set", "a", "--proxy", "w", "timeout=1h"]).await;
+    let values = cluster.lines(&["qos", "get", "a", "--proxy", "w"]).await.remove(0);
+    let mut properties = values["properties"].as_array().unwrap().iter();
+    let timeout = properties.find(|of| of["property"] == "timeout").unwrap();
+    assert_eq!(
+        (&timeout["effective"], &timeout["effective_from"]),
+        (&60_000.into(), &"channel".into())
+    );
+}
+
+#[tokio::test]
+async fn the_http_api_warns_of_what_has_no_effect() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let cluster = cluster(1, &[]).await;
+    for (request, body, warning) in [
+        (
+            "PUT /v1/channels/a",
+            r#"{"qos":{"start_delay":"2s","timeout":"1s"}}"#,
+            "expire undelivered",
+        ),
+        ("PUT /v1/channels/a/proxies/w", r#"{"qos":{"scheduling_weight":9}}"#, "is not weighted"),
+        ("PATCH /v1/channels/a/proxies/w/qos", r#"{"timeout":"1h"}"#, "is shorter"),
+        ("PUT /v1/channels/a/admins/supplier/s", r#"{"qos":{"priority":1}}"#, "order_policy"),
+        ("POST /v1/channels/a/events?priority=5", "1", "order_policy"),
+        ("POST /v1/channels/a/events?timeout_ms=1500", "1", "expire undelivered"),
+    ] {
+        let addr = &cluster.local.http_addrs()[0];
+        let head = format!(
+            "{request} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\ncontent-type: application/json"
+        );
+        let mut socket = tokio::net::TcpStream::connect(addr).await.unwrap();
+        let text = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        socket.write_all(text.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).await.unwrap();
+        let warnings = answer.split_once("\"warnings\"").map_or("", |(_, rest)| rest);
+        assert!(
+            answer.starts_with("HTTP/1.1 20") && warnings.contains(warning),
+            "{request}: {answer}"
+        );
+    }
+}

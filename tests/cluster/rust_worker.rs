@@ -1,0 +1,182 @@
+//! The Rust client's worker, and the ways in which its handles end.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aqueduct::cli::forwarder::Forwarder;
+use aqueduct::client::{
+    AdminClient, AdminOptions, Client, Job, JobError, LaneChoice, Options, PublishError,
+    SubscribeOptions,
+};
+use aqueduct::types::{Code, Event, Name, Start};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use crate::support::{Cluster, SOON, cluster};
+
+async fn connect(cluster: &Cluster) -> Client {
+    Client::connect(Options::new(cluster.local.servers())).await.unwrap()
+}
+
+async fn soon<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(SOON, work).await.expect("it happens in time")
+}
+
+fn jobs() -> SubscribeOptions {
+    SubscribeOptions::durable(Name::new("w").unwrap()).from(Start::All)
+}
+
+fn ledger(status: &Value) -> &Value {
+    &status["channels"][0]["proxies"][0]
+}
+
+#[tokio::test]
+async fn a_worker_retries_failures_panics_and_timeouts_and_gives_up_when_told() {
+    let cluster = cluster(1, &[]).await;
+    for body in ["ok", "error", "panic", "hang", "retry", "bad"] {
+        cluster.lines(&["pub", "default", body]).await;
+    }
+    let attempts = Arc::new(Mutex::new(Vec::new()));
+    let seen = attempts.clone();
+    let handler = move |job: Job| {
+        seen.lock().push((job.delivery.seq, Instant::now()));
+        async move {
+            match (&job.event.body[..], job.delivery.delivery) {
+                (b"error", 1) => Err(std::io::Error::other("the disk is full").into()),
+                (b"panic", 1) => panic!("the handler panics on purpose"),
+                (b"hang", 1) => std::future::pending().await,
+                (b"retry", 1) => Err(JobError::retry(Duration::from_millis(10))),
+                (b"bad", _) => Err(JobError::give_up("no order")),
+                _ => Ok(()),
+            }
+        }
+    };
+    let worker = connect(&cluster).await.worker(Name::default_channel(), jobs());
+    let (stop, stopped) = oneshot::channel::<()>();
+    let worker = worker.concurrency(2).job_timeout(Duration::from_millis(200)).until(stopped);
+    let worker = tokio::spawn(worker.run(handler));
+    cluster.until("all end", |s| ledger(s)["acked"] == 5 && ledger(s)["dead_lettered"] == 1).await;
+    drop(stop);
+    soon(worker).await.unwrap().unwrap();
+    let times =
+        |seq| attempts.lock().iter().filter(|of| of.0 == seq).map(|of| of.1).collect::<Vec<_>>();
+    assert_eq!([1, 2, 3, 4, 5, 6].map(|seq| times(seq).len()), [1, 2, 2, 2, 2, 1]);
+    assert!(times(2)[1] - times(2)[0] >= Duration::from_millis(900), "it backs off");
+}
+
+#[tokio::test]
+async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
+    let mut cluster = cluster(3, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "ack_wait=3s"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "5"]).await;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let may_end = Arc::new(Semaphore::new(0));
+    let permits = may_end.clone();
+    let handler = move |job: Job| {
+        started.send(job.delivery.seq).unwrap();
+        let permits = permits.clone();
+        async move { Ok(drop(permits.acquire().await?)) }
+    };
+    let client = connect(&cluster).await;
+    let (stop, stopped) = oneshot::channel::<()>();
+    let worker = client.worker(Name::default_channel(), jobs()).concurrency(2).until(stopped);
+    let worker = tokio::spawn(worker.run(handler));
+    let mut running = [soon(starts.recv()).await.unwrap(), soon(starts.recv()).await.unwrap()];
+    running.sort_unstable();
+    assert_eq!(running, [1, 2]);
+    drop(stop);
+    cluster.replace_leader().await;
+
+    // Another consumer gets the rest, and for longer than a lease nothing else.
+    let others: Vec<_> =
+        cluster.drain("default", "w", "4").await.iter().map(|of| of["seq"].clone()).collect();
+    assert_eq!(others, [3, 4, 5]);
+    may_end.add_permits(2);
+    soon(worker).await.unwrap().unwrap();
+    assert_eq!(ledger(&cluster.status().await.unwrap())["acked"], 5);
+}
+
+#[tokio::test]
+async fn a_guarded_job_keeps_its_lease_after_its_subscriber_is_dropped() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "ack_wait=2s"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "3"]).await;
+    let mut subscriber =
+        connect(&cluster).await.subscribe(Name::default_channel(), jobs()).await.unwrap();
+    let job = soon(subscriber.next()).await.unwrap();
+    let (settler, lease) = (subscriber.settler(), subscriber.keep_leased(&[job.seq]));
+    drop(subscriber);
+    let mut others: Vec<_> =
+        cluster.drain("default", "w", "3").await.iter().map(|of| of["seq"].as_u64()).collect();
+    others.sort_unstable();
+    assert_eq!(others, [Some(2), Some(3)]);
+    settler.ack(&[job.seq]).await.unwrap();
+    drop(lease);
+    cluster.until("it detaches", |s| ledger(s)["acked"] == 3 && ledger(s)["clients"] == 0).await;
+}
+
+#[tokio::test]
+async fn leaving_resends_the_last_ack_until_its_deadline_and_then_reports_the_loss() {
+    let cluster = cluster(1, &[]).await;
+    let way = Forwarder::start(cluster.local.servers()).await.unwrap();
+    let client = Client::connect(Options::new([way.addr()])).await.unwrap();
+    for (deadline, is_mended) in [(SOON, true), (Duration::from_secs(2), false)] {
+        cluster.lines(&["pub", "default", "job"]).await;
+        let options = SubscribeOptions { deadline, ..jobs() };
+        let mut subscriber = client.subscribe(Name::default_channel(), options).await.unwrap();
+        let (job, settler) = (soon(subscriber.next()).await.unwrap(), subscriber.settler());
+        let mut events = client.observe();
+        way.cut();
+        soon(events.recv()).await;
+        subscriber.ack(&[job.seq]).await.unwrap();
+        let mend = async {
+            soon(events.recv()).await;
+            if is_mended {
+                way.mend();
+            }
+        };
+        tokio::join!(soon(subscriber.leave()), mend);
+        assert_eq!(settler.settlements().unconfirmed(), 0);
+        let lost = settler.flush().await.err().map(|why| why.code);
+        assert_eq!(lost, (!is_mended).then_some(Code::NoLeader));
+    }
+    assert_eq!(ledger(&cluster.status().await.unwrap())["acked"], 1);
+}
+
+#[tokio::test]
+async fn a_client_whose_runtime_has_ended_fails_at_once() {
+    let cluster = cluster(1, &[]).await;
+    let options = Options::new(cluster.local.servers());
+    let publisher = tokio::task::spawn_blocking(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            Client::connect(options)
+                .await?
+                .publisher(Name::default_channel(), LaneChoice::Fresh)
+                .await
+        })
+    });
+    let refused = soon(publisher.await.unwrap().unwrap().publish(&Event::of_body("x"))).await;
+    assert!(
+        matches!(&refused, Err(PublishError::Refused(why)) if why.message.contains("runtime")),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_publisher_for_each_event_leaves_few_lanes_and_survives_the_loss_of_the_spare_ones() {
+    let cluster = cluster(1, &[]).await;
+    let (client, name) = (connect(&cluster).await, Name::new("orders").unwrap());
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    for _ in 0..2 {
+        admin.create_channel(&name, &[]).await.unwrap();
+        for seq in 1..=100 {
+            let publisher = client.publisher(name.clone(), LaneChoice::Fresh).await.unwrap();
+            let ack = publisher.clone().publish(&Event::of_body("x")).await.unwrap();
+            assert_eq!((ack.seq, ack.duplicate), (seq, false));
+        }
+        let lanes = admin.remove_channel(&name).await.unwrap().value.suppliers.shared_lanes;
+        assert!((1..20).contains(&lanes), "{lanes} lanes");
+    }
+}
