@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
-    &["hosts", "delivery", "handover", "reports"],
+    &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],
     &["admin"],

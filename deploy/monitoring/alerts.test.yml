@@ -427,7 +427,7 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, balancer: lb1}
-            exp_annotations: {summary: "The balancer on lb1 has stale weights"}
+            exp_annotations: {summary: "The balancer lb1 has stale weights"}
   - name: AqueductHostNameConflict
     interval: 1m
     input_series:

@@ -211,7 +211,7 @@ groups:
       - alert: AqueductBalancerStale
         expr: min by (job, pool, balancer) (aqueduct_balancer_weights_age_seconds) > 60
         labels: {severity: warning}
-        annotations: {summary: "The balancer on {{ $labels.balancer }} has stale weights"}
+        annotations: {summary: "The balancer {{ $labels.balancer }} has stale weights"}
       - alert: AqueductHostNameConflict
         expr: max by (job, host) (aqueduct_host_name_conflict) == 1
         for: 1m

@@ -76,7 +76,7 @@ async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
     let handler = move |job: Job| {
         started.send(job.delivery.seq).unwrap();
         let permits = permits.clone();
-        async move { Ok(drop(permits.acquire().await?)) }
+        async move { Ok(permits.acquire().await.map(drop)?) }
     };
     let client = connect(&cluster).await;
     let (stop, stopped) = oneshot::channel::<()>();

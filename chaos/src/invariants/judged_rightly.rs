@@ -422,8 +422,8 @@ mod tests {
 
     #[test]
     fn what_a_client_has_is_left_to_it() {
-        let limit = [("max_events_per_consumer", "5")];
-        let got = story().subscribed_as(0, &limit).wait(60_000).event(1, 1);
+        let limit = [("max_events_per_consumer", "1")];
+        let got = story().subscribed_as(0, &limit).wait(60_000).event(1, 1).event(2, 2);
         let got = got.delivered_in(7, 1, 1, 1_000);
         let discarded = |story| judge_as(story, DropReason::Discarded, 30_999, &[1]);
         catches(one(), discarded(got.clone()), "seq 1 of w was Discarded while a client had it");

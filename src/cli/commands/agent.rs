@@ -96,7 +96,7 @@ fn settings(
         agent_check: flags.agent_check.clone(),
         pool: flags.pool.clone(),
         host: if flags.no_report { None } else { Some(host(flags, files)?) },
-        balancer: machine_name().ok().filter(|_| flags.no_report && flags.agent_check.is_some()),
+        balancer: balancer_name(flags),
     })
 }
 
@@ -151,6 +151,12 @@ fn host(flags: &args::Agent, files: &mut Files) -> Result<Host, Failure> {
         check: get.or_else(|| flags.service.clone().map(Check::Connect)),
         meter: LoadMeter::with_proc_dir(flags.disk.clone(), proc_dir),
     })
+}
+
+/// The machine's name and the agent-check port, since a machine may have several load balancers.
+fn balancer_name(flags: &args::Agent) -> Option<Name> {
+    let port = flags.agent_check.as_ref().filter(|_| flags.no_report)?.rsplit(':').next()?;
+    Name::new(format!("{}.{port}", machine_name().ok()?)).ok()
 }
 
 fn machine_name() -> Result<Name, Failure> {

@@ -94,7 +94,7 @@ fn spare_leader(status: &ClusterStatus) -> Result<&NodeReport, String> {
     let leader = status.nodes.iter().find(|node| Some(node.id) == status.leader);
     leader.filter(|_| followers > voters / 2).ok_or_else(|| {
         let needed = voters / 2 + 1;
-        format!("the cluster cannot spare a node: without its leader it has {followers} healthy voters, and needs {needed}")
+        format!("the cluster cannot spare a node: it needs {needed} healthy followers, and has {followers}")
     })
 }
 
@@ -124,22 +124,26 @@ impl Drill<'_> {
         eprintln!("round {number}: taking the leader away, node {node}");
         self.tally.lock().take_gap();
         let successor = self.displace(leader, before.term).await;
+        let resumed = match &successor {
+            Ok(_) => self.until_acknowledged().await,
+            Err(problem) => Err(problem.clone()),
+        };
         if let Some(command) = &self.flags.heal {
             eprintln!("round {number}: healing node {node}");
             if let Err(error) = shell::run(command, leader, self.wait).await {
                 output::warn(&format!("--heal failed: {error:#}"), "check that the node runs");
             }
         }
-        let healed = match &successor {
-            Ok(_) => self.until_healed(node).await,
-            Err(problem) => Err(problem.clone()),
+        let healed = match resumed {
+            Ok(()) => self.until_healed(node).await,
+            Err(problem) => Err(problem),
         };
         let gap_ms = self.tally.lock().take_gap().as_millis() as u64;
         self.report.rounds.push(Round { node, successor: successor.ok(), gap_ms });
         healed
     }
 
-    /// Makes the fault, and returns the next leader once it acknowledges events. With a supervisor that
+    /// Makes the fault, and returns the next leader. With a supervisor that
     /// restarts nodes it may be the same node, in a later term.
     async fn displace(&mut self, leader: &NodeReport, term: u64) -> Result<NodeId, Problem> {
         let made = match &self.flags.fault {
@@ -155,9 +159,7 @@ impl Drill<'_> {
             status.leader.filter(|_| status.term > term)
         };
         let missing = format!("the fault did not displace the leader, node {}", leader.id);
-        let successor = self.until(self.wait.min(EFFECT_WITHIN), missing, successor).await?;
-        self.until_acknowledged().await?;
-        Ok(successor)
+        self.until(self.wait.min(EFFECT_WITHIN), missing, successor).await
     }
 
     async fn until_healed(&mut self, node: NodeId) -> Result<(), Problem> {

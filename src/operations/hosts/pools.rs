@@ -80,7 +80,7 @@ pub(super) fn warnings(list: &HostList) -> Vec<HostWarning> {
     };
     let of_balancer = |BalancerEntry { name, pool, age_ms, .. }: &BalancerEntry| {
         let message = format!(
-            "the balancer on {name} has had no weights of pool '{pool}' for {} s",
+            "the balancer {name} has had no weights of pool '{pool}' for {} s",
             age_ms / 1000
         );
         (*age_ms > STALE_AFTER_MS)

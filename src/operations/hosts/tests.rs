@@ -326,7 +326,7 @@ fn a_balancer_that_stops_reading_weights_is_reported_unless_it_said_so() {
     world.fail_over(60_000);
     assert_eq!(world.warnings(), [""; 0]);
     world.wait(1_000);
-    assert_eq!(world.warnings(), ["the balancer on lb1 has had no weights of pool 'web' for 11 s"]);
+    assert_eq!(world.warnings(), ["the balancer lb1 has had no weights of pool 'web' for 11 s"]);
 }
 
 #[test]

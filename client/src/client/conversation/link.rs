@@ -312,7 +312,8 @@ impl Link {
         let patient = self.slow || self.options.servers.len() < 2;
         if let State::Up(up) = &mut self.state {
             up.large_since = up.large_since.or((bytes > SMALL_MESSAGE_BYTES).then_some(now));
-            if patient {
+            // Small messages extend nothing, or a steady stream of them would hide a hung server.
+            if patient && bytes > SMALL_MESSAGE_BYTES {
                 let takes =
                     bytes.saturating_sub(SMALL_MESSAGE_BYTES) as f64 / SLOWEST_BYTES_PER_S as f64;
                 up.busy_until =
@@ -511,6 +512,19 @@ mod tests {
             link.ping(now);
             assert_eq!(link.stuck(true, now, now), None, "{now:?}");
         }
+    }
+
+    #[test]
+    fn a_stream_of_small_messages_to_the_only_server_does_not_hide_its_silence() {
+        let mut link = Link::new(Options::new(["a"]), 1, Duration::ZERO);
+        link.step(Duration::ZERO);
+        link.up(welcome(), Duration::ZERO);
+        let silent_at = (0..100).map(|tenth| MS * 100 * tenth).find(|now| {
+            link.wrote(100, *now);
+            link.ping(*now);
+            link.stuck(true, *now, *now).is_some()
+        });
+        assert_eq!(silent_at, Some(MS * 1200));
     }
 
     #[test]

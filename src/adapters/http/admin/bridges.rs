@@ -235,6 +235,11 @@ async fn change_bridge(
     let mut update = BridgeUpdate::default();
     update.servers = body.servers.as_deref().map(servers).transpose()?;
     update.token = body.token.map(|token| token.trim().into());
+    if update.token.as_deref() == Some("") {
+        return Err(
+            ApiError::malformed("token: it is empty").hint("leave it out to keep the token")
+        );
+    }
     for leg in body.legs.into_iter().flatten() {
         let mut change = LegUpdate::new(leg.way, leg.channel);
         change.destination = leg.destination;

@@ -35,7 +35,7 @@ pub struct Report {
 pub struct Round {
     /// The leader before the fault.
     pub node: NodeId,
-    /// The leader after it; `None` if it was not displaced.
+    /// The leader after it; `None` if none was seen.
     pub successor: Option<NodeId>,
     /// The longest time without an acknowledged publish, until the cluster had healed.
     pub gap_ms: u64,
@@ -67,7 +67,7 @@ impl Report {
     pub fn text(&self) -> String {
         let mut table = output::table(&["round", "leader", "successor", "longest gap"]);
         for (number, round) in (1..).zip(&self.rounds) {
-            let successor = round.successor.map_or("none".into(), |id| format!("node {id}"));
+            let successor = round.successor.map_or("not seen".into(), |id| format!("node {id}"));
             let gap = format!("{} ms", round.gap_ms);
             table.add_row([format!("{number}"), format!("node {}", round.node), successor, gap]);
         }

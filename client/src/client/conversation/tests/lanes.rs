@@ -101,7 +101,9 @@ fn a_quiet_lane_on_which_an_event_was_given_up_is_still_ones_own() {
 fn lanes_that_are_done_with_make_room_for_others() {
     let mut world = World::new(1);
     for _ in 0..limits::LANES_PER_SESSION_MAX / 2 {
-        let key = world.lane(PublishOptions::default());
+        // Such a lane is not reused.
+        let key =
+            world.lane(PublishOptions { first_sequence: Some(1), ..PublishOptions::default() });
         world.run_for(MS);
         world.conversation.leave_lane(key);
     }
