@@ -52,7 +52,7 @@ async fn global() -> Global {
     Global { cluster, dir }
 }
 
-fn report(cluster: u64) -> ClusterReport {
+pub fn report(cluster: u64) -> ClusterReport {
     ClusterReport {
         cluster: ClusterId(cluster),
         name: Name::new("self").expect("a name"),

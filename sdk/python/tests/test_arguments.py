@@ -78,9 +78,9 @@ def test_a_handler_that_cannot_run_a_job_is_refused(client: Client, channel: str
 
 
 def test_no_job_is_acknowledged_whose_work_an_async_handler_only_returned(
-    cluster: Cluster, channel: str
+    client: Client, channel: str
 ) -> None:
-    client, done = cluster.client(), []
+    done = []
 
     async def send(delivery: Delivery) -> None:
         done.append(delivery.data)

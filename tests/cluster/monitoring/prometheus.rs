@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
+use aqueduct::client::{AdminClient, AdminOptions};
 use serde_json::{Value, json};
 
 use super::{http, scrape_until};
+use crate::agent::process::{AGENT, Agent};
 use crate::real_clients::tools;
 use crate::support::{both, tls_cluster};
 
@@ -79,6 +81,20 @@ async fn a_node_has_every_metric_that_is_named() {
     let _consumer = cluster.spawn(&["sub", "default", "--name", "filtered"]);
     let http = http(&cluster, 0);
     http.get("/v1/node").await.json(200);
+    let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
+    let token = member["token"].as_str().unwrap().into();
+    let member =
+        AdminClient::new(AdminOptions { token, ..AdminOptions::new(cluster.local.servers()) });
+    member.report_cluster(&crate::member_clusters::report(8)).await.unwrap();
+    let _host = Agent::start(cluster.command(&AGENT), "--name web1 --pool web").await;
+    let _balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
+    let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
+    let token = member["token"].as_str().unwrap().into();
+    let member =
+        AdminClient::new(AdminOptions { token, ..AdminOptions::new(cluster.local.servers()) });
+    member.report_cluster(&crate::member_clusters::report(8)).await.unwrap();
+    let _host = Agent::start(cluster.command(&AGENT), "--name web1 --pool web").await;
+    let _balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
 
     let mut named: BTreeSet<_> =
         [ALERTS, DASHBOARD, MANUAL].iter().flat_map(|text| words(text, "aqueduct_")).collect();
