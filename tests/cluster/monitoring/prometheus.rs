@@ -88,13 +88,6 @@ async fn a_node_has_every_metric_that_is_named() {
     member.report_cluster(&crate::member_clusters::report(8)).await.unwrap();
     let _host = Agent::start(cluster.command(&AGENT), "--name web1 --pool web").await;
     let _balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
-    let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
-    let token = member["token"].as_str().unwrap().into();
-    let member =
-        AdminClient::new(AdminOptions { token, ..AdminOptions::new(cluster.local.servers()) });
-    member.report_cluster(&crate::member_clusters::report(8)).await.unwrap();
-    let _host = Agent::start(cluster.command(&AGENT), "--name web1 --pool web").await;
-    let _balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
 
     let mut named: BTreeSet<_> =
         [ALERTS, DASHBOARD, MANUAL].iter().flat_map(|text| words(text, "aqueduct_")).collect();
