@@ -10,6 +10,8 @@ from aqueduct_client import Client
 PRELUDE = """
 import asyncio, os, signal, sys, uvicorn
 from aqueduct_client import AsyncClient
+# A test run in the background of a script inherits an ignored SIGINT.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 client = AsyncClient(os.environ["NODE_URLS"], os.environ["TOKEN"], ca=os.environ["CA_FILE"])
 work = lambda handler, **options: client.work(sys.argv[1], "p", handler, **options)
 async def app(scope, receive, send):
