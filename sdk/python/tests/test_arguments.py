@@ -1,7 +1,9 @@
 """Options and values, as programs really give them."""
 
+import asyncio
 import dataclasses
 import enum
+import itertools
 import time
 import uuid
 from collections.abc import Iterator
@@ -43,6 +45,11 @@ def test_a_number_is_an_id(client: Client, channel: str) -> None:
         {"id": object()},
         {"id": False},
         {"id": float("nan")},
+        {"id": Decimal("nan")},
+        {"id": ("order", object())},
+        {"id": memoryview(b"a")},
+        {"id": itertools.count()},
+        {"id": pydantic.SecretStr("a")},
         {"key": object()},
         {"delay": "5"},
         {"delay": SOMETIME},
@@ -57,6 +64,16 @@ def test_a_number_is_an_id(client: Client, channel: str) -> None:
         {"data": float("nan")},
         {"data": {"set": {1}}},
         {"data": iter([1])},
+        {"data": [NewEvent(1)]},
+        *(
+            {"data": [{key: 1, text: 2}]}
+            for key, text in [(1, "1"), (None, "null"), (True, "true")]
+        ),
+        {"data": {-1e30: 1, "-1e+30": 2}},
+        {"data": {1: Decimal(1), "1": 2}},
+        {"data": {SOMETIME.date(): 1, "2031-02-03": 2}},
+        {"data": pydantic.RootModel[Any]({"in": [{1: 1, "1": 2}]})},
+        {"attributes": {1: "a", "1": "b"}},
     ],
 )
 def test_what_would_lose_or_change_an_event_is_refused(
@@ -114,6 +131,7 @@ def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
     amounts = [Decimal("99999999999999.99"), Decimal("987654321.12345678"), 0.1 + 0.2, 1e-320]
     pairs = [
         (amounts, amounts),
+        ({1: {"1": 2}, "2": 3}, {"1": {"1": 2}, "2": 3}),
         (SOMETIME, "2031-02-03T04:05:06+00:00"),
         ({some_id: date(2031, 2, 3), 1: colour.RED}, {str(some_id): "2031-02-03", "1": "red"}),
         ([Order(placed=SOMETIME)], [{"placedAt": "2031-02-03T04:05:06Z"}]),
@@ -131,6 +149,35 @@ def test_a_stream_selects_by_the_value_of_an_enum(client: Client, channel: str) 
     client.publish(channel, 1, type=kind)
     client.publish(channel, 2, type="last")
     assert next(client.stream(channel, start="all", types=[kind, "last"])).data == 1
+
+
+def test_an_enum_of_text_is_its_value_in_every_name_and_option(
+    client: Client, channel: str
+) -> None:
+    def member(value: Any) -> Any:
+        return enum.Enum("Some", {"NAME": value}, type=type(value)).NAME
+
+    name = member(channel)
+    a = member("a")
+    selection = {"start": member("all"), "types": a, "filter": member("id = 'a'")}
+    options = dict.fromkeys(["id", "key", "type", "source", "subject"], a)
+    client.publish(name, a, **options, attributes={a: a}, content_type=member("text/plain"))
+    client.ensure_proxy(name, a, qos={member("ack_wait"): member("9s")}, **selection)
+    got = [next(client.stream(name, **selection))]
+    client.work(name, "a", got.append, until_empty=True)
+    assert [{getattr(of, field) for field in [*options, "data"]} for of in got] == [{"a"}] * 2
+    assert got[1].attributes["a"] == "a"
+    for given, text in [(member(7), "7"), (enum.Enum("Plain", "A").A, "Plain.A")]:
+        client.publish(channel, 1, id=given)
+        assert client.publish(channel, 1, id=text).duplicate
+
+
+def test_json_default_does_not_hide_a_forgotten_await(cluster: Cluster, channel: str) -> None:
+    pending = asyncio.sleep(0)
+    client = Client(cluster.urls, **cluster.access, json_default=str)
+    with client, pytest.raises(TypeError, match="await it"):
+        client.publish(channel, {"user": pending})
+    pending.close()
 
 
 def test_an_event_starts_at_its_time(client: Client, channel: str) -> None:

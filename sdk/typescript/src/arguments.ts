@@ -44,6 +44,7 @@ export function distinctText(what: string, value: unknown): string {
     const text = String(value);
     // The text of a Date has no milliseconds, and that of a Buffer replaces bytes that are not UTF-8.
     const losesParts = types.isDate(value) ? value.getMilliseconds() !== 0 : /\[object |\uFFFD/.test(text);
+    if (Array.isArray(value)) value.filter((part) => typeof part === "function" || types.isDate(part)).forEach((part) => distinctText(what, part));
     if (!losesParts) return text;
   }
   throw new TypeError(`${what} must be text or a finite number: this ${typeName(value)} has no text of its own`);

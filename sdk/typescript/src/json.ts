@@ -52,10 +52,26 @@ export function stringify(root: unknown, toJson?: ToJson): string {
 }
 
 function converted(value: unknown, toJson: ToJson): unknown {
-  if (!isInstance(value) || exactText(value) !== undefined) return value;
+  // A hook such as `String` would hide a forgotten `await`.
+  if (!isInstance(value) || isThenable(value) || exactText(value) !== undefined) return value;
   const result = toJson(value) as { toJSON?: () => unknown } | undefined;
   if (result === undefined) return value;
+  if (types.isMap(value) && typeName(result) === "Object") checkKeys(value, result);
   return typeof result?.toJSON === "function" ? result.toJSON() : result;
+}
+
+/** Refuses what `Object.fromEntries` makes of the keys `1` and `"1"`, or of two objects as keys. */
+function checkKeys(map: ReadonlyMap<unknown, unknown>, result: object): void {
+  if (Object.keys(result).length >= map.size) return;
+  const names = new Set<string>();
+  for (const name of Array.from(map.keys(), String)) {
+    if (names.has(name)) throw new TypeError(`two keys are both ${JSON.stringify(name)} in JSON, so one would be lost; rename one`);
+    if (Object.hasOwn(result, name)) names.add(name);
+  }
+}
+
+function isThenable(value: unknown): boolean {
+  return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
 }
 
 function exactText(value: unknown): string | undefined {
@@ -69,8 +85,9 @@ function exactText(value: unknown): string | undefined {
 function check(value: unknown): void {
   if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
   if (typeof value === "function" || typeof value === "symbol") throw new TypeError(`JSON has no ${typeof value}`);
+  if (isThenable(value)) throw new TypeError("JSON has no Promise; await it first");
   if (!isInstance(value)) return;
-  if ("then" in value && typeof value.then === "function") throw new TypeError("JSON has no Promise; await it first");
+  if (types.isNumberObject(value)) check(value.valueOf());
   if (hidesContent(value)) {
     const name = value.constructor?.name || typeName(value);
     throw new TypeError(`JSON has no ${name}; use an object or an array, or give the client the option toJson`);

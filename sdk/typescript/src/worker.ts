@@ -1,7 +1,6 @@
 // Runs a handler for the events of a proxy.
 
 import { randomUUID } from "node:crypto";
-import { types } from "node:util";
 import { checkType, given, typeName } from "./arguments.js";
 import { call, within } from "./calls.js";
 import { readDelivery, type Pulled } from "./cloud-events.js";
@@ -51,6 +50,12 @@ const PULL_MAX = 1_000;
 const DELAY_MS_MAX = 3_600_000;
 const NO_GENERATOR = "a handler must not be or return a generator, because nothing would run its body";
 
+/** Also true for the generators that a compiler writes for older JavaScript. */
+function isGenerator(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return (Symbol.iterator in value || Symbol.asyncIterator in value) && "next" in value && "throw" in value;
+}
+
 /** Pulls no more events than it can start at once. */
 export class Worker<T> {
   readonly #name = `worker-${randomUUID()}`;
@@ -78,6 +83,7 @@ export class Worker<T> {
     const { concurrency, jobTimeoutMs = Infinity, untilEmpty } = this.#options;
     if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not of type ${typeName(handler)}`);
     if (typeName(handler).endsWith("GeneratorFunction")) throw new TypeError(NO_GENERATOR);
+    if (/^class[\s{]/.test(Function.prototype.toString.call(handler))) throw new TypeError("the handler must be a function, not a class");
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
       throw new RangeError(`concurrency must be from 1 to ${CONCURRENCY_MAX}, not ${concurrency}`);
     }
@@ -222,7 +228,7 @@ export class Worker<T> {
     const ending = await (jobTimeoutMs === undefined ? this.#invoke(delivery) : this.#invokeWithin(jobTimeoutMs, delivery));
     if (!ending) return this.#backOff(pulled);
     if ("thrown" in ending) return this.#verdictFor(pulled, ending.thrown);
-    if (types.isGeneratorObject(ending.returned)) throw new TypeError(NO_GENERATOR);
+    if (isGenerator(ending.returned)) throw new TypeError(NO_GENERATOR);
     return { action: "ack" };
   }
 

@@ -53,7 +53,7 @@ test("a method is left out of the data, a key may be a boolean, and a timeout te
 test("what would lose or change an event is refused before anything is sent", async (context) => {
   const { node, client } = await recorder(context);
   const later = new Date(Date.now() + 60_000);
-  const collapsing = [{}, [{}], Object.create(null), () => 1, Promise.resolve(1), NaN, new Date(1), Buffer.from([255])];
+  const collapsing = [{}, [{}], Object.create(null), () => 1, Promise.resolve(1), NaN, new Date(1), ["a", new Date(1)], ["a", () => 1], Buffer.from([255])];
   const options = [
     ...collapsing.flatMap((value) => [{ id: value }, { key: value }]),
     ...["1000", NaN, Infinity, Date.now()].map((delayMs) => ({ delayMs })),
@@ -75,11 +75,16 @@ test("what would lose or change an event is refused before anything is sent", as
     }
   })();
   const lost = [Promise.resolve(1), () => 1, Symbol(), new Set([1]), /a/, new Error("e"), new URLSearchParams("a=1"), hidden];
-  for (const value of [...lost, [1].values(), Infinity, new Date(NaN), ...runInNewContext("[new Map(), Promise.resolve()]")]) {
+  for (const value of [...lost, [1].values(), { then() {} }, Object(NaN), Infinity, new Date(NaN), ...runInNewContext("[new Map(), Promise.resolve()]")]) {
     await assert.rejects(client.publish("c", value), TypeError);
     await assert.rejects(client.publishBatch("c", [{ data: { in: [value] } }]), TypeError);
   }
-  for (const handler of [undefined, {}, function* () {}, async function* () {}]) await assert.rejects(client.work("c", "p", handler), TypeError);
+  for (const handler of [undefined, {}, class {}, function* () {}, async function* () {}, function* () {}.bind(null)]) {
+    await assert.rejects(client.work("c", "p", handler), TypeError);
+  }
+  const controller = new AbortController();
+  await assert.rejects(client.work("c", "p", () => {}, { signal: controller }), /must be an AbortSignal/);
+  await assert.rejects(client.stream("c", { signal: controller }).next(), /must be an AbortSignal/);
   for (const jobTimeoutMs of [0, NaN, "5"]) await assert.rejects(client.work("c", "p", () => {}, { jobTimeoutMs }), isRefusal);
   await assert.rejects(client.publish(undefined, 1), TypeError);
   await assert.rejects(client.ensureProxy("c", undefined), TypeError);
@@ -99,6 +104,13 @@ test("dates, classes and values of another realm are published, and other types 
   const event = await sent(foreign.bytes, { at: foreign.date, attributes: foreign.plain });
   assert.deepEqual([event.data_base64, event.aqstartms], ["AQI=", "1"]);
   await assert.rejects(sent(new Map()), /JSON has no Map/);
+});
+
+test("toJson hides neither a lost key nor a forgotten await", async (context) => {
+  const { sent } = await recorder(context, { toJson: (value) => (value instanceof Map ? Object.fromEntries(value) : String(value)) });
+  await assert.rejects(sent(new Map([[1, "a"], ["1", "b"]])), /two keys are both "1"/);
+  await assert.rejects(sent({ user: Promise.resolve(1) }), /await it/);
+  assert.deepEqual((await sent(new Map([[1, "a"], ["2", "b"]]))).data, { 1: "a", 2: "b" });
 });
 
 test("an Error with a code is published with its message, or refused", async (context) => {

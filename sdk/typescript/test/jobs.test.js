@@ -110,6 +110,9 @@ test("a handler that returns a generator ends the worker, and its job gets no ve
   await client.publishBatch(channel, events([1, 2]));
   await assert.rejects(client.work(channel, "p", () => (function* () {})()), /generator/);
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 1, leased: 1, delayed: 0 });
+  const compiled = { next() {}, throw() {}, [Symbol.asyncIterator]() {} };
+  await assert.rejects(client.work(channel, "p", () => compiled, { untilEmpty: true }), /generator/);
+  assert.deepEqual(await client.backlog(channel, "p"), { ready: 0, leased: 2, delayed: 0 });
 });
 
 for (const [how, log] of Object.entries({ throws: () => assert.fail(), rejects: async () => assert.fail() })) {

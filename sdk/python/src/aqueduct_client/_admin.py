@@ -74,8 +74,8 @@ def read_backlog(report: Mapping[str, Any]) -> Backlog:
 
 def type_list(types: str | Sequence[str] | None) -> list[str]:
     """The option `types` as a list."""
-    listed = [types] if isinstance(types, str) else types or ()
-    return [name.value if isinstance(name, Enum) else name for name in listed]
+    listed = [types] if isinstance(types, (str, Enum)) else types or ()
+    return [_json.plain(name) for name in listed]
 
 
 def _present(qos: Qos | None) -> dict[str, str | int | bool]:

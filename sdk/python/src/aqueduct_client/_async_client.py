@@ -12,7 +12,7 @@ from typing_extensions import Self, Unpack
 from . import _admin
 from ._admin import Backlog, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
-from ._jobs import Handler
+from ._handlers import Handler
 from ._json import Default
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher

@@ -2,12 +2,14 @@
 
 import base64
 import inspect
-import math
+import re
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
+from enum import Enum
+from numbers import Number
 from typing import Any, TypedDict
 
 from typing_extensions import Unpack
@@ -18,6 +20,8 @@ from ._errors import seconds
 SOURCE = "aqueduct-client"
 JSON_TYPES = ("/json", "+json")
 BYTES = (bytes, bytearray, memoryview)
+# In the text of an object that has none of its own. A later object may get the same address.
+ADDRESS = re.compile(" at 0x[0-9a-fA-F]+>")
 # A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
 UNIX_TIME_MIN = 1e9
 
@@ -151,7 +155,8 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
     """The event as a CloudEvent. Refuses options that would lose it or change its meaning."""
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch has NewEvent(data, ...) for each event, not {type(event)}")
-    if isinstance(event.data, NewEvent):
+    first = event.data[0] if isinstance(event.data, (list, tuple)) and event.data else event.data
+    if isinstance(first, NewEvent):
         raise TypeError("a NewEvent is no data, and its options would be lost: use `publish_batch`")
     body: dict[str, Any]
     if isinstance(event.data, BYTES):
@@ -188,13 +193,17 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
 def _identifier(option: str, value: object) -> str:
     """The text of an id or a key. Different events must not get the same by accident."""
     kind = type(value)
+    # Such a member equals its value, but `str` gives its name.
+    if isinstance(value, (str, int)) and kind.__str__ is Enum.__str__:
+        return str(_json.plain(value))
+    text = str(value)
     if kind is not str:
-        has_text = kind.__str__ is not object.__str__ or kind.__repr__ is not object.__repr__
-        is_unfinished = callable(value) or inspect.isawaitable(value) or inspect.isgenerator(value)
-        is_nan = isinstance(value, float) and math.isnan(value)
-        if not has_text or is_unfinished or is_nan or (kind is bool and option == "id"):
+        is_hidden = ADDRESS.search(text) or hasattr(kind, "get_secret_value")  # pydantic's `***`
+        is_unfinished = callable(value) or inspect.isawaitable(value) or isinstance(value, Iterator)
+        is_nan = isinstance(value, Number) and text.lower() == "nan"
+        if is_hidden or is_unfinished or is_nan or (kind is bool and option == "id"):
             raise TypeError(f"`{option}` must be text, a number or a UUID, not {value!r}")
-    return str(value)
+    return text
 
 
 def _times(event: NewEvent) -> dict[str, str | int]:

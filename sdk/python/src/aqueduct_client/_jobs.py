@@ -12,36 +12,18 @@ from functools import partial
 
 from ._errors import GiveUp, Retry
 from ._events import Delivery
+from ._handlers import GENERATOR, Handler
 from ._leases import Verdict
 from ._nodes import log
 from ._threads import Threads
-
-Handler = Callable[[Delivery], object]
 
 BACKOFF_MAX = 60
 # The API's limit.
 DELAY_MS_MAX = 3_600_000
 # So many handlers may run on after their time limit. Further ones keep their places.
 OVERDUE_MAX = 100
-GENERATOR = "the handler is a generator, whose code would never run: take `yield` out of it"
+LOOP_ENDED = "the handler's event loop has ended"
 ACK = Verdict("ack")
-
-
-def check_handler(handler: Handler) -> None:
-    """Refuses a handler that could not run any job."""
-    if not callable(handler):
-        raise TypeError(f"the handler must be a function, not {handler!r}")
-    for function in (handler, type(handler).__call__):
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(GENERATOR)
-    try:
-        signature = inspect.signature(handler, follow_wrapped=False)
-    except (TypeError, ValueError):  # a built-in function
-        return
-    try:
-        signature.bind(None)
-    except TypeError as error:
-        raise TypeError(f"the handler must take the delivery as its argument: {error}") from None
 
 
 def _has_ended(loop: asyncio.AbstractEventLoop, is_exiting: bool) -> bool:
@@ -61,7 +43,7 @@ class Job:
 
 
 class Jobs:
-    """The handlers that run. Each job gets one call of `on_verdict`."""
+    """The handlers that run. Each job gets one call of `on_verdict`, with `None` if it never ran."""
 
     def __init__(
         self,
@@ -70,7 +52,7 @@ class Jobs:
         timeout: float | None,
         loop: Callable[[], asyncio.AbstractEventLoop],
         context: contextvars.Context,
-        on_verdict: Callable[[str, Verdict], None],
+        on_verdict: Callable[[str, Verdict | None], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
         self.has_delays = False
@@ -113,9 +95,11 @@ class Jobs:
 
     def watch(self, is_exiting: bool) -> None:
         """Fails the jobs that are beyond their time limit, or whose event loop is gone."""
+        if self._is_async and self._loop().is_closed():  # a further pull would waste attempts
+            self._on_error(RuntimeError(LOOP_ENDED))
         for job in self._running.copy():
             if job.is_on_loop and _has_ended(self._loop(), is_exiting):
-                self._abandon(job, RuntimeError("the handler's event loop has ended"))
+                self._abandon(job, RuntimeError(LOOP_ENDED), Verdict("nack", delay_ms=1))
             elif self._timeout and job.began and time.monotonic() > job.began + self._timeout:
                 self._time_out(job)
 
@@ -178,8 +162,8 @@ class Jobs:
         except SystemExit as error:  # it would end the event loop
             raise RuntimeError(f"the handler raised {error!r}") from error
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
-            self._on_error(TypeError(GENERATOR))
-            raise TypeError(GENERATOR)
+            self._abandon(job, TypeError(GENERATOR))
+            raise asyncio.CancelledError  # the job has neither succeeded nor failed
 
     def _end_task(self, job: Job, task: "asyncio.Task[object]") -> None:
         self._end(job, asyncio.CancelledError() if task.cancelled() else task.exception())
@@ -196,11 +180,11 @@ class Jobs:
         elif not isinstance(error, asyncio.CancelledError):
             log.warning("event %d has ended after its time limit", job.delivery.seq, exc_info=error)
 
-    def _abandon(self, job: Job, error: BaseException) -> None:
-        """Ends the worker, which cannot run its jobs, and gives the event back at once."""
+    def _abandon(self, job: Job, error: BaseException, verdict: Verdict | None = None) -> None:
+        """Ends the worker, which cannot run its jobs."""
         self._on_error(error)
         if self._take(job):
-            self._on_verdict(job.token, Verdict("nack", delay_ms=1))
+            self._on_verdict(job.token, verdict)
 
     def _take(self, job: Job) -> bool:
         """Frees the job's place, and returns whether it still needs a verdict."""

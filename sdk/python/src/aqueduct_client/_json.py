@@ -1,12 +1,14 @@
 """JSON that keeps the value of every number, and reads any nesting that a node accepts."""
 
+import asyncio
 import dataclasses
 import datetime
 import enum
 import json
 import re
 import uuid
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable, Coroutine, Mapping
 from decimal import Decimal
 from typing import Any
 
@@ -18,6 +20,8 @@ FLOAT_LENGTH = 16
 INT_DIGITS = 4000
 DEPTH_MAX = 200
 STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
+# What `ENCODER` makes of a key that is not text.
+CONVERTED_KEY = re.compile(r'"(?:[-0-9][-+.e0-9]*|true|false|null)":')
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -32,16 +36,21 @@ class Text:
 def dumps(value: Any, default: Default | None = None) -> str:
     """Like `json.dumps`, for more types. A `Decimal` is a number, and `default` converts the rest."""
     try:
-        return ENCODER.encode(value)
+        text = ENCODER.encode(value)
     except TypeError:
         pass
+    else:
+        if CONVERTED_KEY.search(text):
+            KEY_CHECKER.decode(text)
+        return text
     if isinstance(value, Text):
         return value.text
     if isinstance(value, Decimal):
         return str(value) if value.is_finite() else ENCODER.encode(float("nan"))
     if isinstance(value, Mapping):
-        pairs = value.items()
-        return "{" + ",".join(f"{_name(k, default)}:{dumps(v, default)}" for k, v in pairs) + "}"
+        pairs = [(_name(key, default), dumps(item, default)) for key, item in value.items()]
+        _check_keys(pairs)
+        return "{" + ",".join(map(":".join, pairs)) + "}"
     if isinstance(value, (list, tuple)):
         return "[" + ",".join(dumps(item, default) for item in value) + "]"
     return dumps(_converted(value, default), default)
@@ -56,6 +65,28 @@ def loads(text: str) -> Any:
         return DECODER.decode(_quote_deep_values(text))
 
 
+def plain(value: Any) -> Any:
+    """The value of an enum's member. Anything else stays as it is."""
+    return value.value if isinstance(value, enum.Enum) else value
+
+
+def _check_keys(pairs: list[tuple[str, Any]]) -> None:
+    if len(dict(pairs)) < len(pairs):
+        name = Counter(name for name, _ in pairs).most_common(1)[0][0]
+        raise ValueError(f"two keys are both {name} in JSON, so one would be lost: rename one")
+
+
+def _check_model(value: Any, dumped: Any) -> None:
+    """pydantic has merged the keys that have the same text, so they are sought in the original."""
+    if isinstance(dumped, list) and isinstance(value, (list, tuple)):
+        for pair in zip(value, dumped, strict=False):
+            _check_model(*pair)
+    elif isinstance(dumped, dict) and isinstance(value, Mapping):
+        if len(dumped) < len(value):
+            _check_keys([(_name(key, str), None) for key in value])
+        _check_model(list(value.values()), list(dumped.values()))
+
+
 def _converted(value: Any, default: Default | None) -> Any:
     if isinstance(value, (datetime.date, datetime.time)):
         return value.isoformat()
@@ -64,10 +95,14 @@ def _converted(value: Any, default: Default | None) -> Any:
     if isinstance(value, enum.Enum):
         return value.value
     if hasattr(type(value), "model_dump"):  # pydantic
-        return value.model_dump(mode="json", by_alias=True)
+        dumped = value.model_dump(mode="json", by_alias=True)
+        _check_model(value.model_dump(by_alias=True), dumped)
+        return dumped
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    converted = value if default is None else default(value)
+    # A hook such as `str` would hide a forgotten `await`.
+    is_pending = isinstance(value, (Coroutine, asyncio.Future))
+    converted = value if default is None or is_pending else default(value)
     # A hook without a branch for this type returns `None`, which would lose the value.
     if converted is value or converted is None:
         hint = "await it" if hasattr(value, "__await__") else "convert it, or give `json_default`"
@@ -96,6 +131,7 @@ def _float(text: str) -> float | Decimal | str:
 
 
 DECODER = json.JSONDecoder(parse_float=_float, parse_int=_int)
+KEY_CHECKER = json.JSONDecoder(object_pairs_hook=_check_keys)
 
 
 def _quote_deep_values(text: str) -> str:

@@ -64,10 +64,13 @@ class Leases:
             self._seqs[token] = seq
             self._undecided.add(token)
 
-    def settle(self, token: str, verdict: Verdict) -> None:
-        """Sends the verdict in the background."""
+    def settle(self, token: str, verdict: Verdict | None) -> None:
+        """Sends the verdict in the background. Without one, lets the lease run out."""
         with self._lock:
             self._undecided.discard(token)
+            if verdict is None:
+                del self._seqs[token]
+                return
             is_first = verdict not in self._decided
             self._decided.setdefault(verdict, []).append(token)
         if is_first:

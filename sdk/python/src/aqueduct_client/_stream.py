@@ -31,7 +31,7 @@ class Stream:
         selection = [("from", "new" if start is None else start), ("filter", filter or "")]
         selection += [("type", name) for name in type_list(types)]
         self._path = path
-        self._query = urlencode(selection)
+        self._query = urlencode([(name, _json.plain(value)) for name, value in selection])
         self._channel_id: int | None = None
         self._position = ""
         self._exchange: Exchange | None = None

@@ -68,5 +68,8 @@ class LoopThread:
 
 
 def _run(loop: asyncio.AbstractEventLoop) -> None:
-    loop.run_forever()
-    loop.close()
+    while not loop.is_closed():
+        # These leave the loop from any task. Whoever awaits that task gets them too.
+        with suppress(SystemExit, KeyboardInterrupt):
+            loop.run_forever()
+            loop.close()

@@ -22,7 +22,8 @@ from . import _json
 from ._admin import describe, read_backlog
 from ._errors import AqueductError, Closed, seconds
 from ._events import read_delivery
-from ._jobs import Handler, Job, Jobs, check_handler
+from ._handlers import Handler, check_handler
+from ._jobs import Job, Jobs
 from ._leases import TOKENS_MAX, Leases, Verdict
 from ._nodes import Failure, Nodes, log
 from ._runtime import Blocking, complete
@@ -151,7 +152,7 @@ class Worker:
         lease_ms = min(values["ack_wait"], LEASE_MS_MAX)
         wake = self._changed.set
 
-        def settle(token: str, verdict: Verdict) -> None:
+        def settle(token: str, verdict: Verdict | None) -> None:
             leases.settle(token, verdict)
             wake()
 
