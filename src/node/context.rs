@@ -127,6 +127,12 @@ impl NodeContext {
         }
     }
 
+    /// An identity for one run. Its incarnation is random, because a copy has the same count of starts.
+    pub fn presented(&self, stored: Identity) -> Identity {
+        // Short, because the ids of connections show it.
+        Identity { incarnation: 1 + (self.env.random() >> 32), ..stored }
+    }
+
     /// The peer addresses that the settings name.
     pub fn configured_peers(&self) -> Vec<String> {
         [&self.settings.config.join[..], &self.settings.initial_cluster].concat()

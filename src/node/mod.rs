@@ -10,6 +10,7 @@ mod clock;
 mod compat;
 pub mod config;
 mod context;
+mod copy;
 mod credentials;
 mod disk_full;
 mod error;

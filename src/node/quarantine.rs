@@ -10,6 +10,7 @@ use tracing::{error, warn};
 
 use super::config::Rejoin;
 use super::context::NodeContext;
+use super::copy::CopyCheck;
 use super::error::NodeError;
 use super::known_peers;
 use super::ready::Announcement;
@@ -25,8 +26,16 @@ use crate::types::{Code, NodeId, Rejection};
 /// How long the node waits for its event in `@system` before it exits or has itself removed.
 const ANNOUNCE_MAX: Duration = Duration::from_secs(1);
 
-/// Reports the damage on all ports until the node is asked to stop (`None`) or its removal from the
-/// cluster is committed (the peer addresses of the remaining members).
+/// How a quarantine ends.
+pub enum End {
+    Stopped,
+    /// The node's removal is committed. Has the peer addresses of the remaining members.
+    Removed(Vec<String>),
+    /// The node is a copy, by this evidence.
+    Copy(String),
+}
+
+/// Reports the damage on all ports until the quarantine ends.
 pub async fn serve(
     context: &NodeContext,
     reason: &str,
@@ -34,7 +43,7 @@ pub async fn serve(
     listeners: Sockets,
     http_addr: &str,
     announce: &impl Fn(Announcement),
-) -> Result<Option<Vec<String>>, NodeError> {
+) -> Result<End, NodeError> {
     let outage =
         announce_outage(context, identity, Kind::NodeQuarantined, json!({ "reason": reason }));
     let mut outage = Box::pin(outage).fuse();
@@ -51,21 +60,28 @@ pub async fn serve(
     });
     let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
         .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
+    let peer_addr = listeners.member(&context.settings.config, NodeId(0)).peer_addr;
     let serving = context.serve_unavailable(listeners, refusal, identity);
-    let removed = async {
+    let ended = async {
+        if let Some(identity) = identity {
+            let check = CopyCheck { context, identity, peer_addr: &peer_addr };
+            if let Some(evidence) = check.of_damaged().await {
+                return End::Copy(evidence);
+            }
+        }
         // The event should come before `node.left`, but must not hold up the removal.
         let _ = tokio::time::timeout(ANNOUNCE_MAX, &mut outage).await;
         let mut removed = std::pin::pin!(auto_remove(context, identity));
         tokio::select! { biased;
-            members = &mut removed => members,
-            () = outage => removed.await,
+            members = &mut removed => End::Removed(members),
+            () = outage => End::Removed(removed.await),
         }
     };
     let mut stopping = context.stopping.clone();
     tokio::select! { biased;
-        _ = stopping.wait_for(|stop| *stop) => Ok(None),
-        members = removed => Ok(Some(members)),
-        () = serving => Ok(None),
+        _ = stopping.wait_for(|stop| *stop) => Ok(End::Stopped),
+        end = ended => Ok(end),
+        () = serving => Ok(End::Stopped),
     }
 }
 

@@ -21,6 +21,7 @@ use super::context::NodeContext;
 use super::join::peer_client;
 use crate::client::{AdminClient, AdminError};
 use crate::core::storage::Identity;
+use crate::operations::admin::DAMAGED_NODE;
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Network;
@@ -41,7 +42,7 @@ pub async fn remove_self(
 ) -> Vec<String> {
     loop {
         for server in servers {
-            let client = peer_client(vec![server.clone()], context, "a damaged node", ASK_MAX);
+            let client = peer_client(vec![server.clone()], context, DAMAGED_NODE, ASK_MAX);
             match try_remove(&client, identity).await {
                 Ok(Some(remaining)) => {
                     info!(node = %identity.node, through = server, "the cluster has removed this node");

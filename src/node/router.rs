@@ -90,6 +90,11 @@ impl<N: Net> ConnectionHandler for Router<N> {
     fn receive(&self, connection: Connection<Stream>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let services = &*self.0;
+            if matches!(connection.hello.service, Service::RelayData | Service::RelayAdmin)
+                && let Err(rejection) = services.admin_context.check_caller(&connection.hello).await
+            {
+                return connection.refuse(rejection).await;
+            }
             match connection.hello.service {
                 Service::Data => services.serve_client(connection).await,
                 Service::RelayData => services.serve_relayed(connection).await,
@@ -272,7 +277,12 @@ impl<N: Net> Services<N> {
         }
         let _counted = ConnectionGuard::of(&self.connections.peers);
         let Some(connection) = self.welcome(connection).await else { return };
-        let Connection { hello, reader, writer, .. } = connection;
+        let Connection { hello, reader, writer, from, .. } = connection;
+        // After the welcome, for which a failure detector waits only briefly.
+        if let Err(refusal) = self.admin_context.check_caller(&hello).await {
+            self.access.log.refused(None, &from, "consensus", &refusal);
+            return;
+        }
         let served = serve_peer(self.replica.clone(), &hello, reader, writer).await;
         if let Err(error) = served {
             debug!(peer = hello.name, %error, "a peer connection ended badly");

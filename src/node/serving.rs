@@ -2,7 +2,7 @@
 //! down gracefully.
 //!
 //! ```text
-//! start:  accept connections ─► register (addresses, vote) ─► announce ready
+//! start:  rule out a copy ─► accept connections ─► register (addresses, vote) ─► announce ready
 //! stop:   stop accepting ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::accept::{Handler, Requires};
 use super::context::{NodeContext, RunOutcome};
+use super::copy::{self, CopyCheck, GatedNetwork};
 use super::error::NodeError;
 use super::formation::second_cluster;
 use super::health::Health;
@@ -23,7 +24,7 @@ use super::http::HealthSource;
 use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
 use super::ports::Ports;
 use super::ready::Announcement;
-use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
+use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services, unavailable_router};
 use super::sockets::Sockets;
 use super::{authenticate, leaderless};
 use crate::adapters::interface::LocalDialer;
@@ -37,7 +38,7 @@ use crate::operations::admin::{self, AdminContext};
 use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::tls::HttpProxy;
 use crate::transport::Network;
-use crate::types::limits;
+use crate::types::{Code, Rejection, limits};
 
 /// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
@@ -64,6 +65,10 @@ pub struct RunningNode {
     /// Whether the log had no membership at the start. Such a node is not ready until it is a
     /// voter.
     fresh: bool,
+    /// Whether no node has run on this directory before, so that it has no original.
+    is_first_start: bool,
+    /// Set to let consensus dial the other members.
+    open_network: WatchSender<bool>,
     bridges: bridge::Handle,
 }
 
@@ -84,6 +89,8 @@ enum StopReason {
     Removed,
     /// It is the founder of a second cluster; the error if that could not be stored.
     SecondCluster(Result<(), NodeError>),
+    /// It is a copy of another node, by this evidence.
+    Copy(String),
     Failed,
 }
 
@@ -110,13 +117,15 @@ impl RunningNode {
     /// Starts consensus, delivery and administration on an open data directory.
     pub async fn start(
         context: &NodeContext,
-        storage: Storage,
+        mut storage: Storage,
         member: Member,
         mut seed_peers: Vec<String>,
         health: Health<Network>,
     ) -> Result<RunningNode, NodeError> {
         let (config, env) = (&context.settings.config, &context.env);
         let Ports { credentials, access, .. } = &context.ports;
+        let is_first_start = storage.identity.incarnation == 1;
+        storage.identity = context.presented(storage.identity);
         let (identity, token) = (storage.identity, credentials.cluster_token());
         let net = credentials.tls().peer_network();
         let tuning = &context.settings.consensus;
@@ -136,8 +145,9 @@ impl RunningNode {
             ..defaults
         };
         let version_max = config.protocol_version_max;
-        let replica =
-            consensus::start(options, storage, net.clone(), env.clone(), version_max).await?;
+        let (open_network, is_open) = watch(false);
+        let gated = GatedNetwork { net: net.clone(), is_open };
+        let replica = consensus::start(options, storage, gated, env.clone(), version_max).await?;
         let fresh = !replica.is_initialized().await;
         if fresh
             && (config.bootstrap || !context.settings.initial_cluster.is_empty())
@@ -215,8 +225,47 @@ impl RunningNode {
             health,
             end_sessions,
             fresh,
+            is_first_start,
+            open_network,
             bridges,
         })
+    }
+
+    /// Checks that a node at a new address has moved, and refuses clients meanwhile. Returns how the run
+    /// ends if the node must not serve.
+    pub async fn rule_out_copy(
+        &self,
+        context: &NodeContext,
+        listeners: &Sockets,
+    ) -> Result<Option<RunOutcome>, NodeError> {
+        let recorded = copy::recorded_address(&self.replica);
+        if self.is_first_start || recorded.is_none_or(|addr| addr == self.member.peer_addr) {
+            return Ok(None);
+        }
+        let why = "starting: this node has a new address, and checks whether it is a copy";
+        self.health.set_unavailable(why);
+        let router = unavailable_router(
+            Rejection::new(Code::NoLeader, why).hint("use another node"),
+            Some(self.services.identity),
+            self.member.client_addr.clone(),
+            self.replica.protocol_version(),
+        );
+        let answering = context.serve_borrowed(listeners, Arc::new(router))?;
+        let check = self.copy_check(context);
+        let mut stopping = context.stopping.clone();
+        let evidence = tokio::select! { biased;
+            _ = stopping.wait_for(|stop| *stop) => return Ok(Some(RunOutcome::Stopped)),
+            evidence = check.before_move(&self.replica, &self.health) => evidence,
+            never = answering => match never {},
+        };
+        match evidence {
+            Some(evidence) => copy::mark::store(context, &evidence).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    fn copy_check<'a>(&'a self, context: &'a NodeContext) -> CopyCheck<'a> {
+        CopyCheck { context, identity: self.services.identity, peer_addr: &self.member.peer_addr }
     }
 
     /// This node's handle to consensus.
@@ -320,6 +369,7 @@ impl RunningNode {
         announce: impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
         let tasks = self.spawn_listeners(context, listeners);
+        self.open_network.set(true);
         self.health.set_serving(self.services.clone());
         let reason = self.wait_for_stop(context, http_addr, &announce).await;
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
@@ -327,6 +377,7 @@ impl RunningNode {
         match reason {
             StopReason::Requested => Ok(RunOutcome::Stopped),
             StopReason::SecondCluster(stored) => stored.map(|()| RunOutcome::Restart),
+            StopReason::Copy(evidence) => copy::mark::store(context, &evidence).await,
             StopReason::Left => {
                 info!("this node has left its cluster");
                 announce(Announcement::Removed { node_id: self.member.id });
@@ -365,6 +416,9 @@ impl RunningNode {
         let mut ready = std::pin::pin!(self.wait_until_ready(&context.env, is_registered));
         let mut registering = std::pin::pin!(self.stay_registered(context, registered));
         let mut second_cluster = std::pin::pin!(second_cluster::detect(context, &self.replica));
+        let check = self.copy_check(context);
+        let mut copied = Box::pin(check.while_unreached(&self.replica));
+        let mut confirming = Box::pin(self.services.admin_context.confirm_members());
         let mut explaining = std::pin::pin!(async {
             warn_of_other_clusters(context, self.services.identity.cluster).await;
             leaderless::explain_outages(context, &self.replica, &self.health).await
@@ -391,13 +445,15 @@ impl RunningNode {
                 }
                 reason = &mut registering => return reason,
                 stored = &mut second_cluster => return StopReason::SecondCluster(stored),
+                evidence = &mut copied => return StopReason::Copy(evidence),
+                never = &mut confirming => match never {},
                 never = &mut explaining => match never {},
             }
         }
     }
 
     /// Registers this node, sets `registered`, and registers again after each long spell without a
-    /// leader. Completes only if the cluster says that the node was removed.
+    /// leader. Completes only if the cluster says that the node was removed, or the node is a copy.
     async fn stay_registered(
         &self,
         context: &NodeContext,
@@ -405,6 +461,13 @@ impl RunningNode {
     ) -> StopReason {
         let admin_context = &self.services.admin_context;
         let net = &context.ports.credentials.tls().peer_network();
+        // The original may have moved away from this address. A node at a new one has been checked.
+        if !self.is_first_start
+            && copy::recorded_address(&self.replica).as_ref() == Some(&self.member.peer_addr)
+            && let Some(evidence) = self.copy_check(context).in_service(&self.replica).await
+        {
+            return StopReason::Copy(evidence);
+        }
         if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
             return StopReason::Removed;
         }

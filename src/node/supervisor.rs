@@ -18,7 +18,7 @@ use super::formation::{Admission, find_cluster, second_cluster};
 use super::health::Health;
 use super::ready::Announcement;
 use super::serving::RunningNode;
-use super::{disk_full, http, known_peers, quarantine};
+use super::{copy, disk_full, http, known_peers, quarantine};
 use crate::core::consensus::Member;
 use crate::core::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::support::env::{BusyPoll, Runtime};
@@ -96,10 +96,20 @@ impl Supervisor {
         let config = self.context.settings.config.clone();
         let prepared = self.context.env.blocking(move || {
             storage::finish_clearing(&config.data_dir)?;
-            second_cluster::stored(&config)
+            Ok((second_cluster::stored(&config)?, copy::mark::stored(&config.data_dir)?))
         });
-        let second_cluster = prepared.await.unwrap_or(Err(StorageError::Closed))?;
-        let existing = if second_cluster.is_some() { None } else { self.reopen().await? };
+        let (second_cluster, known_copy) = prepared.await.unwrap_or(Err(StorageError::Closed))?;
+        let stays_out = second_cluster.is_some() || known_copy.is_some();
+        let existing = if stays_out { None } else { self.reopen().await? };
+        let identity = existing.as_ref().and_then(|opened| match opened {
+            Opened::Healthy(storage) => Some(storage.identity),
+            Opened::Quarantined { identity, .. } => *identity,
+        });
+        if let Some(identity) = identity.map(|stored| self.context.presented(stored))
+            && let Some(evidence) = copy::check_advertised(&self.context, identity).await
+        {
+            return copy::mark::store(&self.context, &evidence).await;
+        }
         let (listeners, http) = self.context.bind().await?;
         let unassigned = listeners.member(&self.context.settings.config, NodeId(0));
         let http_addr = Listener::local_addr(&http);
@@ -109,6 +119,10 @@ impl Supervisor {
         let mut background = JoinSet::new();
         background.spawn(http::serve(http, self.context.ports.clone(), Arc::new(health.clone())));
 
+        if let Some(reason) = known_copy {
+            health.set_unavailable(format!("quarantined: {reason}"));
+            return copy::mark::serve(&self.context, reason, listeners, http_addr, announce).await;
+        }
         if let Some(reason) = second_cluster {
             health.set_unavailable(format!("quarantined: {reason}"));
             quarantine::serve(&self.context, &reason, None, listeners, &http_addr, announce)
@@ -133,6 +147,7 @@ impl Supervisor {
             Opened::Healthy(storage) => storage,
             Opened::Quarantined { reason, identity, lock } => {
                 health.set_unavailable(format!("quarantined: {reason}"));
+                let identity = identity.map(|stored| self.context.presented(stored));
                 let ended = quarantine::serve(
                     &self.context,
                     &reason,
@@ -141,9 +156,11 @@ impl Supervisor {
                     &http_addr,
                     announce,
                 );
-                let remaining_members = ended.await?;
-                let ended = match (remaining_members, identity) {
-                    (Some(members), Some(identity)) => {
+                let ended = match (ended.await?, identity) {
+                    (quarantine::End::Copy(evidence), _) => {
+                        copy::mark::store(&self.context, &evidence).await?
+                    }
+                    (quarantine::End::Removed(members), Some(identity)) => {
                         quarantine::clear_data_dir(&self.context, identity.node, members, announce)
                             .await?;
                         RunOutcome::Restart
@@ -157,26 +174,30 @@ impl Supervisor {
         };
         let member = Member { id: storage.identity.node, ..unassigned };
         let (disk, released) = (storage.disk.clone(), storage.released.clone());
-        let ended =
-            match RunningNode::start(&self.context, storage, member, seed_peers, health).await {
-                Ok(serving) => {
-                    background.spawn(known_peers::save_periodically(
-                        serving.replica(),
-                        disk,
-                        self.context.env.clone(),
-                    ));
-                    background.spawn(serving.run_system());
-                    background.spawn(serving.run_bridges(&self.context));
-                    background.spawn(serving.run_webhooks(&self.context));
-                    background.spawn(serving.run_handover(&self.context));
-                    background.spawn(serving.run_hosts(&self.context));
-                    background.spawn(serving.run_clock_watch());
-                    background.spawn(serving.run_api(&self.context));
-                    background.spawn(serving.follow_access(&self.context));
-                    serving.run(&self.context, listeners, http_addr, announce).await
-                }
-                Err(error) => Err(error),
-            };
+        let ended = async {
+            let serving =
+                RunningNode::start(&self.context, storage, member, seed_peers, health).await?;
+            if let Some(ended) = serving.rule_out_copy(&self.context, &listeners).await.transpose()
+            {
+                serving.replica().shutdown().await;
+                return ended;
+            }
+            background.spawn(known_peers::save_periodically(
+                serving.replica(),
+                disk,
+                self.context.env.clone(),
+            ));
+            background.spawn(serving.run_system());
+            background.spawn(serving.run_bridges(&self.context));
+            background.spawn(serving.run_webhooks(&self.context));
+            background.spawn(serving.run_handover(&self.context));
+            background.spawn(serving.run_hosts(&self.context));
+            background.spawn(serving.run_clock_watch());
+            background.spawn(serving.run_api(&self.context));
+            background.spawn(serving.follow_access(&self.context));
+            serving.run(&self.context, listeners, http_addr, announce).await
+        };
+        let ended = Box::pin(ended).await;
         background.shutdown().await;
         let restarts =
             |error: &NodeError| matches!(error, NodeError::Damaged(_)) || error.full().is_some();

@@ -156,6 +156,9 @@ bugs! {
     RejoinUnasked, "rejoin-unasked", Scenario("rejoin-after-damage"),
         "A damaged node is of no use to its cluster: it clears its disk at once, and joins anew.",
         "no node gives its data up before its removal is committed";
+    CopyDisplacesOriginal, "copy-displaces-original", Scenario("cloned-directories"),
+        "A process that has a member's data directory is that member, wherever it runs.",
+        "a copy never displaces a node that answers";
     RejoinOneLook, "rejoin-one-look", Test("node::rejoin::tests::one_look_is_not_enough"),
         "A member that does not list the node any more has let it go: one look is enough.",
         "no node gives its data up before its removal is committed";

@@ -1,5 +1,6 @@
 //! Nodes that form a cluster by themselves, lose their disks, and say whether they are ready.
 
+mod copies;
 mod hosts;
 
 use aqueduct::client::{AdminClient, AdminOptions};

@@ -26,7 +26,8 @@ pub struct Owner {
 pub struct Identity {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// Increases with every start, so that peers can detect a restart.
+    /// Increases with every start, so that peers can detect a restart. A running node presents a
+    /// random number instead, which also tells it from a copy.
     pub incarnation: u64,
 }
 

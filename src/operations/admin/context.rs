@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::copies::Processes;
 use super::report;
 use super::state::backups::Backups;
 use super::state::reports::Reports;
@@ -78,6 +79,7 @@ struct Inner<N> {
     reports: Reports,
     system: SystemPublisher,
     hosts: Hosts,
+    processes: Processes,
     long_reads: OneAtATime,
     deployment: Deployment,
     clock_offset_ms: parking_lot::Mutex<Option<i64>>,
@@ -110,6 +112,7 @@ impl<N: Net> AdminContext<N> {
             reports: Reports::default(),
             system: SystemPublisher::default(),
             hosts: Default::default(),
+            processes: Processes::default(),
             long_reads: OneAtATime::default(),
             deployment,
             clock_offset_ms: parking_lot::Mutex::default(),
@@ -172,6 +175,10 @@ impl<N: Net> AdminContext<N> {
 
     pub(super) fn local(&self) -> &dyn LocalNode {
         &*self.0.options.local
+    }
+
+    pub(super) fn processes(&self) -> &Processes {
+        &self.0.processes
     }
 
     pub(super) fn incarnation(&self) -> u64 {

@@ -9,6 +9,7 @@ use tarpc::context::Context;
 
 use super::call::Call;
 use super::context::AdminContext;
+use super::copies::DAMAGED_NODE;
 use crate::core::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
@@ -143,6 +144,16 @@ impl<N: Net> AdminHandler<N> {
     /// The steps that the receiving node takes before it executes or forwards a request.
     async fn prepare(&self, principal: &Principal, request: &mut Request) -> Result<(), Rejection> {
         let admin = &self.admin;
+        let checked = match &*request {
+            Request::Join { member } => admin.check_move(member).await,
+            Request::Remove { node } if self.client.name == DAMAGED_NODE => {
+                admin.check_own_removal(*node).await
+            }
+            _ => Ok(()),
+        };
+        checked.inspect_err(|refusal| {
+            admin.access().log.refused(None, &self.client.addr, &access::summary(request), refusal);
+        })?;
         match request {
             Request::Join { member } if member.id.0 == 0 && self.caller != Caller::Member => {
                 admin.check_new_node(self.version)?;

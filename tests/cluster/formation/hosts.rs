@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
@@ -79,6 +80,21 @@ impl Host {
 
     pub async fn kill(&mut self) {
         self.node.take().expect("a node runs").kill().await.expect("kill the node");
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        let id = self.node.as_ref().and_then(Child::id).expect("a node runs");
+        kill_process(Pid::from_raw(id as i32).expect("a process id"), signal).expect("signal it");
+    }
+
+    /// Another machine, with an image of this one's volume.
+    pub async fn image(&self) -> Host {
+        let other = Host::new();
+        self.node.iter().for_each(|_| self.signal(Signal::STOP));
+        let copied = Command::new("cp").arg("-a").args([self.volume(), other.volume()]).status();
+        assert!(copied.await.expect("run cp").success());
+        self.node.iter().for_each(|_| self.signal(Signal::CONT));
+        other
     }
 
     pub async fn wipe(&mut self) {
