@@ -201,6 +201,9 @@ tests:
       - {series: 'aqueduct_max_queue_bytes{job="aqueduct",instance="n1",channel="orders"}', values: 100x60}
       - {series: 'aqueduct_pending_bytes{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 70x60}
       - {series: 'aqueduct_max_queue_bytes{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 100x60}
+      - {series: 'aqueduct_pending_bytes{job="aqueduct-quiet",instance="n1",channel="replayed"}', values: 970x60}
+      - {series: 'aqueduct_replay_allowance_bytes{job="aqueduct-quiet",instance="n1",channel="replayed"}', values: 900x60}
+      - {series: 'aqueduct_max_queue_bytes{job="aqueduct-quiet",instance="n1",channel="replayed"}', values: 100x60}
     alert_rule_test:
       - alertname: AqueductChannelNearlyFull
         eval_time: 45m

@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The backlog of {{ $labels.channel }}/{{ $labels.consumer }} keeps growing"}
       - alert: AqueductChannelNearlyFull
-        expr: max by (job, channel) (aqueduct_pending_bytes / aqueduct_max_queue_bytes) > 0.8
+        expr: max by (job, channel) ((aqueduct_pending_bytes - aqueduct_replay_allowance_bytes or aqueduct_pending_bytes) / aqueduct_max_queue_bytes) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.channel }} is over 80 % full"}

@@ -460,6 +460,9 @@ pub struct ChannelCreate {
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
+    /// Succeed if the channel exists with these properties.
+    #[arg(long)]
+    pub if_missing: bool,
 }
 
 #[cfg(test)]

@@ -12,7 +12,15 @@ use crate::wire::admin::Target;
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// The properties whose effect depends on others.
-const DEPENDENT: [QosKey; 5] = [
+const DEPENDENT: [QosKey; 13] = [
+    QosKey::HISTORY_AGE,
+    QosKey::HISTORY_EVENTS,
+    QosKey::HISTORY_BYTES,
+    QosKey::DEDUP_WINDOW,
+    QosKey::REJECT_NEW_EVENTS,
+    QosKey::DISCARD_POLICY,
+    QosKey::DELETION_PROTECTION,
+    QosKey::INACTIVITY_EXPIRY,
     QosKey::TIMEOUT,
     QosKey::START_DELAY,
     QosKey::PRIORITY,
@@ -34,6 +42,9 @@ pub async fn of_settings(admin: &Admin, target: &Target, set: &[QosKey]) -> Warn
         let channel =
             admin.qos_values(&Target::Channel { channel: own.channel.clone() }).await?.value;
         let mut warnings = check_settings(&own, &channel, set);
+        warnings.extend(check_default_limits(&own.qos, set));
+        warnings.extend(check_discards(&own.qos, set));
+        warnings.extend(check_protection(&own, &channel.qos, set));
         if set.contains(&QosKey::PRIORITY) && number(&own, QosKey::PRIORITY) != 0 {
             warnings.extend(check_priority(admin, &own.channel).await?);
         }
@@ -107,6 +118,66 @@ fn check_settings(own: &QosValues, channel: &QosValues, set: &[QosKey]) -> Warni
         }
     }
     warnings
+}
+
+/// The warning for each limit that was raised while another one, which nobody chose, still applies.
+fn check_default_limits(qos: &Qos, set: &[QosKey]) -> Warnings {
+    let history = [QosKey::HISTORY_AGE, QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES];
+    let groups: [(&[QosKey], &[QosKey]); 2] =
+        [(&history, &history[1..]), (&[QosKey::DEDUP_WINDOW], &[QosKey::DEDUP_IDS])];
+    let is_raised =
+        |key: &&QosKey| set.contains(key) && key.resolve(&[qos]) > key.definition().default;
+    let mut warnings = Vec::new();
+    for (keys, limits) in groups {
+        let Some(raised) = keys.iter().find(is_raised) else { continue };
+        // The channel of an SQS queue begins with `history_events=0`.
+        let unchosen = limits.iter().filter(|key| qos.value(**key).is_none_or(|value| value == 0));
+        let unchosen: Vec<_> =
+            unchosen.map(|key| format!("{key}={}", key.resolve(&[qos]))).collect();
+        if !unchosen.is_empty() {
+            let message = format!(
+                "{raised} may not be reached: the channel also has {}",
+                unchosen.join(" and ")
+            );
+            warnings.push((
+                message,
+                "set each of them; the first limit that is reached applies".into(),
+            ));
+        }
+    }
+    warnings
+}
+
+/// The warning if a channel seems to discard when it is full, and refuses publishes.
+fn check_discards(qos: &Qos, set: &[QosKey]) -> Option<(String, String)> {
+    let is_on = |key: QosKey| key.resolve(&[qos]) != 0;
+    let is_set = |key: QosKey| set.contains(&key) && qos.value(key).is_some();
+    let has_length = is_on(QosKey::MAX_QUEUE_LENGTH);
+    let refuses = is_on(QosKey::REJECT_NEW_EVENTS);
+    if is_set(QosKey::REJECT_NEW_EVENTS) && !refuses && !has_length {
+        let message = "reject_new_events=false has no effect: at max_queue_bytes, publishes are always refused";
+        return Some((message.into(), "set max_queue_length".into()));
+    }
+    if is_set(QosKey::DISCARD_POLICY)
+        && refuses
+        && has_length
+        && !is_on(QosKey::MAX_EVENTS_PER_CONSUMER)
+    {
+        let message =
+            "discard_policy does not apply at max_queue_length: publishes are refused there";
+        return Some((message.into(), "set reject_new_events=false".into()));
+    }
+    None
+}
+
+fn check_protection(own: &QosValues, channel: &Qos, set: &[QosKey]) -> Option<(String, String)> {
+    let applies = (set.contains(&QosKey::DELETION_PROTECTION)
+        || set.contains(&QosKey::INACTIVITY_EXPIRY))
+        && QosKey::DELETION_PROTECTION.resolve(&[channel]) != 0
+        && number(own, QosKey::INACTIVITY_EXPIRY) != 0;
+    let message = "inactivity_expiry deletes idle proxies in spite of deletion_protection";
+    applies
+        .then(|| (message.into(), "set inactivity_expiry=0 at the proxies that must stay".into()))
 }
 
 fn check_wait(wait_ms: i64, cause: &str, timeout_ms: i64) -> Option<(String, String)> {

@@ -8,7 +8,8 @@ use utoipa::ToSchema;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
-    Code, Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, QosKey,
+    Code, Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, Qos, QosKey,
+    Subscription,
 };
 use crate::wire::admin::{
     Answer, BridgeDetailList, BridgeReport, ChannelFilters, ProxyBacklog, ProxyFilter,
@@ -193,4 +194,24 @@ impl DroppedEvents {
         });
         dropped.collect()
     }
+}
+
+/// How `asked` differs from what is set at `levels`, the lowest first.
+pub fn other_qos(asked: &Qos, levels: &[&Qos]) -> Option<String> {
+    let (key, value) = asked.entries().find(|(key, value)| key.resolve(levels) != *value)?;
+    let (has, asked) = (key.show(Some(key.resolve(levels))), key.show(Some(value)));
+    Some(format!("its {key} is {has}; the request has {asked}"))
+}
+
+/// How the patterns or the filter that a request names differ from `types` and `filter`.
+pub fn other_subscription(
+    asked: &Subscription,
+    types: &Subscription,
+    filter: Option<&str>,
+) -> Option<String> {
+    if asked.has_patterns() && !asked.iter().eq(types.iter()) {
+        return Some(format!("it wants {types}; the request has {asked}"));
+    }
+    let differs = asked.filter().is_some() && asked.filter() != filter;
+    differs.then(|| filter.map_or("it has no filter".into(), |has| format!("its filter is {has}")))
 }

@@ -53,6 +53,7 @@ mod permissions;
 mod qos;
 mod qos_warnings;
 mod real_clients;
+mod removal;
 mod renewal;
 mod rust_worker;
 mod sqs;

@@ -20,6 +20,16 @@ async fn the_command_line_warns_of_what_has_no_effect() {
         ("qos set a priority=5", "order_policy=priority"),
         ("qos set a --admin default order_policy=priority", ""),
         ("pub a x --priority 5", ""),
+        ("channel create h --history-age 7d", "history_events=10000 and history_bytes=16777216"),
+        ("qos set h history_events=50000", "also has history_bytes"),
+        ("qos set h history_age=8d history_bytes=1GiB", ""),
+        ("qos set a history_events=5", ""),
+        ("qos set h dedup_window=1h", "dedup_ids=10000"),
+        ("qos set h reject_new_events=false", "set max_queue_length"),
+        ("qos set h max_queue_length=9 discard_policy=lifo", ""),
+        ("qos set a max_queue_length=9 discard_policy=lifo", "set reject_new_events=false"),
+        ("qos set h deletion_protection=true", ""),
+        ("proxy create h idle --qos inactivity_expiry=1h", "in spite of deletion_protection"),
     ] {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         let notes = String::from_utf8_lossy(&output.stderr);
@@ -46,6 +56,7 @@ async fn the_http_api_warns_of_what_has_no_effect() {
             r#"{"qos":{"start_delay":"2s","timeout":"1s"}}"#,
             "expire undelivered",
         ),
+        ("PUT /v1/channels/h", r#"{"qos":{"history_age":"7d"}}"#, "history_events=10000"),
         ("PUT /v1/channels/a/proxies/w", r#"{"qos":{"scheduling_weight":9}}"#, "is not weighted"),
         ("PATCH /v1/channels/a/proxies/w/qos", r#"{"timeout":"1h"}"#, "is shorter"),
         ("PUT /v1/channels/a/admins/supplier/s", r#"{"qos":{"priority":1}}"#, "order_policy"),

@@ -63,6 +63,9 @@ names, or else for all; an empty one removes the filter.")]
     Rm {
         /// Name of the bridge.
         name: Name,
+        /// Do not ask for confirmation if pending events would be dropped.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -123,6 +126,9 @@ pub struct BridgeAdd {
     /// properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
+    /// Succeed if the bridge exists with these settings. Its token is not compared, and stays.
+    #[arg(long)]
+    pub if_missing: bool,
 }
 
 #[derive(Debug, Args)]
@@ -183,6 +189,9 @@ pub struct BridgeSet {
     /// repeatable.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
+    /// Do not ask for confirmation if pending events would be dropped.
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// Parses `CHANNEL[:PATTERN]`.

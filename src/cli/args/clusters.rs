@@ -69,4 +69,7 @@ pub struct ClusterAdd {
     /// Let it pass on the events of other clusters. It can then name any origin.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]
     pub relay: Option<bool>,
+    /// Succeed if the cluster is registered with these rights. Its token stays, and is not printed.
+    #[arg(long)]
+    pub if_missing: bool,
 }

@@ -49,7 +49,13 @@ Examples:
     /// Delete dead letters permanently
     #[command(after_help = "Example:
   aqueduct dead drop orders 17 20..25")]
-    Drop(DeadLetterSelection),
+    Drop {
+        #[command(flatten)]
+        letters: DeadLetterSelection,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 /// The dead letters that a command applies to.

@@ -23,6 +23,9 @@ as filtered. A supplier admin refuses the events that do not pass.")]
         /// The expression, in quotes.
         #[arg(value_name = "EXPR", allow_hyphen_values = true)]
         expression: String,
+        /// Do not ask for confirmation if pending events would be dropped.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Remove the filter of a proxy or admin
     #[command(after_help = "Example:

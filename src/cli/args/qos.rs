@@ -37,6 +37,9 @@ pub enum Qos {
         /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosEntry>,
+        /// Do not ask for confirmation if pending events would be dropped.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Check properties without setting them; exits with 1 and lists the allowed values if any is
     /// invalid
@@ -109,7 +112,13 @@ pub enum Admin {
     Show(AdminName),
     /// Remove an admin with its proxies or lanes; suppliers on those lanes are stopped
     #[command(visible_alias = "delete")]
-    Rm(AdminName),
+    Rm {
+        #[command(flatten)]
+        of: AdminName,
+        /// Do not ask for confirmation if pending events would be dropped.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Add event type patterns to an admin's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(AdminTypes),
@@ -137,6 +146,9 @@ pub struct AdminCreate {
     /// supplier admin refuses the events that do not pass [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
+    /// Succeed if the admin exists with these settings.
+    #[arg(long)]
+    pub if_missing: bool,
 }
 
 #[derive(Debug, Args)]
@@ -146,6 +158,9 @@ pub struct AdminTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
+    /// Do not ask for confirmation if pending events would be dropped.
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// An admin of a channel.
@@ -186,7 +201,13 @@ pub enum Proxy {
     Show(ProxyName),
     /// Remove a durable proxy; its unsettled events are no longer retained for it
     #[command(visible_alias = "delete")]
-    Rm(ProxyName),
+    Rm {
+        #[command(flatten)]
+        of: ProxyName,
+        /// Do not ask for confirmation if pending events would be dropped.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Add event type patterns to a proxy's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(ProxyTypes),
@@ -248,6 +269,9 @@ pub struct ProxyCreate {
     /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
+    /// Succeed if the proxy exists with these settings, as it also does without this flag.
+    #[arg(long)]
+    pub if_missing: bool,
     #[command(flatten)]
     pub webhook: NewWebhook,
 }
@@ -259,6 +283,9 @@ pub struct ProxyTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
+    /// Do not ask for confirmation if pending events would be dropped.
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// A durable proxy of a channel.

@@ -28,6 +28,9 @@ present the token with --token-file.")]
         /// Write the token to this new file, which only you can read, instead of printing it.
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
+        /// Succeed if the user exists with these rights. Its token stays, and is not printed.
+        #[arg(long)]
+        if_missing: bool,
     },
     /// Change a user's rights; its token stays valid
     #[command(after_help = "Examples:

@@ -3,13 +3,16 @@
 use serde::Serialize;
 use serde_json::json;
 
+use super::dropping::{self, Change};
+use super::existing::{self, Existing};
 use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::cli::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
-use crate::support::reports::filters_of;
+use crate::core::filter::with_existing_text;
+use crate::support::reports::{filters_of, other_qos, other_subscription};
 use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side};
 use crate::wire::admin::{
     AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,
@@ -21,7 +24,8 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
         Admin::Create(flags) => create(common, flags).await?,
         Admin::Ls { channel } => list(common, channel).await?,
         Admin::Show(of) => show(common, of).await?,
-        Admin::Rm(of) => {
+        Admin::Rm { of, yes } => {
+            dropping::ask(common, &target(of), Change::Remove, *yes).await?;
             let AdminName { channel, name, .. } = of;
             let answer = connect::admin(common)?.remove_admin(channel, of.side(), name).await?;
             output::result(common.output, &answer, |a| {
@@ -30,11 +34,15 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
                 format!("removed {what} {name} of channel {channel}, and its {members}: {count}")
             });
         }
-        Admin::Subscribe(AdminTypes { of, patterns }) => {
+        Admin::Subscribe(AdminTypes { of, patterns, yes }) => {
+            let change = Change::Types { add: patterns, remove: &[] };
+            dropping::ask(common, &target(of), change, *yes).await?;
             let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
             output::result(common.output, &answer, subscribed);
         }
-        Admin::Unsubscribe(AdminTypes { of, patterns }) => {
+        Admin::Unsubscribe(AdminTypes { of, patterns, yes }) => {
+            let change = Change::Types { add: &[], remove: patterns };
+            dropping::ask(common, &target(of), change, *yes).await?;
             let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
             output::result(common.output, &answer, subscribed);
         }
@@ -49,7 +57,31 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
     let qos = values::qos(level(side), &flags.qos)?;
     let wanted = expression::subscription(&flags.types, flags.filter.as_deref())?;
     let admin_client = connect::admin(common)?;
-    let report = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await?;
+    let outcome = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await;
+    if flags.if_missing && existing::is_refused(&outcome, Code::AdminExists) {
+        let above = admin_client.channel(channel).await?.value;
+        let filters = filters_of(&admin_client, channel).await?;
+        let filter = filters.admin(side, name).and_then(|admin| admin.filter.as_deref());
+        if let Some(found) = above.admin(side, name) {
+            let wanted = with_existing_text(wanted, filter);
+            let in_qos = other_qos(&qos, &[&found.qos, &above.qos]);
+            let mut report = json!({"channel": channel, "filter": filter});
+            output::merge(&mut report, found);
+            let existing = Existing {
+                what: format!("{} '{name}'", level(side)),
+                report,
+                changed_by: if in_qos.is_some() {
+                    "qos set"
+                } else {
+                    "admin subscribe` or `aqueduct filter set"
+                },
+                difference: in_qos.or_else(|| other_subscription(&wanted, &found.types, filter)),
+                code: Code::AdminExists,
+            };
+            return existing.accept(common.output);
+        }
+    }
+    let report = outcome?;
     let added = json!({"filter": wanted.filter()});
     output::result(common.output, &Extended { report, added }, |created| {
         let (what, qos) = (level(side), &created.report.value.admin.qos);

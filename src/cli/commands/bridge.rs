@@ -1,16 +1,18 @@
 //! `bridge`: manages the bridges that transfer events between clusters.
 
+mod comparison;
 mod definition;
 mod text;
 
 use serde_json::{Value, json};
 
 pub use self::text::table;
+use super::existing::{self, Existing};
 use super::filter::report::lookup_bridges;
 use crate::cli::args::{Bridge, BridgeAdd, BridgeSet, Common};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::cli::support::{confirm, connect, output};
 use crate::support::reports::{DroppedEvents, bridge_warnings, details_of_bridges};
 use crate::types::{Code, Name, Rejection};
 use crate::wire::admin::{
@@ -52,14 +54,29 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
         Bridge::Pause { name } => change(name, BridgeChange::Pause).await?,
         Bridge::Resume { name } => change(name, BridgeChange::Resume).await?,
         Bridge::Reseed { name } => change(name, BridgeChange::Reseed).await?,
-        Bridge::Rm { name } => remove(&admin, common, name).await?,
+        Bridge::Rm { name, yes } => remove(&admin, common, name, *yes).await?,
     }
     Ok(Exit::Ok)
 }
 
 async fn add(admin: &Admin, common: &Common, flags: &BridgeAdd) -> Result<(), Failure> {
     let (name, spec) = (&flags.name, definition::bridge_spec(flags)?);
-    let answer = admin.define_bridge(name, &spec).await?;
+    let outcome = admin.define_bridge(name, &spec).await;
+    if flags.if_missing && existing::is_refused(&outcome, Code::BridgeExists) {
+        let found = find(admin, name).await?;
+        let filters = lookup_bridges(admin).await?;
+        let mut report = json!(found);
+        complete(&mut report, &found.value, &BridgeDetailList::default(), &filters);
+        let existing = Existing {
+            what: format!("bridge '{name}'"),
+            report,
+            difference: comparison::difference(&spec, &found.value, &filters),
+            code: Code::BridgeExists,
+            changed_by: "bridge set",
+        };
+        return existing.accept(common.output);
+    }
+    let answer = outcome?;
     warn(admin, name, &spec.servers, !spec.token.is_empty()).await;
     let mut filters = BridgeFilters::default();
     filters.legs.extend(spec.legs.iter().map(|leg| LegFilter::new(name, leg)));
@@ -76,7 +93,18 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
     let before = find(admin, name).await?.value;
     let update = definition::bridge_update(flags, &before)?;
     let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
-    let dropped = DroppedEvents::of(&before, &details_of_bridges(admin).await?, &is_removed);
+    let details = details_of_bridges(admin).await?;
+    let dropped = DroppedEvents::of(&before, &details, &is_removed);
+    if confirm::is_wanted(flags.yes) {
+        ask(&dropped, "Drop them?").await?;
+        let filters = lookup_bridges(admin).await?;
+        let narrows = |way, channel: &Name| {
+            !is_removed(way, channel)
+                && comparison::narrows(&update, &before, &filters, way, channel)
+        };
+        let narrowed = DroppedEvents::of(&before, &details, &narrows);
+        ask(&narrowed, "Drop those that the new settings exclude?").await?;
+    }
     let answer = admin.update_bridge(name, &update).await?;
     warn(admin, name, update.servers.as_ref().unwrap_or(&before.servers), update.token.is_some())
         .await;
@@ -90,9 +118,12 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
 }
 
 /// Removes a bridge. The JSON has its last report.
-async fn remove(admin: &Admin, common: &Common, name: &Name) -> Result<(), Failure> {
+async fn remove(admin: &Admin, common: &Common, name: &Name, yes: bool) -> Result<(), Failure> {
     let bridge = BridgeReport { state: "removed".into(), ..find(admin, name).await?.value };
     let dropped = DroppedEvents::of(&bridge, &details_of_bridges(admin).await?, &|_, _| true);
+    if confirm::is_wanted(yes) {
+        ask(&dropped, &format!("Remove bridge {name}, and drop them?")).await?;
+    }
     let answer = admin.remove_bridge(name).await?;
     let mut document = json!(answer);
     output::merge(&mut document, &bridge);
@@ -101,6 +132,19 @@ async fn remove(admin: &Admin, common: &Common, name: &Name) -> Result<(), Failu
         format!("removed bridge {name}{}", text::removals(&dropped, &answer.value.left_at_peer))
     });
     Ok(())
+}
+
+/// Asks, unless it is known that no events wait for these legs.
+async fn ask(legs: &[DroppedEvents], question: &str) -> Result<(), Failure> {
+    let mut text = String::new();
+    for DroppedEvents { way, channel, events } in legs.iter().filter(|leg| leg.events != Some(0)) {
+        let events = events.map_or("an unknown number of events".into(), output::events);
+        text.push_str(&format!("the {way} of '{channel}' has {events} pending.\n"));
+    }
+    if text.is_empty() {
+        return Ok(());
+    }
+    confirm::ask(&format!("{text}{question}"), "nothing was changed").await
 }
 
 async fn find(admin: &Admin, name: &Name) -> Result<Answer<BridgeReport>, Failure> {

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::admins;
+use super::existing::{self, Existing};
 use super::filter::report::own_filters;
 use super::qos::brief;
+use super::{admins, dropping};
 use crate::cli::args::{Channel, ChannelCreate, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{confirm, connect, output, values};
-use crate::support::reports::{filters_of, if_supported};
-use crate::types::{EventType, Level, QosKey, QosSetting};
+use crate::support::reports::{filters_of, if_supported, other_qos};
+use crate::types::{Code, EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
     Target,
@@ -23,7 +24,19 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
     match command {
         Channel::Create(flags) => {
             let qos = values::qos(Level::Channel, &changes(flags))?;
-            let answer = admin.create_channel_with(&flags.name, &qos).await?;
+            let outcome = admin.create_channel_with(&flags.name, &qos).await;
+            if flags.if_missing && existing::is_refused(&outcome, Code::ChannelExists) {
+                let found = admin.channel(&flags.name).await?;
+                let existing = Existing {
+                    what: format!("channel '{}'", flags.name),
+                    report: serde_json::json!(found),
+                    difference: other_qos(&qos, &[&found.value.qos]),
+                    code: Code::ChannelExists,
+                    changed_by: "qos set",
+                };
+                return existing.accept(common.output).map(|()| Exit::Ok);
+            }
+            let answer = outcome?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
             let target = Target::Channel { channel: flags.name.clone() };
             super::qos::warn_of(&admin, &target, &changes(flags)).await;
@@ -75,6 +88,9 @@ fn label_lines(labels: &BTreeMap<String, String>) -> impl Iterator<Item = String
 
 /// Asks for confirmation on the terminal if the channel has pending events or dead letters.
 async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
+    if dropping::is_protected(channel) {
+        return Ok(());
+    }
     let pending = channel.proxies.iter().map(|proxy| proxy.pending).filter(|events| *events > 0);
     let (consumers, name) = (pending.clone().count(), &channel.name);
     let at_stake = match pending.max() {
@@ -153,8 +169,13 @@ fn dead_letters_text(channel: &ChannelReport) -> String {
 }
 
 fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String {
-    let when_full =
-        if channel.name.is_system() { "the oldest are discarded" } else { "publishes are refused" };
+    let when_full = if channel.name.is_system() {
+        "the oldest are discarded"
+    } else if channel.pending_bytes > channel.max_queue_bytes {
+        "publishes are refused; replayed history does not count"
+    } else {
+        "publishes are refused"
+    };
     let mut text = format!(
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
          retained     {} events from sequence {}, {}\npending      {} of at most {} (then {when_full})\n\

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::existing::{self, Existing};
 use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
@@ -15,7 +16,7 @@ use crate::cli::support::token::{self, write_line};
 use crate::cli::support::{connect, output};
 use crate::client::AdminError;
 use crate::support::reports::if_supported;
-use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
+use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{
     Answer, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
 };
@@ -93,6 +94,11 @@ fn with_details(answer: &Answer<ClusterList>, details: &MemberDetailList) -> Val
 
 /// Adds a member cluster. Prints its token in every case where it may have been added.
 async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
+    if flags.if_missing
+        && let Some(existing) = compare(admin, flags).await?
+    {
+        return existing.accept(format).map(|()| Exit::Ok);
+    }
     let (token, member) = new_member(flags)?;
     let mut relay = flags.relay == Some(true);
     if relay {
@@ -143,6 +149,29 @@ async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, 
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// Compares the flags with the member of that name, if there is one.
+async fn compare(admin: &Admin, flags: &ClusterAdd) -> Result<Option<Existing>, Failure> {
+    let name = &flags.name;
+    let clusters = admin.clusters().await?.value.clusters;
+    let Some(found) = clusters.iter().find(|cluster| cluster.member && cluster.name == *name)
+    else {
+        return Ok(None);
+    };
+    let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+    let relay = details.members.get(name).is_some_and(|member| member.relay);
+    Ok(Some(Existing {
+        what: format!("member cluster '{name}'"),
+        report: json!({"name": name, "publish": found.publish, "consume": found.consume, "relay": relay}),
+        difference: existing::other_flags(&[
+            ("--publish", found.publish != flags.publish),
+            ("--consume", found.consume != flags.consume),
+            ("--relay", relay != flags.relay.unwrap_or(false)),
+        ]),
+        code: Code::ClusterExists,
+        changed_by: "clusters set",
+    }))
 }
 
 /// Shows the token of a member that may or may not have been added.

@@ -10,7 +10,7 @@ use super::receive::{add_event, body_lines, rfc3339};
 use crate::cli::args::{Common, Dead, DeadLetterSelection};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::cli::support::{confirm, connect, output};
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
@@ -34,9 +34,31 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             let action = Action::Replay { to_all: *to_all };
             return apply(common, &admin, letters, action).await;
         }
-        Dead::Drop(letters) => return apply(common, &admin, letters, Action::Drop).await,
+        Dead::Drop { letters, yes } => {
+            if confirm::is_wanted(*yes) {
+                confirm_drop(&admin, letters).await?;
+            }
+            return apply(common, &admin, letters, Action::Drop).await;
+        }
     }
     Ok(Exit::Ok)
+}
+
+async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<(), Failure> {
+    let ledger = admin.dead_letters(&selection.channel, 0, 1).await?.value.ledger;
+    if ledger.kept == 0 {
+        return Ok(());
+    }
+    let named: SeqRanges = selection.letters.iter().copied().collect();
+    let which = if selection.all {
+        "all".to_string()
+    } else {
+        format!("up to {}", output::count(named.count().min(ledger.kept)))
+    };
+    let kept = output::count(ledger.kept);
+    let question =
+        format!("dead letters in {}: {kept}. Drop {which} of them?", ledger.dead_channel);
+    confirm::ask(&question, "nothing was dropped").await
 }
 
 /// Fetches up to `limit` dead letters, page by page.

@@ -4,6 +4,7 @@ pub mod report;
 mod test;
 
 use self::report::{error_text, errors_text};
+use super::dropping::{self, Change};
 use crate::cli::args::{Common, Filter, FilterTarget};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, expression, output};
@@ -14,8 +15,10 @@ use crate::wire::admin::{ChannelFilters, FilterChanged};
 /// Runs a `filter` command.
 pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
     match command {
-        Filter::Set { target, expression } => change(common, target, Some(expression)).await?,
-        Filter::Clear { target } => change(common, target, None).await?,
+        Filter::Set { target, expression, yes } => {
+            change(common, target, Some(expression), *yes).await?
+        }
+        Filter::Clear { target } => change(common, target, None, false).await?,
         Filter::Ls { channel } => {
             let filters = filters_of(&connect::admin(common)?, channel).await?;
             output::result(common.output, &filters, list);
@@ -25,12 +28,20 @@ pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-async fn change(common: &Common, of: &FilterTarget, filter: Option<&str>) -> Result<(), Failure> {
+async fn change(
+    common: &Common,
+    of: &FilterTarget,
+    filter: Option<&str>,
+    yes: bool,
+) -> Result<(), Failure> {
     expression::check(filter)?;
     let target = of.target().ok_or_else(|| {
         Failure::usage("a filter belongs to a proxy or an admin, and none is named")
             .hint("add --proxy NAME, --admin NAME or --supplier-admin NAME")
     })?;
+    if let Some(filter) = filter {
+        dropping::ask(common, &target, Change::Filter(filter), yes).await?;
+    }
     let answer = connect::admin(common)?.set_filter(&target, filter).await?;
     output::result(common.output, &answer, |answer| changed(&answer.value));
     Ok(())

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use self::show::show;
 use super::admins::subscribed;
+use super::dropping::{self, Change};
 use super::filter::report::own_filters;
 use super::qos::brief;
 use super::{repair, webhook};
@@ -31,17 +32,23 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         Proxy::Create(flags) => return create(common, flags).await,
         Proxy::Ls { channel } => list(common, channel).await?,
         Proxy::Show(of) => show(common, of).await?,
-        Proxy::Rm(ProxyName { channel, name }) => {
+        Proxy::Rm { of, yes } => {
+            dropping::ask(common, &target(of), Change::Remove, *yes).await?;
+            let ProxyName { channel, name } = of;
             let answer = connect::admin(common)?.remove_proxy(channel, name).await?;
             output::result(common.output, &answer, |_| {
                 format!("removed proxy {name} of channel {channel}")
             });
         }
-        Proxy::Subscribe(ProxyTypes { of, patterns }) => {
+        Proxy::Subscribe(ProxyTypes { of, patterns, yes }) => {
+            let change = Change::Types { add: patterns, remove: &[] };
+            dropping::ask(common, &target(of), change, *yes).await?;
             let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
             output::result(common.output, &answer, subscribed);
         }
-        Proxy::Unsubscribe(ProxyTypes { of, patterns }) => {
+        Proxy::Unsubscribe(ProxyTypes { of, patterns, yes }) => {
+            let change = Change::Types { add: &[], remove: patterns };
+            dropping::ask(common, &target(of), change, *yes).await?;
             let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
             output::result(common.output, &answer, subscribed);
         }

@@ -3,6 +3,7 @@
 use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
+use super::dropping::{self, Change};
 use crate::cli::args::{Common, Qos};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output, values};
@@ -19,14 +20,15 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let answer = connect::admin(common)?.qos_values(&target.target()).await?;
             output::result(common.output, &answer, |a| report(&a.value));
         }
-        Qos::Set { target, changes } => {
+        Qos::Set { target, changes, yes } => {
             let target = target.target();
             let spec = values::qos_spec(target.level(), changes)?;
+            let settings: Vec<_> = changes.iter().map(QosEntry::setting).collect();
+            dropping::ask(common, &target, Change::Qos(&settings), *yes).await?;
             let admin = connect::admin(common)?;
             let (answer, cut) = admin.change_qos_as_text(&target, &spec).await?;
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
-            warn_of(&admin, &target, &changes.iter().map(QosEntry::setting).collect::<Vec<_>>())
-                .await;
+            warn_of(&admin, &target, &settings).await;
         }
         Qos::Validate { target, wish: settings } => {
             let spec: QosSpec = settings.iter().cloned().collect();

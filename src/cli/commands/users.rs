@@ -7,6 +7,7 @@ use std::path::Path;
 
 use futures::FutureExt;
 
+use super::existing::{self, Existing};
 use crate::cli::args::{Common, RoleChoice, User, UserRights};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::new_token::{Holder, NewToken};
@@ -17,8 +18,8 @@ use crate::wire::admin::{Answer, UserChange, UserReport};
 /// Runs a `user` command.
 pub async fn run(common: &Common, command: &User) -> Result<Exit, Failure> {
     match command {
-        User::Add { name, rights, token_out } => {
-            return add(common, name, rights, token_out.as_deref()).await;
+        User::Add { name, rights, token_out, if_missing } => {
+            return add(common, name, rights, token_out.as_deref(), *if_missing).await;
         }
         User::Rotate { name, overlap, token_out } => {
             return rotate(common, name, *overlap, token_out.as_deref()).await;
@@ -48,14 +49,8 @@ async fn add(
     name: &Name,
     flags: &UserRights,
     token_out: Option<&Path>,
+    if_missing: bool,
 ) -> Result<Exit, Failure> {
-    if let Some(path) = token_out.filter(|path| path.exists()) {
-        return Err(Failure::usage(format!(
-            "{} exists, and may hold another token",
-            path.display()
-        ))
-        .hint("give --token-out the name of a new file"));
-    }
     let (change, mut rights) = (change(flags), Rights::default());
     rights.publish = change.publish.unwrap_or_default();
     rights.consume = change.consume.unwrap_or_default();
@@ -63,11 +58,48 @@ async fn add(
     rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
         (change.role.flatten(), change.max_connections.flatten());
+    if if_missing {
+        let users = connect::admin(common)?.users().await?.value.users;
+        if let Some(user) = users.iter().find(|user| user.name == *name) {
+            compare(user, &rights).accept(common.output)?;
+            if token_out.is_some_and(|path| !path.exists()) {
+                let hint =
+                    format!("`aqueduct user rotate {name} --token-out FILE` makes a new token");
+                output::warn("no token was written, because the cluster does not keep it", &hint);
+            }
+            return Ok(Exit::Ok);
+        }
+    }
+    if let Some(path) = token_out.filter(|path| path.exists()) {
+        return Err(Failure::usage(format!(
+            "{} exists, and may hold another token",
+            path.display()
+        ))
+        .hint("give --token-out the name of a new file"));
+    }
     let (admin, token) =
         (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
     let request = admin.add_user_with_digest(name, &rights, token.digest);
     let request = request.inspect(|outcome| outcome.iter().for_each(|_| warn_if_open(common)));
     token.register(common.output, request.boxed_local(), &show::sentence).await
+}
+
+fn compare(user: &UserReport, asked: &Rights) -> Existing {
+    let has = &user.rights;
+    Existing {
+        what: format!("user '{}'", user.name),
+        report: serde_json::json!(user),
+        difference: existing::other_flags(&[
+            ("--publish", has.publish != asked.publish),
+            ("--consume", has.consume != asked.consume),
+            ("--manage", has.manage != asked.manage),
+            ("--host", has.hosts != asked.hosts),
+            ("--role", has.role != asked.role),
+            ("--max-connections", has.max_connections != asked.max_connections),
+        ]),
+        code: Code::BadRequest,
+        changed_by: "user set",
+    }
 }
 
 async fn rotate(

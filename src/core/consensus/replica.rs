@@ -386,6 +386,13 @@ impl<E: RaftRuntime> Replica<E> {
         if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
+        if command.changes_with_version_15()
+            && self.read(|machine| machine.gains_from_version_15(&command))
+            && self.may_log_version_15()
+        {
+            // The commands of one source keep their order.
+            self.0.proposer.submit(source, Command::BeginProtocol15, Box::new(|_| ()));
+        }
         self.0.proposer.submit(source, command, done);
     }
 
@@ -426,10 +433,18 @@ impl<E: RaftRuntime> Replica<E> {
     /// Whether every member can read the commands of protocol version 14. A member that this node has
     /// not met may be older, unless the log has such commands already.
     pub(crate) fn may_log_version_14(&self) -> bool {
-        let is_met = |id: NodeId| id == self.me() || self.0.versions.knows(id);
-        let has_met_all = || self.membership().nodes().all(|(id, _)| is_met(NodeId(*id)));
         self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
-            && (self.read(Machine::needs_version_14) || has_met_all())
+            && (self.read(Machine::needs_version_14) || self.has_met_all())
+    }
+
+    /// The same for protocol version 15.
+    pub(crate) fn may_log_version_15(&self) -> bool {
+        self.common_version() >= 15 && (self.read(Machine::needs_version_15) || self.has_met_all())
+    }
+
+    fn has_met_all(&self) -> bool {
+        let is_met = |id: NodeId| id == self.me() || self.0.versions.knows(id);
+        self.membership().nodes().all(|(id, _)| is_met(NodeId(*id)))
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than

@@ -406,6 +406,9 @@ pub enum Command {
         name: Name,
         relay: bool,
     },
+    /// From here on, older commands have the effects of protocol version 15, which older builds would
+    /// not follow: history that a proxy replays takes no room from suppliers.
+    BeginProtocol15,
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -470,6 +473,7 @@ impl Command {
                 update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
             }
             Command::ConfirmImportUpdate { .. }
+            | Command::BeginProtocol15
             | Command::RotateCluster { .. }
             | Command::PermitRelay { .. } => 15,
             Command::BeginTenure { .. }

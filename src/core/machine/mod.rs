@@ -64,6 +64,7 @@ mod command;
 mod federation;
 mod hosts;
 mod lane;
+mod protocol_15;
 mod proxy;
 mod rejections;
 mod renumber;

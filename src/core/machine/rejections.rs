@@ -31,7 +31,7 @@ pub(crate) fn unknown_user(name: &Name) -> Rejection {
 
 /// The rejection of an event for which the channel has no room.
 pub(super) fn channel_full(channel: &Channel) -> Rejection {
-    let (name, pending) = (channel.name(), channel.pending());
+    let (name, pending) = (channel.name(), channel.queued());
     let admission = channel.admission();
     let (events, length) = (pending.events, admission.events_max());
     let full = match length > 0 && events >= length {

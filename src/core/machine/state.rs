@@ -48,6 +48,8 @@ pub struct Machine {
     /// Whether a command that needs protocol version 14 was applied. Not hashed, but the same on all
     /// replicas: a snapshot's version tells it.
     pub(super) needs_version_14: bool,
+    /// Whether older commands have the effects of protocol version 15.
+    pub(super) needs_version_15: bool,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -88,6 +90,7 @@ impl Machine {
             spared: BTreeMap::new(),
             extended: false,
             needs_version_14: false,
+            needs_version_15: false,
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
@@ -353,6 +356,7 @@ impl Machine {
             .chain(cluster_reports)
             .chain(bridges)
             .chain(spared)
+            .chain(self.needs_version_15.then(|| state_hash::of_words(HashKind::Protocol, [15])))
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
 

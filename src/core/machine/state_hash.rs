@@ -53,6 +53,8 @@ pub(super) enum HashKind {
     AccessKey = 46,
     BridgeChanges = 47,
     MemberExtras = 48,
+    Protocol = 55,
+    Allowance = 56,
 }
 
 /// The most words in a numeric term.

@@ -98,6 +98,8 @@ fn channel_counters(channel: &Channel, sample: &mut Sample) {
     sample.gauge_of("pending_bytes", help, &labels, pending);
     let help = "The limit on those bytes.";
     sample.gauge_of("max_queue_bytes", help, &labels, channel.admission().max_queue_bytes as f64);
+    let help = "Pending bytes of replayed history, which do not count towards the limit.";
+    sample.gauge_of("replay_allowance_bytes", help, &labels, channel.allowance().bytes as f64);
     let dedup = channel.dedup_usage();
     sample.gauge_of("dedup_ids", "Ids remembered to detect repeats.", &labels, dedup.keys as f64);
     let help = "Ids forgotten before the end of dedup_window, because dedup_ids was reached.";

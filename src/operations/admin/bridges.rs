@@ -212,6 +212,8 @@ impl<N: Net> AdminContext<N> {
     /// between, the definition still names those proxies.
     async fn tear_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
         let (bridge, defined) = self.defined(name)?;
+        self.replica()
+            .read(|machine| machine.check_protection(&Command::DeleteBridge { bridge }))?;
         if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
             // The state machine rejects this while a standby exists, and gives the reason.
             self.propose(Command::DeleteBridge { bridge }).await?;

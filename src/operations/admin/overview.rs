@@ -191,6 +191,7 @@ fn summary(machines: &MachinePair, channel: &Channel) -> ChannelSummary {
     let mut summary = ChannelSummary::new(channel.name().clone(), counts);
     (summary.best_effort, summary.full) = (channel.admission().best_effort, channel.is_full());
     summary.max_queue_bytes = channel.admission().max_queue_bytes;
+    summary.replay_allowance_bytes = channel.allowance().bytes;
     summary.last_seq = last_seq(channel);
     summary
 }
@@ -229,7 +230,8 @@ fn page(mut channels: Vec<ChannelSummary>, query: &OverviewQuery) -> Vec<Channel
 
 /// The used share of the queue, in billionths.
 fn fullness(channel: &ChannelSummary) -> u64 {
-    (channel.counts.pending_bytes as f64 * 1e9 / channel.max_queue_bytes.max(1) as f64) as u64
+    let queued = channel.counts.pending_bytes.saturating_sub(channel.replay_allowance_bytes);
+    (queued as f64 * 1e9 / channel.max_queue_bytes.max(1) as f64) as u64
 }
 
 #[cfg(test)]

@@ -28,6 +28,11 @@ impl<N: Net> AdminContext<N> {
         self.linearize().await?;
         let (mut rest, candidates) =
             self.read_proxy(channel, name, |machine, channel, proxy| {
+                // A purge that finds nothing proposes nothing, and is refused all the same.
+                machine.check_protection(&Command::Purge {
+                    proxy: proxy.id(),
+                    sequences: SeqRanges::new(),
+                })?;
                 let rest = rest_of_purge(machine, channel, proxy, cursor)?;
                 let (origin, range) = (self.origin(channel), rest.from..rest.end);
                 let page = |_| Candidates::new(machine, channel, origin, Some(proxy), range);

@@ -39,7 +39,7 @@ impl<N: Net> AdminContext<N> {
         Err(no_system_channel())
     }
 
-    /// Refuses a joining node that cannot read the log entries of the channel, or those of version 14. It
+    /// Refuses a joining node that cannot read the log entries of the channel, or those of a later version. It
     /// would get a vote, and fail when it applies the first of them.
     pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
         let needs_14 = self.replica().read(|machine| machine.needs_version_14());
@@ -47,6 +47,8 @@ impl<N: Net> AdminContext<N> {
             ("the channel '@system'", SYSTEM_SINCE)
         } else if version < RECORDED_LEASES_SINCE && needs_14 {
             ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
+        } else if version < 15 && self.replica().read(|machine| machine.needs_version_15()) {
+            ("new commands in its log", 15)
         } else {
             return Ok(());
         };

@@ -106,7 +106,7 @@ table! {
     STOP_TIME_SUPPORTED = 7, since 0, "stop_time_supported" "StopTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
         "whether stop times apply, and the timeouts that events get from their supplier or channel";
     MAX_EVENTS_PER_CONSUMER = 8, since 0, "max_events_per_consumer" "MaxEventsPerConsumer", number(0, COUNT_MAX, "events"), default 0, ABOVE_EVENT,
-        "maximum number of pending events of one proxy; above it, discard_policy applies; 0: no limit";
+        "maximum number of events that wait at one proxy, without those in flight; above it, discard_policy applies; 0: no limit";
     ORDER_POLICY = 9, since 0, "order_policy" "OrderPolicy", ORDERS, default 0, ABOVE_EVENT,
         "order in which events are delivered; any: same as fifo";
     DISCARD_POLICY = 10, since 0, "discard_policy" "DiscardPolicy", DISCARDS, default 0, ABOVE_EVENT,
@@ -116,7 +116,7 @@ table! {
     PACING_INTERVAL = 12, since 0, "pacing_interval" "PacingInterval", number(0, 3_600_000, "ms"), default 0, ABOVE_EVENT,
         "time for which events are collected into a batch; a full batch is delivered at once; 0: no wait";
     MAX_QUEUE_LENGTH = 13, since 0, "max_queue_length" "MaxQueueLength", number(0, COUNT_MAX, "events"), default 0, CHANNEL,
-        "maximum number of pending events in the channel; 0: only max_queue_bytes applies";
+        "maximum number of events that wait in the channel; those in flight count only with reject_new_events=true; 0: only max_queue_bytes applies";
     MAX_CONSUMERS = 14, since 0, "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "consumers"), default 0, CHANNEL,
         "maximum number of durable proxies and plain subscribers of the channel, together; 0: only the built-in limits apply";
     MAX_SUPPLIERS = 15, since 0, "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "suppliers"), default 0, &[Level::Channel, Level::SupplierAdmin],
@@ -171,4 +171,6 @@ table! {
         "channel that receives the proxy's dead letters, as ordinary events";
     START_DELAY = 40, since 14, "start_delay" "StartDelay", number(0, SPAN_MS, "ms"), default 0, CHANNEL,
         "minimum time from the acceptance of an event to its delivery, by the cluster's clock";
+    DELETION_PROTECTION = 41, since 15, "deletion_protection" "DeletionProtection", Domain::Flag, default 0, CHANNEL,
+        "whether the removal of the channel, and the removal and purge of its proxies, are refused";
 }

@@ -144,6 +144,9 @@ pub struct ChannelSummary {
     pub full: bool,
     /// The value of `pending_bytes` at which the channel is full.
     pub max_queue_bytes: u64,
+    /// The part of `pending_bytes` that is replayed history, and does not count towards that limit.
+    #[serde(default)]
+    pub replay_allowance_bytes: u64,
     /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
     #[serde(flatten)]
@@ -154,7 +157,15 @@ impl ChannelSummary {
     /// The summary of a channel with these counts. Its other fields are zero or false.
     pub fn new(name: Name, counts: ChannelCounts) -> ChannelSummary {
         let (best_effort, full) = (false, false);
-        ChannelSummary { name, best_effort, full, max_queue_bytes: 0, last_seq: 0, counts }
+        ChannelSummary {
+            name,
+            best_effort,
+            full,
+            max_queue_bytes: 0,
+            replay_allowance_bytes: 0,
+            last_seq: 0,
+            counts,
+        }
     }
 }
 

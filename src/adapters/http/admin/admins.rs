@@ -5,14 +5,14 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::input::{QosInput, other_qos, subscription};
+use super::input::{QosInput, subscription};
 use super::{Admin, Reply, has_code, made, ok, repeated, split, warned, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
-use crate::support::reports::filters_of;
-use crate::types::{Code, Name, Qos, Rejection, Side, Subscription, TypePattern};
+use crate::support::reports::{filters_of, other_qos, other_subscription};
+use crate::types::{Code, Name, Qos, Rejection, Side, TypePattern};
 use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -120,24 +120,16 @@ async fn create_admin(
     }
     let (existing, above) = find(&admin, &channel, side, &name).await?;
     let difference = other_qos(&qos, &[&existing.value.admin.qos, &above]);
-    let Some(difference) = difference.or_else(|| other_subscription(wanted, &existing.value))
+    let filter = existing.value.filter.as_deref();
+    let wanted = with_existing_text(wanted, filter);
+    let Some(difference) =
+        difference.or_else(|| other_subscription(&wanted, &existing.value.admin.types, filter))
     else {
         return ok(&warned(existing, warnings));
     };
     let message = format!("{side} admin '{name}' exists with other settings: {difference}");
     let hint = "change it through its routes `qos`, `types` and `filter`, or remove it first";
     Err(Rejection::new(Code::AdminExists, message).hint(hint).into())
-}
-
-/// How the patterns or the filter that a request names differ from those of an admin.
-fn other_subscription(asked: Subscription, has: &AdminView) -> Option<String> {
-    let (types, filter) = (&has.admin.types, has.filter.as_deref());
-    if asked.has_patterns() && !asked.iter().eq(types.iter()) {
-        return Some(format!("it wants {types}; the request has {asked}"));
-    }
-    let asked = with_existing_text(asked, filter);
-    let differs = asked.filter().is_some() && asked.filter() != filter;
-    differs.then(|| filter.map_or("it has no filter".into(), |has| format!("its filter is {has}")))
 }
 
 /// Remove an admin with its proxies or lanes

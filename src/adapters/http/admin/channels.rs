@@ -7,12 +7,12 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::input::{QosInput, other_qos};
+use super::input::QosInput;
 use super::{Reply, has_code, listing, made, ok, repeated, split, warned, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, Caller};
-use crate::support::reports::if_supported;
+use crate::support::reports::{if_supported, other_qos};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,

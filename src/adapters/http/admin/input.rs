@@ -131,13 +131,6 @@ pub fn subscription(types: Option<Vec<TypePattern>>, filter: Option<&str>) -> Su
     types.into_iter().flatten().collect::<Subscription>().with_filter(filter)
 }
 
-/// How `asked` differs from what is set at `levels`, the lowest first.
-pub fn other_qos(asked: &Qos, levels: &[&Qos]) -> Option<String> {
-    let (key, value) = asked.entries().find(|(key, value)| key.resolve(levels) != *value)?;
-    let (has, asked) = (key.show(Some(key.resolve(levels))), key.show(Some(value)));
-    Some(format!("its {key} is {has}; the request has {asked}"))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};

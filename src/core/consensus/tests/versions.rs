@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::core::machine::{Command, Machine, Reply};
-use crate::types::{ChannelId, Code, NodeId};
+use crate::types::{ChannelId, Code, Name, NodeId, Qos, Start, Subscription};
 
 use super::super::peer::versions::Versions;
 use super::rig::{Rig, Supplier};
@@ -39,6 +39,30 @@ async fn a_command_is_refused_until_every_member_can_read_it() {
     leader.versions().note(NodeId(9), 12);
     leader.propose(1, set_label(supplier.channel)).await.unwrap();
     assert!(leader.read(Machine::needs_version_14));
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_begins_protocol_15_only_when_every_member_speaks_it() {
+    let mut rig = Rig::new(3, 64 << 20).await;
+    let older = rig.leader().await.me().0 % 3 + 1;
+    rig.kill(older).await;
+    let leader = rig.leader().await;
+    let mut supplier = Supplier::open(&leader).await;
+    supplier.send(&leader, 1, 8).await.unwrap();
+    for version in [14, 15] {
+        leader.versions().note(NodeId(older), version);
+        let replay = Command::CreateProxy {
+            channel: supplier.channel,
+            name: Name::made(format!("replay-{version}")),
+            start: Start::All,
+            admin: None,
+            qos: Qos::default(),
+            types: Subscription::default(),
+        };
+        assert!(matches!(leader.propose(1, replay).await, Ok(Reply::ProxyReady { .. })));
+        assert_eq!(leader.read(Machine::needs_version_15), version == 15);
+    }
     rig.stop().await;
 }
 

@@ -111,7 +111,11 @@ impl Machine {
             proxy.settled.settle(hole, Outcome::Skipped);
         }
         for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
-            host.slots.wait(range);
+            if self.needs_version_15 {
+                host.slots.replay(range);
+            } else {
+                host.slots.wait(range);
+            }
         }
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);

@@ -15,6 +15,7 @@ mod labels;
 mod lanes;
 mod loops;
 mod member_clusters;
+mod protection;
 mod publish;
 mod qos;
 mod revise;
@@ -51,7 +52,10 @@ impl Machine {
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            let answer = system::check(command).and_then(|()| self.step(place, command));
+            let answer = system::check(command)
+                .and_then(|()| self.check_protection(command))
+                .and_then(|()| self.step(place, command));
+            self.needs_version_15 |= answer.is_ok() && command.begins_version_15();
             self.extended = self.extended || (answer.is_ok() && command.since() >= 13);
             if !self.needs_version_14 && answer.is_ok() && command.since() >= 14 {
                 self.begin_version_14();
@@ -171,7 +175,7 @@ impl Machine {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }

@@ -188,7 +188,7 @@ fn accept(
 /// The rejection for an exceeded channel limit.
 pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rejection {
     match exceeded {
-        ExceededLimit::Room if channel.pending().events == 0 => {
+        ExceededLimit::Room if channel.queued().events == 0 => {
             let (name, max) = (channel.name(), channel.admission().max_queue_bytes);
             let message = format!("channel '{name}' takes {max} bytes at most (max_queue_bytes)");
             Rejection::new(Code::EventTooLarge, message)

@@ -1,5 +1,6 @@
 //! A channel: its definition, its retained events and its dead-letter metadata.
 
+mod allowance;
 pub mod chunk;
 mod column;
 pub mod dead_letters;
@@ -189,6 +190,19 @@ impl Channel {
     /// Events that some durable proxy waits for.
     pub fn pending(&self) -> Tally {
         self.slots.pending()
+    }
+
+    /// The pending events that a replay of the history has made so.
+    pub(crate) fn allowance(&self) -> Tally {
+        self.slots.allowance.tally
+    }
+
+    /// The pending events that count towards the limits at which publishes are refused.
+    pub(super) fn queued(&self) -> Tally {
+        Tally {
+            events: self.pending().events.saturating_sub(self.allowance().events),
+            bytes: self.pending().bytes.saturating_sub(self.allowance().bytes),
+        }
     }
 
     /// The slot of an event while it is retained.
@@ -386,10 +400,14 @@ impl Channel {
             // It makes room afterwards.
             return QueueLimit { bytes: u64::MAX, events: 0, types: true };
         }
-        let events = self.admission.events_max();
         let times = 1 + passed as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);
-        QueueLimit { bytes, events: events.saturating_mul(times), types: false }
+        let allowance = self.allowance();
+        let events = match self.admission.events_max() {
+            0 => 0,
+            max => max.saturating_mul(times).saturating_add(allowance.events),
+        };
+        QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types: false }
     }
 
     /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
@@ -514,6 +532,7 @@ impl Channel {
             .wrapping_add(admins.fold(0, u64::wrapping_add))
             .wrapping_add(state_hash::of_words(HashKind::ChannelCounters, counters))
             .wrapping_add(self.slots.hash())
+            .wrapping_add(self.slots.allowance.hash(self.id))
             .wrapping_add(self.letters.hash())
             .wrapping_add(self.dedup.hash())
             .wrapping_add(self.hop_dedup.hash(self.id))

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::allowance::Allowance;
 use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
@@ -44,6 +45,9 @@ pub(crate) struct Slots {
     chunks: BTreeMap<u64, Arc<Chunk>>,
     /// The types of what is retained.
     pub offered: Offered,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub allowance: Allowance,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, retained until `let_go`.
     #[serde(skip)]
@@ -105,6 +109,7 @@ impl Slots {
             history_start: 1,
             chunks: BTreeMap::new(),
             offered: Offered::default(),
+            allowance: Allowance::default(),
             kept: SeqSet::default(),
             first_retained: 1,
             history_bytes: 0,
@@ -431,6 +436,7 @@ impl Slots {
             let size = chunk.size(place);
             self.pending.remove(size);
             let seq = first + place as u64;
+            self.allowance.release(seq, size);
             if seq < self.history_start && !self.kept.contains(seq) {
                 self.retained.remove(size);
                 gone.extend((chunk.kind(place) != TypeId::default()).then_some(place));
@@ -453,9 +459,18 @@ impl Slots {
         }
     }
 
-    /// One more proxy waits for these events. Only present chunks are visited, because a damaged
-    /// snapshot may name any range.
+    /// One more proxy waits for these events.
     pub fn wait(&mut self, range: SeqRange) {
+        self.add_waiting(range, false);
+    }
+
+    /// Like [`Slots::wait`], and the events that become pending join the allowance.
+    pub fn replay(&mut self, range: SeqRange) {
+        self.add_waiting(range, true);
+    }
+
+    /// Visits only present chunks, because a damaged snapshot may name any range.
+    fn add_waiting(&mut self, range: SeqRange, is_replay: bool) {
         let mut first = range.first;
         while let Some((&number, _)) = self.chunks.range(place(first).0..).next() {
             first = first.max(first_of(number));
@@ -463,12 +478,12 @@ impl Slots {
                 return;
             }
             let last = range.last.min(last_of(number));
-            self.wait_in(number, place(first).1, (last - first) as usize + 1);
+            self.wait_in(number, place(first).1, (last - first) as usize + 1, is_replay);
             first = last + 1;
         }
     }
 
-    fn wait_in(&mut self, number: u64, offset: usize, count: usize) {
+    fn wait_in(&mut self, number: u64, offset: usize, count: usize, is_replay: bool) {
         let Some(chunk) = self.chunks.get_mut(&number) else { return };
         let first = first_of(number);
         // If other proxies already wait for the whole chunk, no tally changes.
@@ -478,6 +493,7 @@ impl Slots {
         for (place, slot) in new {
             self.pending.add(slot.size);
             let seq = first + place as u64;
+            self.allowance.wait(seq, slot.size, is_replay);
             if seq < self.history_start && !self.kept.contains(seq) {
                 self.retained.add(slot.size);
                 self.offered.retain(slot.kind);
@@ -616,6 +632,7 @@ impl Slots {
         letters.for_each(|seq| self.kept.insert(SeqRange::one(seq)));
         (self.sum, self.history_bytes) = (HashSum::default(), 0);
         (self.pending, self.retained) = (Tally::default(), Tally::default());
+        self.allowance.tally = Tally::default();
         self.offered.forget_counts();
         let (channel, history_start) = (self.channel, self.history_start);
         for (number, chunk) in &mut self.chunks {

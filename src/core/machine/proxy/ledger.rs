@@ -147,6 +147,9 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
             return Err(format!("channel {name}: {what} is kept as {kept:?}, but is {found:?}"));
         }
     }
+    if channel.slots.allowance.sequences.len() != channel.allowance().events {
+        return Err(format!("channel {name}: its allowance has events that are not pending"));
+    }
     let first = channel.slots.iter_from(0).next().map_or(channel.next_seq(), |(seq, _)| seq);
     if channel.first_retained() != first {
         let kept = channel.first_retained();

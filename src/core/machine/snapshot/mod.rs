@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 17 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 19 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -15,12 +15,14 @@
 //!         from version 14: the addresses that bridges have learned;
 //!         from version 15: the shapes of thin chunks;
 //!         from version 16: labels, what is left of start delays, and access keys;
-//!         from version 17: changes of bridges, and more about member clusters
+//!         from version 17: changes of bridges, and more about member clusters;
+//!         from version 19: whether protocol version 15 has begun, and the allowances of replays
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
 //! whose contents do not match the stored hash.
 
+mod allowances;
 mod extension;
 mod sections;
 
@@ -30,6 +32,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
+use self::allowances::AllowanceSection;
 use self::extension::Extension;
 use self::sections::{
     BridgeSection, LabelSection, LeaseSection, RetrySection, ThinSection, UpdateSection,
@@ -61,6 +64,7 @@ const WITH_THIN: u8 = 15;
 /// The latest version that builds before protocol version 15 can read.
 const WITH_LABELS: u8 = 16;
 const WITH_UPDATES: u8 = 17;
+const WITH_ALLOWANCES: u8 = 19;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -68,7 +72,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_UPDATES}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_ALLOWANCES}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -105,6 +109,7 @@ impl Machine {
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
         let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if self.needs_version_15 => WITH_ALLOWANCES,
             _ if !updates.is_empty() => WITH_UPDATES,
             _ if !labels.is_empty() => WITH_LABELS,
             _ if !thin.is_empty() => WITH_THIN,
@@ -161,6 +166,9 @@ impl Machine {
         if version >= WITH_UPDATES {
             put(&mut out, &updates);
         }
+        if version >= WITH_ALLOWANCES {
+            put(&mut out, &AllowanceSection::of(self));
+        }
         out
     }
 
@@ -168,7 +176,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_UPDATES).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_ALLOWANCES).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -211,6 +219,9 @@ impl Machine {
         }
         if *version >= WITH_UPDATES {
             take::<UpdateSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_ALLOWANCES {
+            take::<AllowanceSection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -1,5 +1,6 @@
 //! The machine against a naive model, its codecs against damage, and scripts against their traces.
 
+mod allowance;
 mod bridges;
 mod codec;
 mod filters;

@@ -50,11 +50,12 @@ function ofMember(member) {
   return isAlarming(tone) && alarm(tone, `Cluster ${member.name}`, sentence(text), ["clusters"]);
 }
 
-function ofChannel({ name, full, pending_bytes, max_queue_bytes }) {
-  const share = pending_bytes / max_queue_bytes;
+function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowance_bytes = 0 }) {
+  const queued = pending_bytes - replay_allowance_bytes;
+  const share = queued / max_queue_bytes;
   if (!full && !(share >= NEARLY_FULL)) return null;
   const title = `Channel ${name} is ${full ? "full" : `${percent(share)} full`}`;
-  const text = `${bytes(pending_bytes)} of ${bytes(max_queue_bytes)} are pending.`;
+  const text = `${bytes(queued)} of ${bytes(max_queue_bytes)} are pending.`;
   return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
 }
 

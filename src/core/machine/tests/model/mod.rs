@@ -516,6 +516,7 @@ impl Model {
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::SetDeadLetterChannel { .. }
+            | Command::BeginProtocol15
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),

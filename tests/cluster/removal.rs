@@ -1,0 +1,162 @@
+//! Questions before events are dropped, `deletion_protection`, `--if-missing`, and replays of a long history.
+
+use std::process::Output;
+
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::http::client::Http;
+use crate::real_clients::tools;
+use crate::support::{Cluster, binary, both, cluster};
+
+async fn run(cluster: &Cluster, line: &str) -> Output {
+    cluster.run(&line.split(' ').collect::<Vec<_>>()).await
+}
+
+async fn must(cluster: &Cluster, line: &str) -> Value {
+    cluster.lines(&line.split(' ').collect::<Vec<_>>()).await.pop().unwrap_or_default()
+}
+
+/// A channel `c` in which 7 events wait for the proxies `sqs` and `member`, and for a paused bridge.
+async fn with_backlog() -> Cluster {
+    let cluster = cluster(1, &[]).await;
+    for line in [
+        "channel create c",
+        "admin create c group",
+        "proxy create c sqs",
+        "proxy create c member --admin group",
+        &format!("bridge add b --to {} --export c --export default", cluster.servers()),
+        "bridge pause b",
+        "pub c x --count 7",
+    ] {
+        must(&cluster, line).await;
+    }
+    cluster
+}
+
+async fn backlogs(cluster: &Cluster) -> Vec<u64> {
+    let report = must(cluster, "channel show c").await;
+    report["proxies"].as_array().unwrap().iter().map(|of| of["pending"].as_u64().unwrap()).collect()
+}
+
+async fn at_terminal(cluster: &Cluster, line: &str, answer: &str) -> Output {
+    let script =
+        format!("echo {answer} | script -qec '\"$AQ\" {line} --servers $SERVERS' /dev/null");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script]).env("AQ", binary()).env("SERVERS", cluster.servers());
+    shell.output().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_terminal_is_asked_before_pending_events_are_dropped() {
+    if !cfg!(target_os = "linux") || tools::on_path("script").is_none() {
+        eprintln!("skipped: this test needs `script` of util-linux");
+        return;
+    }
+    let cluster = with_backlog().await;
+    for line in [
+        "proxy rm c sqs",
+        "admin rm c group",
+        "bridge rm b",
+        "bridge set b --remove-export c",
+        "bridge set b --filter n=1",
+        "filter set c n=1 --proxy sqs",
+        "proxy subscribe c sqs other",
+        "admin subscribe c group other",
+        "qos set c --admin group max_events_per_consumer=6",
+        "qos set c --proxy sqs timeout=1",
+        "qos set c max_queue_length=2 reject_new_events=false",
+    ] {
+        let output = at_terminal(&cluster, line, "n").await;
+        let text = both(&output);
+        assert!(!output.status.success() && text.contains("7 events pending"), "{line}: {text}");
+    }
+    assert_eq!(backlogs(&cluster).await, [7, 7, 7]);
+    must(&cluster, "proxy create c empty").await;
+    for (line, answer) in [
+        ("proxy rm c empty", "n"),
+        ("qos set c max_queue_length=2 max_events_per_consumer=7", "n"),
+        ("proxy rm c sqs --yes", "n"),
+        ("admin rm c group", "y"),
+        ("bridge rm b", "y"),
+    ] {
+        let output = at_terminal(&cluster, line, answer).await;
+        assert!(output.status.success(), "{line}: {}", both(&output));
+    }
+    assert!(backlogs(&cluster).await.is_empty());
+}
+
+#[tokio::test]
+async fn deletion_protection_holds_for_the_command_line_http_and_sqs() {
+    let cluster = with_backlog().await;
+    must(&cluster, "qos set c deletion_protection=true").await;
+    let removals = [
+        "proxy seek c sqs --from 2",
+        "proxy purge c sqs",
+        "proxy rm c sqs",
+        "admin rm c group",
+        "bridge set b --remove-export c",
+        "bridge rm b",
+        "channel rm c",
+    ];
+    for line in removals {
+        let output = run(&cluster, line).await;
+        assert_eq!(output.status.code(), Some(3), "{line}: {}", both(&output));
+        assert!(both(&output).contains("deletion_protection=false"), "{line}: {}", both(&output));
+    }
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    for (method, path) in
+        [("DELETE", "c"), ("DELETE", "c/proxies/sqs"), ("POST", "c/proxies/sqs/purge")]
+    {
+        let answer = http.json(method, &format!("/v1/channels/{path}"), json!({})).await;
+        assert!(format!("{answer:?}").contains("deletion_protection"), "{path}: {answer:?}");
+    }
+    for action in ["AmazonSQS.PurgeQueue", "AmazonSQS.DeleteQueue"] {
+        let answer =
+            http.header("x-amz-target", action).json("POST", "/", json!({"QueueUrl": "c"})).await;
+        assert!(format!("{answer:?}").contains("deletion_protection"), "{action}: {answer:?}");
+    }
+    must(&cluster, "proxy seek c sqs --from all").await;
+    assert_eq!(backlogs(&cluster).await, [7, 7, 7]);
+    must(&cluster, "qos set c deletion_protection=false").await;
+    for line in removals {
+        must(&cluster, line).await;
+    }
+}
+
+#[tokio::test]
+async fn if_missing_accepts_an_equal_definition_and_refuses_another() {
+    let cluster = cluster(1, &[]).await;
+    let user = format!("user add u --publish c --token-out {}", cluster.path("u.token").display());
+    let bridge = format!("bridge add b --to {} --export c --filter n=1", cluster.servers());
+    for (line, other) in [
+        ("channel create c --qos ack_wait=1s", "--history-events 1"),
+        ("admin create c a --type t --filter n=1", "--type u"),
+        ("admin create c a --supplier", "--qos timeout=1s"),
+        ("proxy create c p", "--max-deliveries 2"),
+        (user.as_str(), "--consume c"),
+        ("clusters add eu --publish c", "--relay"),
+        (bridge.as_str(), "--import default"),
+    ] {
+        must(&cluster, &format!("{line} --if-missing")).await;
+        let again = must(&cluster, &format!("{line} --if-missing")).await;
+        assert!(again["existed"] == true || again["created"] == false, "{line}: {again}");
+        let output = run(&cluster, &format!("{line} --if-missing {other}")).await;
+        assert_eq!(output.status.code(), Some(3), "{line}: {}", both(&output));
+        assert!(both(&output).contains("exists with other"), "{line}: {}", both(&output));
+    }
+    assert!(!run(&cluster, "channel create c").await.status.success());
+}
+
+#[tokio::test]
+async fn suppliers_go_on_during_a_replay_also_under_the_next_leader() {
+    let mut cluster = cluster(3, &[]).await;
+    must(&cluster, "channel create c --qos max_queue_length=10").await;
+    must(&cluster, "pub c x --count 50").await;
+    must(&cluster, "proxy create c rebuild --from all").await;
+    must(&cluster, "pub c x --count 5").await;
+    cluster.replace_leader().await;
+    must(&cluster, "pub c x --count 5").await;
+    assert_eq!(backlogs(&cluster).await, [60]);
+    cluster.audit().await;
+}
