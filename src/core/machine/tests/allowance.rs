@@ -68,7 +68,7 @@ fn the_stored_entry_and_snapshot_with_an_allowance_are_read() {
 proptest! {
     #[test]
     fn suppliers_have_exactly_their_limit_through_seeks_and_restarts(
-        by_bytes: bool,
+        by_bytes in any::<bool>(),
         steps in prop::collection::vec((0..4u8, 1..40u64, 1..8u64), 1..30),
     ) {
         let mut world = if by_bytes {
@@ -78,7 +78,7 @@ proptest! {
         };
         world.apply(Command::BeginProtocol15).unwrap();
         // The events that have been pending since their publish.
-        let mut queued = BTreeSet::new();
+        let mut queued = BTreeSet::<Seq>::new();
         for (step, seq, count) in steps {
             let next = channel(&world).next_seq();
             match step {
