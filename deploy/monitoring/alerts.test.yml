@@ -54,6 +54,54 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct}
             exp_annotations: {summary: "aqueduct has no leader, or more than one"}
+  - name: AqueductVoterMissing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="aqueduct",instance="n3"}', values: 1x39 stale}
+      - {series: 'aqueduct_voters_missing{job="aqueduct",instance="n1"}', values: 0x39 1x3 stale}
+      - {series: 'aqueduct_voters_missing{job="aqueduct",instance="n2"}', values: _x44 1x10}
+      - {series: 'aqueduct_voters_missing{job="aqueduct-quiet",instance="n1"}', values: 0x43 1 1 0x10}
+    alert_rule_test:
+      - alertname: AqueductVoterMissing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct}
+            exp_annotations: {summary: "aqueduct lacks 1 of its voters"}
+  - name: AqueductTargetsGone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="aqueduct",instance="n1"}', values: 1x30 stale}
+      - {series: 'aqueduct_up{job="aqueduct",instance="n1"}', values: 1x30 stale}
+      - {series: 'aqueduct_up{job="aqueduct-quiet",instance="n1"}', values: 1x30 stale}
+      - {series: 'up{job="aqueduct-quiet",instance="n2"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductTargetsGone
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct}
+            exp_annotations: {summary: "aqueduct has no scrape target left"}
+  - name: AqueductStateDiffers
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_states_differing{job="aqueduct",instance="n1"}', values: 0x40 1 1 stale}
+      - {series: 'aqueduct_states_differing{job="aqueduct-quiet",instance="n1"}', values: 1x20 0x40}
+    alert_rule_test:
+      - alertname: AqueductStateDiffers
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct}
+            exp_annotations: {summary: "The nodes of aqueduct have different states"}
+  - name: AqueductSettingsDiffer
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_settings_differing{job="aqueduct",instance="n1"}', values: 2x60}
+      - {series: 'aqueduct_settings_differing{job="aqueduct-quiet",instance="n1"}', values: 0x42 1x3 0x10}
+    alert_rule_test:
+      - alertname: AqueductSettingsDiffer
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct}
+            exp_annotations: {summary: "The nodes of aqueduct have different settings"}
   - name: AqueductNodeBehind
     interval: 1m
     input_series:

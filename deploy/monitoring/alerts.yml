@@ -27,6 +27,26 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.job }} has no leader, or more than one"}
+      # Service discovery drops the target of a pod that is gone, and its series "up" with it.
+      - alert: AqueductVoterMissing
+        expr: max by (job) (aqueduct_voters_missing) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }} lacks {{ $value }} of its voters"}
+      - alert: AqueductTargetsGone
+        expr: count by (job) (last_over_time(aqueduct_up[1d])) unless count by (job) (up)
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }} has no scrape target left"}
+      - alert: AqueductStateDiffers
+        expr: max by (job) (max_over_time(aqueduct_states_differing[10m])) > 0
+        labels: {severity: critical}
+        annotations: {summary: "The nodes of {{ $labels.job }} have different states"}
+      - alert: AqueductSettingsDiffer
+        expr: max by (job) (aqueduct_settings_differing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The nodes of {{ $labels.job }} have different settings"}
       - alert: AqueductNodeBehind
         expr: |
           aqueduct_applied_index

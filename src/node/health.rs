@@ -7,6 +7,7 @@ mod readiness;
 mod state;
 mod webhooks;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,8 +19,8 @@ use self::readiness::{Facts, readiness};
 use self::state::State;
 use super::http::HealthSource;
 use super::ports::Ports;
-use super::process;
 use super::router::Services;
+use super::{comparison, process};
 use crate::core::consensus::{Cause, Replica};
 use crate::operations::admin::LocalNode;
 use crate::operations::handover;
@@ -40,6 +41,7 @@ struct Inner<N> {
     phase: Mutex<Phase<N>>,
     ports: Ports,
     handover: handover::Handle,
+    comparison: comparison::Handle,
     http_addr: Mutex<Option<SocketAddr>>,
     outage: Mutex<Option<String>>,
     stopping: AtomicBool,
@@ -71,6 +73,7 @@ impl<N> Health<N> {
             phase,
             ports,
             handover,
+            comparison: comparison::Handle::default(),
             http_addr,
             outage: Mutex::default(),
             stopping,
@@ -88,6 +91,11 @@ impl<N> Health<N> {
     /// Where the watch for overload keeps its state.
     pub fn handover(&self) -> handover::Handle {
         self.0.handover.clone()
+    }
+
+    /// Where the comparison of the members keeps its counts.
+    pub fn comparison(&self) -> comparison::Handle {
+        self.0.comparison.clone()
     }
 
     /// Turns true when the node has left its cluster at its own request.
@@ -146,6 +154,14 @@ impl<N: Net> LocalNode for Health<N> {
         process::rss_bytes()
     }
 
+    fn cluster_name(&self) -> Option<String> {
+        self.0.ports.credentials.settings().cluster_name
+    }
+
+    fn compared_settings(&self) -> BTreeMap<String, String> {
+        self.0.ports.credentials.settings().compared()
+    }
+
     fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
         let is_plain = self.0.ports.credentials.tls().mode() == TlsMode::Off;
         Some((if is_plain { "http" } else { "https" }, (*self.0.http_addr.lock())?))
@@ -186,6 +202,7 @@ impl<N: Net> HealthSource for Health<N> {
                 super::handover::metrics(&self.0.handover, &timings, &mut sample);
                 timing_metrics(&services.replica, &mut sample);
                 super::clock::metrics(&services.admin_context, &mut sample);
+                self.0.comparison.metrics(&mut sample);
                 services.gather(&mut sample).await;
                 state = Some(State::of(&services).await);
             }

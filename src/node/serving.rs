@@ -355,6 +355,16 @@ impl RunningNode {
         super::clock::watch(self.services.admin_context.clone())
     }
 
+    /// Compares the members while this node leads. Never completes.
+    pub fn run_comparison(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        super::comparison::run(
+            self.services.admin_context.clone(),
+            self.services.access.announcer().clone(),
+            self.health.comparison(),
+            context.settings.consensus.audit_interval,
+        )
+    }
+
     /// Serves the HTTP API until the future is dropped.
     pub fn run_api(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         super::api::run(context, self.services.clone())

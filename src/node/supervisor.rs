@@ -193,6 +193,7 @@ impl Supervisor {
             background.spawn(serving.run_handover(&self.context));
             background.spawn(serving.run_hosts(&self.context));
             background.spawn(serving.run_clock_watch());
+            background.spawn(serving.run_comparison(&self.context));
             background.spawn(serving.run_api(&self.context));
             background.spawn(serving.follow_access(&self.context));
             serving.run(&self.context, listeners, http_addr, announce).await

@@ -38,6 +38,7 @@ impl Browser {
             "chromium": self.chromium,
             "modules": self.modules,
             "nodes": nodes,
+            "settingsFile": cluster.path("node.toml"),
             "token": CLIENT_TOKEN,
         });
         let mut command = Command::new(&self.node);
@@ -61,6 +62,12 @@ async fn the_pages_work_in_a_browser() {
     agent.args(["--listen", "127.0.0.1:0"]).stdout(std::process::Stdio::null());
     let _agent = agent.stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().unwrap();
     println!("{}", browser.run("pages.js", &cluster).await);
+}
+
+#[tokio::test]
+async fn the_console_names_its_cluster_and_shows_differences() {
+    let Some(browser) = Browser::find() else { return };
+    browser.run("identity.js", &secured_cluster(2, "").await).await;
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! `/metrics`, and the reports that visit every channel and proxy.
 
+mod differences;
 mod prometheus;
 
 use std::collections::BTreeMap;

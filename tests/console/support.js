@@ -12,7 +12,7 @@ import { setTimeout as pause } from "node:timers/promises";
 const SOON_MS = Number(process.env.CONSOLE_TEST_WAIT_MS ?? 45_000);
 
 const setup = JSON.parse(process.env.CONSOLE_TEST_SETUP);
-export const { binary, nodes, token: rootToken } = setup;
+export const { binary, nodes, settingsFile, token: rootToken } = setup;
 
 const { chromium } = createRequire(join(setup.modules, "/"))("playwright-core");
 const browser = await chromium.launch({

@@ -33,9 +33,13 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         true => "up to date".into(),
         false => format!("may be out of date; heard from a leader within {} ms", answer.stale_ms),
     };
+    let cluster = match &answer.value.cluster_name {
+        Some(name) => format!("{} ({})", output::escape(name), status.cluster_id),
+        None => status.cluster_id.to_string(),
+    };
     let head = format!(
-        "cluster {}   leader {leader}   term {}   (answered by node {}, {freshness})",
-        status.cluster_id, status.term, answer.answered_by
+        "cluster {cluster}   leader {leader}   term {}   (answered by node {}, {freshness})",
+        status.term, answer.answered_by
     );
     let bridges = match status.bridges.as_slice() {
         [] => String::new(),
@@ -46,8 +50,10 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let stretched: String = answer.value.stretched_timing.iter().map(stretched_timing).collect();
     let hosts = answer.value.host_warnings.iter().map(|of| warning(&of.message, &of.hint));
     let hosts: String = hosts.collect();
+    let differences = answer.value.differences.iter();
+    let differences: String = differences.map(|of| warning(&of.message, &of.hint)).collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
-    format!("{head}\n\n{nodes}{warnings}{stretched}\n\n{channels}{bridges}{hosts}")
+    format!("{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{bridges}{hosts}")
 }
 
 fn warning(message: &str, hint: &str) -> String {

@@ -547,6 +547,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.shared.audit_at(index)
     }
 
+    /// All results that are kept, with their log indexes, the oldest first.
+    pub(crate) fn recent_audits(&self) -> Vec<(u64, Audit)> {
+        self.0.shared.recent_audits()
+    }
+
     /// The current status of this replica.
     pub fn status(&self) -> ReplicaStatus {
         let metrics = self.0.raft.metrics();

@@ -24,6 +24,9 @@ use super::snapshot::transfers::Transfers;
 
 /// How many checkpoint results are kept.
 const AUDITS_MAX: usize = 16;
+/// A snapshot is due after this many checkpoints. A restart repeats the audits
+/// since the last snapshot, and a quiet cluster would collect those of months.
+const CHECKPOINTS_PER_SNAPSHOT: u64 = 64;
 /// A state of up to this size is cheap to write at any interval.
 const SMALL_STATE_BYTES: u64 = 1 << 20;
 /// The log between two snapshots is this many times the rest of the state.
@@ -45,6 +48,8 @@ pub(super) struct SharedState {
     pub payloads: Payloads,
     pub changes: ChangeHub,
     audits: Mutex<BTreeMap<u64, Audit>>,
+    /// Checkpoints applied since the last snapshot was begun.
+    checkpoints: AtomicU64,
     /// Greatest node id that was ever a member.
     last_node: AtomicU64,
     /// Bytes of entries applied since the replica started.
@@ -102,6 +107,7 @@ impl SharedState {
             payloads,
             changes: ChangeHub::default(),
             audits: Mutex::default(),
+            checkpoints: AtomicU64::new(0),
             last_node: AtomicU64::new(0),
             applied_bytes: AtomicU64::new(0),
             covered_bytes: AtomicU64::new(0),
@@ -141,6 +147,9 @@ impl SharedState {
             _ => None,
         });
         let Some((index, hash)) = found else { return };
+        if self.checkpoints.fetch_add(1, Ordering::Relaxed) + 1 == CHECKPOINTS_PER_SNAPSHOT {
+            self.snapshot_due.notify_one();
+        }
         let (shared, env, machine) = (self.clone(), env.clone(), self.read().clone());
         env.clone().spawn(async move {
             let checked = env.blocking(move || machine.check_ledger()).await;
@@ -163,6 +172,11 @@ impl SharedState {
     /// The result for the checkpoint at `index`, if it is recent.
     pub fn audit_at(&self, index: u64) -> Option<Audit> {
         self.audits.lock().get(&index).copied()
+    }
+
+    /// The results of the recent checkpoints, the oldest first.
+    pub fn recent_audits(&self) -> Vec<(u64, Audit)> {
+        self.audits.lock().iter().map(|(index, audit)| (*index, *audit)).collect()
     }
 
     /// Raises the greatest node id that was ever a member.
@@ -210,7 +224,9 @@ impl SharedState {
     /// Whether enough was applied since the last snapshot was begun.
     pub fn is_due(&self) -> bool {
         let grown = self.applied_bytes() - self.covered_bytes.load(Ordering::Relaxed);
-        !self.is_snapshot_postponed() && grown >= self.interval.load(Ordering::Relaxed)
+        let enough = grown >= self.interval.load(Ordering::Relaxed)
+            || self.checkpoints.load(Ordering::Relaxed) >= CHECKPOINTS_PER_SNAPSHOT;
+        !self.is_snapshot_postponed() && enough
     }
 
     /// Bytes of the entries applied since this process began.
@@ -241,6 +257,7 @@ impl SharedState {
     pub fn snapshot_begins(&self) {
         let (index, bytes) = (self.read().applied(), self.applied_bytes());
         self.covered_bytes.store(bytes, Ordering::Relaxed);
+        self.checkpoints.store(0, Ordering::Relaxed);
         self.marks.lock().note(index, bytes);
     }
 

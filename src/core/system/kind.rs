@@ -19,6 +19,8 @@ pub enum Kind {
     BridgeDown,
     AccessDenied,
     DefinitionChanged,
+    NodeStateDiffers,
+    SettingDiffers,
 }
 
 impl Kind {
@@ -37,6 +39,8 @@ impl Kind {
         Kind::BridgeDown,
         Kind::AccessDenied,
         Kind::DefinitionChanged,
+        Kind::NodeStateDiffers,
+        Kind::SettingDiffers,
     ];
 
     /// The CloudEvents `type`.
@@ -55,6 +59,8 @@ impl Kind {
             Kind::BridgeDown => "aqueduct.bridge.down",
             Kind::AccessDenied => "aqueduct.access.denied",
             Kind::DefinitionChanged => "aqueduct.definition.changed",
+            Kind::NodeStateDiffers => "aqueduct.node.state_differs",
+            Kind::SettingDiffers => "aqueduct.setting.differs",
         }
     }
 

@@ -20,6 +20,8 @@ use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 const TOKEN_BYTES_MIN: usize = 16;
 /// Lowest `snapshot_log_bytes`: more frequent snapshots cost more than they save.
 const SNAPSHOT_BYTES_MIN: u64 = 1 << 20;
+/// The longest `cluster_name`, in characters.
+const CLUSTER_NAME_CHARS_MAX: usize = 100;
 
 /// The severity of a [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -68,6 +70,7 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_listeners(settings, &mut findings);
     check_exposure(settings, &mut findings);
     check_cluster(settings, undialable, &mut findings);
+    check_cluster_name(settings, &mut findings);
     check_tokens(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
@@ -100,6 +103,14 @@ impl Findings {
 
     pub(super) fn error(&mut self, key: &str, message: impl Into<String>) {
         self.add(Level::Error, key, message);
+    }
+}
+
+fn check_cluster_name(settings: &Settings, findings: &mut Findings) {
+    let Some(name) = &settings.cluster_name else { return };
+    if name.chars().count() > CLUSTER_NAME_CHARS_MAX || name.contains(char::is_control) {
+        let text = format!("must be one line of at most {CLUSTER_NAME_CHARS_MAX} characters");
+        findings.error("cluster_name", text);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The settings of elections, snapshot transfer and the scrub, and their checks.
+//! The settings of elections, snapshot transfer, the scrub and the audit, and their checks.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -17,6 +17,8 @@ const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(150)..=Duration::from_secs(60);
 /// The lowest rate of a transfer or of the scrub, at which a gigabyte takes over four hours.
 const RATE_MIN: ByteSize = ByteSize(64 << 10);
+/// Each audit walks all ledgers on every node.
+const AUDIT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The part of a node's [`Settings`](super::Settings) that tunes its replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,6 +34,9 @@ pub struct ConsensusSettings {
     /// The rate at which the scrub reads.
     #[serde(deserialize_with = "rate")]
     pub scrub_bytes_per_s: ByteSize,
+    /// How often the leader has all nodes hash their state for comparison. Zero means never.
+    #[serde(with = "duration")]
+    pub audit_interval: Duration,
 }
 
 impl Default for ConsensusSettings {
@@ -40,6 +45,7 @@ impl Default for ConsensusSettings {
             election_timeout: Duration::from_millis(3 * Timing::default().election_min_ms),
             snapshot_bytes_per_s: ByteSize(limits::SNAPSHOT_BYTES_PER_S),
             scrub_bytes_per_s: ByteSize(limits::SCRUB_BYTES_PER_S),
+            audit_interval: Duration::from_secs(300),
         }
     }
 }
@@ -59,6 +65,14 @@ impl ConsensusSettings {
                     .map(humantime::format_duration);
             let text = format!("must lie between {least} and {most}, and is {given}");
             findings.error("election_timeout", text);
+        }
+        if !self.audit_interval.is_zero() && self.audit_interval < AUDIT_INTERVAL_MIN {
+            let [given, least] =
+                [self.audit_interval, AUDIT_INTERVAL_MIN].map(humantime::format_duration);
+            findings.error(
+                "audit_interval",
+                format!("{given} is too short: {least} at least, or 0 for never"),
+            );
         }
         for (key, rate) in [
             ("snapshot_bytes_per_s", self.snapshot_bytes_per_s),
@@ -151,6 +165,9 @@ mod tests {
             ("snapshot_bytes_per_s", "100 MiB/s", None),
             ("scrub_bytes_per_s", "32", Some("32B is too little: 64KiB at least")),
             ("scrub_bytes_per_s", "64KiB", None),
+            ("audit_interval", "60", Some("60ms is too short: 1s at least, or 0 for never")),
+            ("audit_interval", "0", None),
+            ("cluster_name", "a\\nb", Some("must be one line of at most 100 characters")),
         ] {
             let findings = check_settings(&load(&format!("{key} = \"{value}\"")).unwrap());
             let error = findings.iter().find(|f| f.key == key && f.level == Level::Error);

@@ -13,6 +13,7 @@ mod check;
 mod check_adapters;
 mod check_cluster;
 mod check_tls;
+mod compared;
 mod compat;
 mod consensus;
 mod load;

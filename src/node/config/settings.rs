@@ -16,6 +16,7 @@ use crate::types::parse;
 const RELOADED: &[&str] = &[
     "client_token_file",
     "client_token_also_file",
+    "cluster_name",
     "cluster_token_file",
     "cluster_token_also_file",
     "cors_allow",
@@ -43,6 +44,9 @@ pub struct Settings {
     #[serde(flatten)]
     pub consensus: ConsensusSettings,
 
+    /// What the console and `status` call the cluster, such as `production`.
+    #[serde(with = "optional")]
+    pub cluster_name: Option<String>,
     /// The peer addresses of all founding nodes, the same on each. A node whose data directory is empty
     /// joins their cluster, or founds it if all of them are empty.
     pub initial_cluster: Vec<String>,

@@ -1,5 +1,6 @@
 //! State that all admin connections of a node share, and their way to the replica.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,14 @@ pub trait LocalNode: Send + Sync + 'static {
     /// The scheme and the bound address of the HTTP port, if there is one.
     fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
         None
+    }
+    /// The setting `cluster_name`.
+    fn cluster_name(&self) -> Option<String> {
+        None
+    }
+    /// The settings that must be equal on all nodes, by key.
+    fn compared_settings(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
     }
 }
 

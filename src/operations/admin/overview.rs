@@ -1,12 +1,14 @@
 //! The admin operations that report totals, a page of channels, and the nodes without any channel.
 
 mod clocks;
+mod differences;
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::time::Instant;
 
 use self::clocks::Reading;
+use self::differences::ComparedNode;
 use super::context::AdminContext;
 use super::report::last_seq;
 use super::status::{MEMBER_WAIT, unreachable_report};
@@ -18,9 +20,9 @@ use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{Name, Outcome, limits};
 use crate::wire::admin::{
-    AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, FailingWebhook,
-    NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE, OVERVIEW_WEBHOOKS_MAX, Overview,
-    OverviewQuery, StretchedTiming,
+    AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, ComparedValues,
+    FailingWebhook, NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE,
+    OVERVIEW_WEBHOOKS_MAX, Overview, OverviewQuery, StretchedTiming,
 };
 
 /// The first protocol version with [`OverviewQuery::times_only`].
@@ -30,7 +32,9 @@ impl<N: Net> AdminContext<N> {
     /// Reports the totals and one page of the channels that `principal` may see.
     pub(crate) async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
         if query.times_only {
-            return self.times();
+            let mut times = self.times();
+            times.compared = principal.meets(Need::Monitor).then(|| self.compared_values());
+            return times;
         }
         let (principal, query, admin) = (principal.clone(), query.clone(), self.clone());
         let read = move |machines: MachinePair<'_>| {
@@ -42,9 +46,11 @@ impl<N: Net> AdminContext<N> {
         self.read_copy(read).await
     }
 
-    /// An overview with nothing but the clocks and the timing.
+    /// An overview with nothing but the cluster's identity, the clocks and the timing.
     fn times(&self) -> Overview {
         let mut overview = Overview::default();
+        overview.cluster_id = Some(self.cluster());
+        overview.cluster_name = self.local().cluster_name();
         overview.time_ms = self.env().wall().as_millis() as u64;
         overview.cluster_time_ms = self.leadership().tenure.map(|_| self.replica().now().0 / 1000);
         overview.stretched_timing = self.replica().times().stretch.map(|stretch| {
@@ -53,11 +59,21 @@ impl<N: Net> AdminContext<N> {
         overview
     }
 
-    /// Reports all members, their clocks and their timing. They are asked in parallel.
+    fn compared_values(&self) -> ComparedValues {
+        let audits = self.replica().recent_audits();
+        let mut values = ComparedValues::default();
+        values.settings = self.local().compared_settings();
+        values.hashes = audits.iter().map(|(index, audit)| (*index, audit.hash)).collect();
+        values.ledger_wrong = audits.last().is_some_and(|(_, audit)| !audit.ledger_ok);
+        values
+    }
+
+    /// Reports all members, with their clocks, timing and differences. They are asked in parallel.
     pub(crate) async fn node_list(&self) -> NodeList {
         let began = Instant::now();
-        let times = self.times();
-        let own_times = Some((Reading::new(&times, began, began), times.stretched_timing));
+        let mut times = self.times();
+        times.compared = Some(self.compared_values());
+        let own_times = Some((Reading::new(&times, began, began), times));
         let here = NodeEntry::new(self.node_report(), self.http_url());
         let ask = |service: AdminServiceClient, context| async move {
             let node = match service.node_status(context).await? {
@@ -78,19 +94,24 @@ impl<N: Net> AdminContext<N> {
                 let (mut query, sent) = (OverviewQuery::default(), Instant::now());
                 (query.stale, query.times_only) = (true, true);
                 let times = service.overview(context, query).await.ok()?.ok()?;
-                Some((Reading::new(&times.value, began, sent), times.value.stretched_timing))
+                Some((Reading::new(&times.value, began, sent), times.value))
             };
             let (http_url, times) = futures::join!(http_url, times);
             Ok(Ok((NodeEntry::new(node, http_url?), times)))
         };
         let (mut nodes, mut readings) = (Vec::new(), Vec::new());
         let mut stretched_timing = Vec::new();
+        let mut compared = Vec::new();
         let here = std::future::ready(Ok((here, own_times)));
         for (info, answer) in self.ask_all(MEMBER_WAIT, here, ask).await {
             let silent = |why| (NodeEntry::new(unreachable_report(&info, &why), None), None);
             let (node, times) = answer.unwrap_or_else(silent);
-            let (reading, stretched) = times.unwrap_or_default();
-            stretched_timing.extend(stretched);
+            let (reading, times) = times.unwrap_or_default();
+            stretched_timing.extend(times.stretched_timing);
+            if let Some(values) = times.compared {
+                let release = node.report.release.clone();
+                compared.push(ComparedNode { id: info.member.id, release, values });
+            }
             nodes.push(node);
             readings.extend(reading.map(|reading| (info.member.id, reading)));
         }
@@ -99,6 +120,8 @@ impl<N: Net> AdminContext<N> {
         let mut list = NodeList::new(self.cluster(), leader, leadership.term, nodes);
         list.clocks = clocks::report(&readings);
         list.stretched_timing = stretched_timing;
+        list.cluster_name = self.local().cluster_name();
+        list.differences = differences::find(&compared);
         list
     }
 

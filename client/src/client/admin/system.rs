@@ -5,7 +5,7 @@ use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::Code;
 use crate::wire::admin::{
-    Answer, ChannelListing, ChannelReport, StatusReport, SystemEvent, SystemReport,
+    Answer, ChannelListing, ChannelReport, NodeList, StatusReport, SystemEvent, SystemReport,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -21,15 +21,15 @@ impl<N: Net> AdminClient<N> {
         }
     }
 
-    /// Like [`status`](Self::status), with `@system` and the nodes' clocks and timing.
+    /// Like [`status`](Self::status), with `@system` and the nodes' clocks, timing and differences.
     pub async fn status_report(&self, stale: bool) -> Result<Answer<StatusReport>, AdminError> {
         let answer = self.status(stale).await?;
         let system = self.system_channel(stale).await?;
-        let (clocks, stretched_timing) = match self.nodes().await {
+        let nodes = match self.nodes().await {
             Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
-                Default::default()
+                NodeList::new(answer.value.cluster_id, None, 0, Vec::new())
             }
-            nodes => nodes.map(|nodes| (nodes.value.clocks, nodes.value.stretched_timing))?,
+            nodes => nodes?.value,
         };
         let mut bridge_details = Default::default();
         if !stale && !answer.value.bridges.is_empty() {
@@ -48,8 +48,10 @@ impl<N: Net> AdminClient<N> {
         Ok(answer.map(|status| StatusReport {
             status,
             system,
-            clocks,
-            stretched_timing,
+            clocks: nodes.clocks,
+            stretched_timing: nodes.stretched_timing,
+            cluster_name: nodes.cluster_name,
+            differences: nodes.differences,
             bridge_details,
             host_warnings,
         }))

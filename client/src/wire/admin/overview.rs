@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeReport;
+use super::{ComparedValues, NodeDifference, NodeReport};
 use crate::types::{ClusterId, Name, NodeId, Seq};
 
 /// The first protocol version with `overview` and `nodes`.
@@ -75,6 +75,16 @@ pub struct Overview {
     /// Set while the answering node has stretched its timing.
     #[serde(default)]
     pub stretched_timing: Option<StretchedTiming>,
+    /// `None` if a node before release 0.3.0 answers.
+    #[serde(default)]
+    pub cluster_id: Option<ClusterId>,
+    /// The answering node's setting `cluster_name`.
+    #[serde(default)]
+    pub cluster_name: Option<String>,
+    /// For other nodes; absent over HTTP.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared: Option<ComparedValues>,
 }
 
 /// A node that allows more time for heartbeats or elections than its `election_timeout` does,
@@ -207,6 +217,12 @@ pub struct NodeList {
     pub clocks: ClockReport,
     #[serde(default)]
     pub stretched_timing: Vec<StretchedTiming>,
+    /// The answering node's setting `cluster_name`.
+    #[serde(default)]
+    pub cluster_name: Option<String>,
+    /// The states and settings that differ between the nodes that answered.
+    #[serde(default)]
+    pub differences: Vec<NodeDifference>,
 }
 
 impl NodeList {
@@ -224,6 +240,8 @@ impl NodeList {
             nodes,
             clocks: ClockReport::default(),
             stretched_timing: Vec::new(),
+            cluster_name: None,
+            differences: Vec::new(),
         }
     }
 }

@@ -35,6 +35,12 @@ pub struct StatusReport {
     /// The nodes whose timing is stretched.
     #[serde(default)]
     pub stretched_timing: Vec<StretchedTiming>,
+    /// The answering node's setting `cluster_name`.
+    #[serde(default)]
+    pub cluster_name: Option<String>,
+    /// The states and settings that differ between the nodes that answered.
+    #[serde(default)]
+    pub differences: Vec<super::NodeDifference>,
     /// What `bridges` lacks, by the name of the bridge. Empty in a stale answer.
     #[serde(default)]
     pub bridge_details: std::collections::BTreeMap<Name, super::BridgeDetails>,

@@ -1,6 +1,6 @@
 // What needs an operator's attention, from the state of the cluster.
 
-import { bytes, capitalized, count, duration, percent, plural, sentence } from "./format.js";
+import { bytes, capitalized, count, duration, percent, plural, sentence, visible } from "./format.js";
 import { bridgeTone, memberState, nodeTone } from "./health.js";
 
 /** A channel is nearly full from this share of `max_queue_bytes`. */
@@ -18,6 +18,10 @@ function ofNode(node) {
 
 function ofClock({ message, hint }) {
   return alarm("warn", capitalized(message), sentence(hint), ["nodes"]);
+}
+
+function ofDifference({ setting, message, hint }) {
+  return alarm(setting ? "warn" : "bad", visible(capitalized(message)), sentence(hint), ["nodes"]);
 }
 
 function ofWebhook({ channel, proxy, state, reason }) {
@@ -73,6 +77,7 @@ export function alarms({
   members = [],
   channels = [],
   clocks = [],
+  differences = [],
   webhooks = [],
   failingWebhooks,
   deadLetters,
@@ -81,6 +86,7 @@ export function alarms({
   const all = [
     !hasLeader && alarm("bad", "No leader", "The counts may be out of date.", []),
     ...nodes.map(ofNode),
+    ...differences.map(ofDifference),
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),
     ...webhooks.map(ofWebhook),

@@ -2,6 +2,7 @@
 // and a failover is noticed anywhere.
 
 import { api, whyNotReady } from "./api.js";
+import { visible } from "./format.js";
 import { poll } from "./poll.js";
 import { isMonitor } from "./rights.js";
 import { Samples } from "./samples.js";
@@ -17,6 +18,9 @@ const ELECTIONS_KEPT = 20;
 const TOTALS = { order: "pending", max: 8 };
 
 export const cluster = {
+  id: "",
+  /** The setting `cluster_name`, or else the id. */
+  name: "",
   /** Whether the node that served the page answers. */
   reachable: true,
   hasLeader: true,
@@ -70,9 +74,17 @@ async function readNodes() {
   lastLeader = leader?.id ?? lastLeader;
 }
 
+function noteIdentity(overview) {
+  // An older leader does not tell it.
+  if (!overview?.cluster_id) return;
+  cluster.id = overview.cluster_id;
+  cluster.name = visible(overview.cluster_name ?? cluster.id);
+}
+
 /** The node's own counts. After a restart it has none until there is a leader. */
 async function ownTotals() {
   const answer = await askNode("overview", { ...TOTALS, stale: true });
+  noteIdentity(answer);
   return answer?.applied > 0 ? answer : null;
 }
 
@@ -84,6 +96,7 @@ async function readFirstTotals() {
 
 async function readTotals() {
   const fresh = await api.get("overview", TOTALS, { timeoutMs: ANSWER_MS }).catch(() => null);
+  noteIdentity(fresh);
   if (fresh) {
     cluster.samples.add(fresh.totals, fresh.answered_by);
     cluster.reachable = true;

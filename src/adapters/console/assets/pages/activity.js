@@ -19,6 +19,8 @@ const WORDS = {
   "aqueduct.node.left": ["plain", "Node % left"],
   "aqueduct.node.quarantined": ["bad", "Node % is quarantined"],
   "aqueduct.node.disk_short": ["warn", "Node % is short of disk space"],
+  "aqueduct.node.state_differs": ["bad", "The state of node % failed the audit"],
+  "aqueduct.setting.differs": ["warn", "The setting % differs between nodes"],
   "aqueduct.host.up": ["good", "Host % is up"],
   "aqueduct.host.down": ["bad", "Host % is down"],
   "aqueduct.host.draining": ["warn", "Host % is draining"],

@@ -107,6 +107,7 @@ function render() {
         `as node ${status.answered_by} sees it`,
       ],
     ),
+    status.differences?.map((one) => note(one.setting ? "warn" : "bad", errorText(one))),
     status.clocks?.warnings.map((warning) => note("warn", errorText(warning))),
     status.stretched_timing?.map(({ node, message }) => note("warn", `Node ${node}: ${message}.`)),
     card(

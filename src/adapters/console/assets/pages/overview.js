@@ -52,6 +52,7 @@ function alarmsCard() {
     ...known,
     nodes: status ? shownNodes(status) : [],
     clocks: status?.clocks?.warnings,
+    differences: status?.differences,
     hostWarnings: status?.host_warnings,
     webhooks: overview?.failing_webhooks,
     failingWebhooks: overview?.totals.failing_webhooks,

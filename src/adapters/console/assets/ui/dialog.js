@@ -1,9 +1,10 @@
 // Dialogs that ask before something is changed, and that show a secret once.
 
+import { cluster } from "../lib/cluster.js";
 import { refresh } from "../lib/poll.js";
 import { h } from "./dom.js";
 import { formValues, textField } from "./fields.js";
-import { actions, button, errorNote, errorText } from "./parts.js";
+import { actions, button, detail, errorNote, errorText } from "./parts.js";
 import { toast } from "./toast.js";
 
 let lastId = 0;
@@ -50,6 +51,7 @@ export function ask({ title, text, fields, verb, danger = false, run }) {
     h(
       "form",
       { onsubmit },
+      cluster.name && detail("Cluster ", h("strong", {}, cluster.name)),
       text && h("p", {}, text),
       fields,
       problem,

@@ -44,12 +44,22 @@ function account(sections) {
 export function shell(sections) {
   const nav = h("nav", { "aria-label": "Main" });
   const status = h("div", { class: "connection" });
+  const identity = h("div", { class: "identity", role: "group", "aria-label": "This cluster" });
   const alerts = h("div", { class: "banners" });
   const main = h("main");
   const focusPage = () => main.querySelector("h1").focus({ preventScroll: true });
 
+  function showIdentity() {
+    const { id, name } = cluster;
+    patch(identity, h("strong", {}, name), detail(name === id ? "Cluster" : `Cluster ${id}`));
+    // The name comes first, because a narrow tab cuts the end.
+    const parts = [name, main.querySelector("h1")?.textContent, "Aqueduct"];
+    document.title = parts.filter(Boolean).join(" · ");
+  }
+
   let announced;
   function update() {
+    showIdentity();
     patch(status, connection());
     patch(alerts, banner());
     main.classList.toggle("stale", !cluster.reachable);
@@ -65,13 +75,13 @@ export function shell(sections) {
       "div",
       { class: "shell" },
       h("button", { class: "button skip", onclick: focusPage }, "Skip to the page"),
-      h("aside", { class: "sidebar" }, brand(), nav, status, account(sections)),
+      h("aside", { class: "sidebar" }, brand(), identity, nav, status, account(sections)),
       h("div", { class: "content" }, alerts, main),
     ),
     show(current, page) {
       patch(nav, navigation(sections, current));
       main.replaceChildren(h("div", { class: "page" }, page));
-      document.title = `${main.querySelector("h1").textContent} · Aqueduct`;
+      showIdentity();
       window.scrollTo(0, 0);
       focusPage();
     },
