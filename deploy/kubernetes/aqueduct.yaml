@@ -1,4 +1,4 @@
-# Three nodes, in any namespace. DEPLOY.md says how to build the image and make the secret aqueduct-tokens.
+# Three nodes on three machines, in any namespace. DEPLOY.md says how to build the image and make the secret aqueduct-tokens.
 
 # For clients: leads to the nodes that are ready.
 apiVersion: v1
@@ -57,7 +57,9 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 10Gi}
+          # Room for three full channels at the default max_queue_bytes of 4GiB. Add 5Gi for each further
+          # one, and any long history, or lower that limit: a short disk stops the publishes of all channels.
+          requests: {storage: 20Gi}
   template:
     metadata:
       labels: {app.kubernetes.io/name: aqueduct}
@@ -65,8 +67,8 @@ spec:
       # The services above would add variables such as AQUEDUCT_PORT, which a node reads as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A node hands over and lets its clients go. Add to this what you add to shutdown_grace_ms.
-      terminationGracePeriodSeconds: 30
+      # Covers preStop, the handover and the end of sessions. Add what you add to preStop or shutdown_grace_ms.
+      terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -76,14 +78,15 @@ spec:
         # Otherwise each start would open the node's private files to the group again.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Pods share a machine only if there are too few machines.
+      # A machine with two voters would take the majority with it. So the pod of a drained machine
+      # waits for a free one. Remove this only for a trial on fewer machines than pods.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: aqueduct}
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor
-          labelSelector:
-            matchLabels: {app.kubernetes.io/name: aqueduct}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -101,6 +104,8 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            # What the console calls this cluster. Change it if staging has the same namespace.
+            - {name: AQUEDUCT_CLUSTER_NAME, value: $(NAMESPACE)}
             - {name: DOMAIN, value: aqueduct-nodes.$(NAMESPACE).svc}
             - {name: AQUEDUCT_ADVERTISE_HOST, value: $(POD).$(DOMAIN)}
             - name: AQUEDUCT_INITIAL_CLUSTER
@@ -120,6 +125,11 @@ spec:
             - {name: peer, containerPort: 7401}
             - {name: admin, containerPort: 7402}
             - {name: http, containerPort: 7403}
+          # The service drops a deleted pod only after a while, and SIGTERM closes the ports at once.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "10"]
           # Commands, because httpGet would need another scheme with TLS.
           # A node listens only after it has verified its data, and a second attempt is no faster: one hour.
           startupProbe:

@@ -7,7 +7,7 @@ mod site;
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::{Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -178,8 +178,15 @@ async fn a_stateful_set_with_tls_forms_grows_and_shrinks() {
     let pods = start_all(&mut site, (0..3).map(|ordinal| manifest.pod(ordinal))).await;
     let fourth = site.start(manifest.pod(3)).await;
     fourth.ready().await;
-    voters(&fourth, 4).await;
+    assert_eq!(voters(&fourth, 4).await["cluster_name"], "events");
+
+    // A deleted pod takes new clients while its service may still send them.
+    let deleted = Instant::now();
+    let mut hook = fourth.command(&manifest.pre_stop());
+    tokio::join!(succeed(&mut hook), run(&fourth, "pub default late"));
+    assert!(deleted.elapsed() >= Duration::from_secs(5));
     site.stop(fourth).await;
+    assert!(deleted.elapsed() < manifest.pod(3).grace);
     run(&pods[0], "cluster remove 4").await;
     voters(&pods[0], 3).await;
 }

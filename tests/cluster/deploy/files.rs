@@ -142,7 +142,11 @@ impl Manifest {
         let objects = documents(&if with_tls { file.replace("#- ", "- ") } else { file });
         let [clients, headless, budget, set] = &objects[..] else { panic!("{objects:?}") };
         let template = &set["spec"]["template"];
+        let anti_affinity = &template["spec"]["affinity"]["podAntiAffinity"];
+        let apart = &anti_affinity["requiredDuringSchedulingIgnoredDuringExecution"][0];
         for (found, wanted) in [
+            (&apart["topologyKey"], &json!("kubernetes.io/hostname")),
+            (&apart["labelSelector"]["matchLabels"], &template["metadata"]["labels"]),
             (&clients["spec"]["selector"], &template["metadata"]["labels"]),
             (&headless["spec"]["selector"], &template["metadata"]["labels"]),
             (&budget["spec"]["selector"]["matchLabels"], &template["metadata"]["labels"]),
@@ -164,6 +168,12 @@ impl Manifest {
     /// The domain of the pods' names.
     pub fn domain(&self) -> String {
         format!("{}.{NAMESPACE}.svc", text(&self.set["spec"]["serviceName"]))
+    }
+
+    /// The command that runs in a pod before it gets SIGTERM.
+    pub fn pre_stop(&self) -> Vec<String> {
+        let container = &self.set["spec"]["template"]["spec"]["containers"][0];
+        words(&container["lifecycle"]["preStop"]["exec"]["command"])
     }
 
     /// The pod of this ordinal.
