@@ -7,6 +7,7 @@ mod accept;
 mod api;
 mod authenticate;
 mod clock;
+mod committed;
 mod comparison;
 mod compat;
 pub mod config;

@@ -1,6 +1,8 @@
 //! Runs a node whose data directory is damaged. It stays out of consensus and only reports its
 //! state. With `rejoin = "auto"` it also has itself removed from the cluster ([`super::rejoin`]) and
 //! then moves its data aside, so that the next run joins under a new id.
+//!
+//! A node that has diverged is quarantined too, but never gives up its data: no other node may have it.
 
 use std::time::Duration;
 
@@ -17,9 +19,10 @@ use super::ready::Announcement;
 use super::rejoin::remove_self;
 use super::sockets::Sockets;
 use super::system::announce_outage;
-use crate::core::storage::{self, Identity, StorageError};
+use crate::core::storage::{self, Identity, StorageError, diverged};
 use crate::core::system::Kind;
 use crate::support::env::Runtime;
+use crate::support::planted::{Bug, planted};
 use crate::transport::Listener;
 use crate::types::{Code, NodeId, Rejection};
 
@@ -89,6 +92,13 @@ pub async fn serve(
 /// is readable and some member's address is known.
 async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<String> {
     let config = &context.settings.config;
+    let mut keeps_data = diverged::is_marked(&config.data_dir);
+    if planted(Bug::DivergedRejoins) {
+        keeps_data = false;
+    }
+    if keeps_data {
+        return std::future::pending().await;
+    }
     let mut servers = context.configured_peers();
     servers.extend(known_peers::read(&config.data_dir));
     servers.sort();
@@ -99,6 +109,15 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
         }
         _ => std::future::pending().await,
     }
+}
+
+/// Records that this node has diverged, so that every later run is quarantined.
+pub async fn mark_diverged(context: &NodeContext, evidence: String) -> Result<(), NodeError> {
+    let dir = context.settings.config.data_dir.clone();
+    let reason = diverged::reason(&evidence);
+    let marked = context.env.blocking(move || diverged::mark(&dir, &evidence)).await;
+    let marked = marked.unwrap_or(Err(StorageError::Closed));
+    marked.map_err(|error| NodeError::Failed(format!("{reason}; also {error}")))
 }
 
 /// Moves the data of a removed node aside, after saving `members` for the next run to join.

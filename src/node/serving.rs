@@ -383,6 +383,11 @@ impl RunningNode {
         self.health.set_serving(self.services.clone());
         let reason = self.wait_for_stop(context, http_addr, &announce).await;
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
+        if let Some(evidence) = self.replica.divergence() {
+            let marked = super::quarantine::mark_diverged(context, evidence).await;
+            self.stop(context, tasks).await;
+            return marked.map(|()| RunOutcome::Restart);
+        }
         self.stop(context, tasks).await;
         match reason {
             StopReason::Requested => Ok(RunOutcome::Stopped),

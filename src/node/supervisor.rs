@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
+use super::committed::CommittedFile;
 use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
@@ -174,9 +175,16 @@ impl Supervisor {
         };
         let member = Member { id: storage.identity.node, ..unassigned };
         let (disk, released) = (storage.disk.clone(), storage.released.clone());
+        let committed = CommittedFile {
+            disk: disk.clone(),
+            cluster: storage.identity.cluster,
+            env: self.context.env.clone(),
+        };
+        let key_entries = committed.read().await;
         let ended = async {
             let serving =
                 RunningNode::start(&self.context, storage, member, seed_peers, health).await?;
+            serving.replica().restore_key_entries(&key_entries);
             if let Some(ended) = serving.rule_out_copy(&self.context, &listeners).await.transpose()
             {
                 serving.replica().shutdown().await;
@@ -196,7 +204,8 @@ impl Supervisor {
             background.spawn(serving.run_comparison(&self.context));
             background.spawn(serving.run_api(&self.context));
             background.spawn(serving.follow_access(&self.context));
-            serving.run(&self.context, listeners, http_addr, announce).await
+            let saving = committed.save_until_stopped(serving.replica());
+            tokio::join!(serving.run(&self.context, listeners, http_addr, announce), saving).0
         };
         let ended = Box::pin(ended).await;
         background.shutdown().await;

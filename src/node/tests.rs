@@ -19,6 +19,7 @@ use crate::types::{ClusterId, Code, Event, Name, NodeId};
 use crate::wire::admin::Role;
 use crate::wire::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service};
 
+mod diverged;
 mod inspect;
 mod qos;
 mod tls;

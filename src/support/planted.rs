@@ -163,6 +163,13 @@ bugs! {
         "A member that does not list the node any more has let it go: one look is enough.",
         "no node gives its data up before its removal is committed";
 
+    DivergenceIgnored, "divergence-ignored", Scenario("reverted-disks"),
+        "Every leader has all committed entries, so nobody compares them.",
+        "no two ready nodes differ at one index";
+    DivergedRejoins, "diverged-rejoins", Scenario("reverted-disks"),
+        "A node that has diverged is quarantined, so it rejoins as a damaged one does.",
+        "a node that has diverged keeps its data";
+
     SyncRetried, "sync-retried", Scenario("failing-syncs"),
         "A sync of the log that fails is tried once more: disks have their moments.",
         "nothing goes on in a file whose sync has failed";

@@ -34,6 +34,7 @@
 mod catch_up;
 mod changes;
 mod disk;
+mod divergence;
 mod election;
 mod error;
 mod member;
@@ -53,6 +54,7 @@ mod timings;
 pub use changes::Changes;
 pub use disk::monitor::SpaceOptions;
 pub use disk::space::DiskSpace;
+pub(crate) use divergence::KeyEntry;
 pub(crate) use election::participation::Participation;
 pub(crate) use election::preparation::Prepare;
 pub(crate) use election::timeouts::Cause;

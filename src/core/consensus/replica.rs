@@ -584,7 +584,10 @@ impl<E: RaftRuntime> Replica<E> {
             snapshots: self.0.shared.transfers.counts(),
             scrubbed_bytes: self.0.shared.scrubbed.load(Ordering::Relaxed),
             room: self.room(),
-            failure: failure.map(|error| error.to_string()).or(stopped),
+            failure: failure
+                .map(|error| error.to_string())
+                .or(stopped)
+                .or_else(|| self.divergence()),
         }
     }
 

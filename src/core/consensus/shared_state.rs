@@ -17,6 +17,7 @@ use crate::types::limits;
 use super::catch_up::progress::Progress;
 use super::catch_up::throttle::Throttle;
 use super::changes::ChangeHub;
+use super::divergence::CommittedLog;
 use super::payload::lookup::Payloads;
 use super::payload::spilling::{ChannelsToSave, channels_to_spill, scattered_channels};
 use super::snapshot::marks::Marks;
@@ -47,6 +48,7 @@ pub(super) struct SharedState {
     machine: RwLock<Machine>,
     pub payloads: Payloads,
     pub changes: ChangeHub,
+    pub committed: Mutex<CommittedLog>,
     audits: Mutex<BTreeMap<u64, Audit>>,
     /// Checkpoints applied since the last snapshot was begun.
     checkpoints: AtomicU64,
@@ -106,6 +108,7 @@ impl SharedState {
             machine: RwLock::new(Machine::new()),
             payloads,
             changes: ChangeHub::default(),
+            committed: Mutex::default(),
             audits: Mutex::default(),
             checkpoints: AtomicU64::new(0),
             last_node: AtomicU64::new(0),

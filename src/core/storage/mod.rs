@@ -26,6 +26,7 @@
 
 mod ballast;
 mod clearing;
+pub(crate) mod diverged;
 mod error;
 pub mod events;
 mod format;

@@ -33,7 +33,8 @@ const BEFORE: &str = "before-";
 /// What a node without data may have noted. None of it is true of the new data.
 const NOTES: [&str; 3] = ["members", "second-cluster", "copy-of-node"];
 /// A node's other files. Anything else in the directory is not the node's, and is never moved.
-const DATA: [&str; 7] = ["identity", "vote", "floor", "mark", "log", "events", "CLEARING"];
+const DATA: [&str; 9] =
+    ["identity", "vote", "floor", "mark", "log", "events", "committed", "diverged", "CLEARING"];
 /// Entries beside which a directory counts as empty. File servers add `.snapshot` to their volumes.
 const IGNORED: [&str; 7] =
     [LOCK, BALLAST, "ballast.probe", DAMAGED, LOST_AND_FOUND, ".snapshot", WRITING];

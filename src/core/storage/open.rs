@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::diverged;
 use super::error::StorageError;
 use super::events::EventStore;
 use super::identity::{Identity, IdentityRegister, Owner};
@@ -175,6 +176,9 @@ impl Opening {
             (None, None) => return Err(StorageError::Empty { dir: self.name }),
             (None, Some(owner)) => self.create(owner)?,
         };
+        if let Some(reason) = diverged::stored_reason(&*self.disk) {
+            return Ok(Opened::Quarantined { reason, identity: Some(identity), lock: self.lock });
+        }
         match self.open_healthy(identity, backend) {
             Ok((log, events)) => {
                 let identity = Identity { incarnation: identity.incarnation + 1, ..identity };

@@ -74,7 +74,9 @@ impl<E: RaftRuntime> Replica<E> {
         let election_ends = self.voted_at().map(|at| at + self.times().election(0));
         let is_electing = self.lease_renewed_at().is_none()
             && election_ends.is_some_and(|end| self.env().monotonic() < end);
-        let is_eligible = proposed >= saved_vote(self.log()) && last >= self.last_log_id();
+        let is_eligible = proposed >= saved_vote(self.log())
+            && last >= self.last_log_id()
+            && !self.lacks_committed(last);
         self.voted(is_eligible && !is_electing && !self.has_lease())
     }
 
@@ -83,7 +85,8 @@ impl<E: RaftRuntime> Replica<E> {
         &self,
         request: VoteRequest<Types<E>>,
     ) -> Response {
-        if !request.leadership_transfer && self.has_lease() {
+        let keeps_leader = !request.leadership_transfer && self.has_lease();
+        if keeps_leader || self.lacks_committed(request.last_log_id) {
             return self.voted(false);
         }
         // The flag makes openraft pass over its own lease.

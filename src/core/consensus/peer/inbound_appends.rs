@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::appending::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX};
 use super::network::entry_bytes;
 use super::rpc::{AppendHead, Appended, Response};
+use crate::core::consensus::divergence::LeaderLog;
 use crate::core::consensus::election::log_regression::check_confirmed;
 use crate::core::consensus::raft::config::{RaftEntry, RaftRuntime, RaftVote, Types};
 use crate::core::consensus::raft::entry::entry_id;
@@ -69,6 +70,11 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
         entries: Vec<RaftEntry>,
     ) -> Option<Response> {
         let replica = self.replica;
+        let shown =
+            LeaderLog { keys: &[], committed: head.commit, prev: head.prev, entries: &entries };
+        if let Err(evidence) = replica.check_leader(&head.vote, shown) {
+            return Some(Response::Failed(evidence));
+        }
         replica.detector().withdraw(&head.vote);
         let stopping = replica.clone();
         let stop = move || stopping.stop_now();

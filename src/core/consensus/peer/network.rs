@@ -255,6 +255,7 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<E>>, StreamingError<Types<E>>> {
+        self.send_key_entries(vote);
         let (link, env, ttl) = (&self.link, &self.env, option.hard_ttl());
         let sent = self.sender.send(NodeId(self.target), link, env, vote, snapshot, ttl);
         let sent = tokio::select! { biased;
@@ -319,6 +320,11 @@ impl<E: RaftRuntime> Peer<E> {
             held: self.confirmed.by(self.target, &vote),
             entries: heads,
         };
+        let is_in_contact =
+            head.held.is_some() && self.link.has_answered_within(self.timeouts.current().lease());
+        if !is_in_contact {
+            self.send_key_entries(vote);
+        }
         let request = Request::Append(head);
         let asked = if self.link_kind == LinkKind::Heartbeat {
             self.link.ping(&request).left_future()
@@ -353,6 +359,14 @@ impl<E: RaftRuntime> Peer<E> {
                 other => Err(unexpected(&other)),
             }
         })
+    }
+
+    /// Queues this node's key entries. The answer is not needed, because
+    /// a peer whose entries differ refuses the next request too.
+    fn send_key_entries(&self, vote: RaftVote) {
+        let keys = self.sender.shared.upgrade().map(|shared| shared.committed.lock().key_entries());
+        let request = Request::KeyEntries { vote, keys: keys.unwrap_or_default() };
+        drop(self.link.call(&request, Vec::new(), self.timeouts.current().patience()));
     }
 
     /// Records that the peer has everything up to `upto`. Heartbeat responses may arrive out of

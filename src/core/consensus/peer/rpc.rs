@@ -24,6 +24,7 @@ use crate::core::storage::{Entry, FileInfo, Keys};
 use crate::types::{EntryId, GroupId, NodeId, PayloadKey, Timestamp};
 
 use crate::core::consensus::disk::space::DiskSpace;
+use crate::core::consensus::divergence::KeyEntry;
 use crate::core::consensus::raft::config::{RaftLogId, RaftVote, SnapshotMeta};
 use crate::core::consensus::timings::Timings;
 
@@ -32,6 +33,8 @@ const FIXED_BYTES: usize = 16;
 const TIMINGS_SINCE: u16 = 13;
 /// The protocol version that introduced [`Request::Part`].
 pub(crate) const PARTS_SINCE: u16 = 14;
+/// The protocol version that introduced [`Request::KeyEntries`].
+const KEY_ENTRIES_SINCE: u16 = 15;
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
 
@@ -89,6 +92,12 @@ pub(crate) enum Request {
     /// The bulk is a part of another request's frame body. The last part gets that request's answer,
     /// and the others [`Response::Stored`]. An empty part changes nothing.
     Part(PartHead),
+    /// Committed entries of the leader of `vote`, which the peer compares with its own. Answered by
+    /// [`Response::Stored`].
+    KeyEntries {
+        vote: RaftVote,
+        keys: Vec<KeyEntry>,
+    },
 }
 
 impl Request {
@@ -99,6 +108,7 @@ impl Request {
             Request::Time => DATED_SINCE,
             Request::Timings => TIMINGS_SINCE,
             Request::Part(_) => PARTS_SINCE,
+            Request::KeyEntries { .. } => KEY_ENTRIES_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -365,6 +375,7 @@ mod tests {
             Request::Time,
             Request::Timings,
             Request::Part(PartHead { request: 4, offset: 300, total: 900 }),
+            Request::KeyEntries { vote, keys: vec![KeyEntry { id, crc: Some(7) }] },
         ];
         let wanted = FileRequest { name: "seg-1-2".into(), arrived: 5 };
         let responses = [

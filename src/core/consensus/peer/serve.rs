@@ -19,6 +19,7 @@ use super::inbound_appends::Appends;
 use super::link::{REQUEST, RESPONSE};
 use super::parts::Assembler;
 use super::rpc::{self, Request, Response, RpcError};
+use crate::core::consensus::divergence::LeaderLog;
 use crate::core::consensus::election::failure_detector::{
     LeaderDisconnect, vote_and_rank, voter_report,
 };
@@ -187,6 +188,10 @@ async fn answer<E: RaftRuntime>(
             None => failed("consensus has stopped".to_string()),
         },
         Request::Part(_) => failed("a request in parts is itself a part".to_string()),
+        Request::KeyEntries { vote, keys } => {
+            let shown = LeaderLog { keys: &keys, ..LeaderLog::default() };
+            replica.check_leader(&vote, shown).map_or_else(failed, |()| Response::Stored)
+        }
         Request::Room => Response::Room(replica.room()),
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),

@@ -72,6 +72,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         }
         *self.shared.write() = machine;
         self.shared.note_last_node(state.last_node);
+        self.shared.committed.lock().install(state.last);
         self.state = state;
         self.shared.changes.mark(&channels);
     }
@@ -98,6 +99,7 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let log_id = entry.log_id;
+            self.shared.committed.lock().apply(&entry);
             let replies = match entry.payload {
                 RaftPayload::Normal(entry) => self.apply_batch(log_id.index, entry)?,
                 payload => {

@@ -9,6 +9,7 @@ use crate::core::storage::{EventStore, FileInfo, Staging, StorageError};
 
 use super::build::{RaftSnapshot, ReceivedSnapshot, SnapshotData};
 use super::transfers::Transfers;
+use crate::core::consensus::divergence::LeaderLog;
 use crate::core::consensus::peer::rpc::{FileRequest, Response};
 use crate::core::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use crate::core::consensus::replica::Replica;
@@ -48,6 +49,8 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         meta: SnapshotMeta,
         files: Vec<FileInfo>,
     ) -> Result<Response, String> {
+        let shown = LeaderLog { committed: meta.last_log_id, ..LeaderLog::default() };
+        self.replica.check_leader(&vote, shown)?;
         let mine = self.replica.raft().with_raft_state(|state| *state.vote_ref());
         let mine = mine.await.map_err(|e| e.to_string())?;
         if vote < mine {

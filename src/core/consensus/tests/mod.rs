@@ -2,6 +2,7 @@ mod bursts;
 mod catch_up;
 mod cluster;
 mod damage;
+mod divergence;
 mod elections;
 mod narrow;
 mod reading;
