@@ -189,7 +189,7 @@ pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) ->
 }
 
 /// Removes the node from the cluster, wipes it, and joins it under a new id.
-async fn replace(node: u64, scene: &mut FaultContext<'_>) -> Result<String> {
+pub(super) async fn replace(node: u64, scene: &mut FaultContext<'_>) -> Result<String> {
     scene.testbed.kill(&[node]).await?;
     scene.testbed.remove(node).await?;
     let new = scene.testbed.replace(node).await?;

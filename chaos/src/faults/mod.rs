@@ -18,6 +18,7 @@
 pub mod absence;
 pub mod backup;
 pub mod clock;
+pub mod clones;
 pub mod damage;
 pub mod disk_full;
 pub mod failing_sync;
@@ -38,6 +39,7 @@ pub mod power_cut;
 pub mod redeploy;
 pub mod reset;
 pub mod restart_under_load;
+pub mod revert;
 pub mod rollback;
 pub mod rolling_restart;
 pub mod rot;
@@ -155,6 +157,7 @@ faults! {
     Absence(absence),
     Backup(backup),
     Clock(clock),
+    Clones(clones),
     DiskFull(disk_full),
     FailingSync(failing_sync),
     Failover(failover),
@@ -173,6 +176,7 @@ faults! {
     Redeploy(redeploy),
     Reset(reset),
     RestartUnderLoad(restart_under_load),
+    Revert(revert),
     Rollback(rollback),
     RollingRestart(rolling_restart),
     Rot(rot),

@@ -11,6 +11,7 @@ use super::flip::loss_of_log;
 use super::layout::{events, log, register};
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
+use crate::testbed::Testbed;
 
 /// The files to roll back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +129,17 @@ impl Rollback {
 fn backup(dir: &Path, path: &Path) -> Result<PathBuf> {
     let name = path.file_name().context("a path without a name")?;
     Ok(dir.with_file_name(format!("{}.old", name.display())))
+}
+
+/// Copies the directory of a running node to `name` beside it, as a snapshot of its volume would.
+pub(super) fn image(testbed: &mut Testbed, node: u64, name: &str) -> Result<PathBuf> {
+    let dir = testbed.node(node)?.data_dir;
+    let image = dir.with_file_name(name);
+    testbed.pause(&[node])?;
+    // A rename that was under way when the signal came can spoil the first attempt.
+    let copied = copy(&dir, &image).or_else(|_| remove(&image).and_then(|()| copy(&dir, &image)));
+    testbed.resume(&[node])?;
+    copied.map(|()| image)
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {

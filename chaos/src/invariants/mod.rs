@@ -68,6 +68,15 @@ const KEPT_EACH: u64 = 10;
 /// Violations kept in all.
 const KEPT: usize = 100;
 
+/// The invariants that hold even with [`Rules::loses_commits`]. The others only count then.
+const DESPITE_LOST_COMMITS: [&str; 5] = [
+    "states-agree",
+    "sound-stays-in",
+    "cleared-after-removal",
+    "explicit-outcome",
+    "resources-bounded",
+];
+
 /// A property that every history must satisfy.
 pub trait Invariant: Send {
     /// Its name in verdicts: short, lower case, with dashes.
@@ -163,6 +172,8 @@ struct Judged {
     broken: u64,
     /// Whether it saw a relevant record.
     saw: bool,
+    /// Whether the rules ask for it.
+    applies: bool,
 }
 
 /// The result of checking a history.
@@ -179,8 +190,11 @@ pub struct Conclusion {
 
 impl Judge {
     pub fn new(rules: Rules) -> Judge {
-        let invariants =
-            all(&rules).into_iter().map(|one| Judged { one, broken: 0, saw: false }).collect();
+        let judged = |one: Box<dyn Invariant>| {
+            let applies = !rules.loses_commits || DESPITE_LOST_COMMITS.contains(&one.name());
+            Judged { one, broken: 0, saw: false, applies }
+        };
+        let invariants = all(&rules).into_iter().map(judged).collect();
         Judge { invariants, violations: Vec::new(), at: 0 }
     }
 
@@ -188,9 +202,9 @@ impl Judge {
     pub fn observe(&mut self, record: &Record) -> Option<Violation> {
         self.at = record.at;
         let mut first = None;
-        for Judged { one, broken, saw } in &mut self.invariants {
-            *saw = *saw || one.judges(&record.what);
-            let Err(detail) = one.observe(record) else { continue };
+        for Judged { one, broken, saw, applies } in &mut self.invariants {
+            *saw = *applies && (*saw || one.judges(&record.what));
+            let Some(detail) = one.observe(record).err().filter(|_| *applies) else { continue };
             let violation = Violation { invariant: one.name().into(), at: record.at, detail };
             keep(&mut self.violations, broken, &violation);
             first.get_or_insert(violation);
@@ -207,8 +221,8 @@ impl Judge {
     /// As [`Judge::finish`], with the figures.
     pub fn conclude(mut self, drained: bool) -> Conclusion {
         let mut figures = Coverage::new();
-        for Judged { one, broken, .. } in &mut self.invariants {
-            for detail in one.finish(drained) {
+        for Judged { one, broken, applies, .. } in &mut self.invariants {
+            for detail in one.finish(drained).into_iter().filter(|_| *applies) {
                 let violation = Violation { invariant: one.name().into(), at: self.at, detail };
                 keep(&mut self.violations, broken, &violation);
             }
@@ -254,6 +268,15 @@ mod tests {
     #[test]
     fn a_good_run_breaks_nothing() {
         assert_eq!(broken(&a_good_run(), Rules::default()), Vec::<String>::new());
+    }
+
+    #[test]
+    fn states_must_agree_even_where_commits_are_lost() {
+        let hash = |node| What::StateHash { node, index: 5, hash: node, ledger_ok: true };
+        let story = story().leads(1, 1).leads(2, 1).then(hash(1)).then(hash(2));
+        let rules = Rules { loses_commits: true, ..Rules::default() };
+        assert_eq!(broken(&story, rules), ["states-agree"]);
+        assert!(DESPITE_LOST_COMMITS.iter().all(|name| names().contains(name)));
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub struct Rules {
     /// A filled disk stays below its node's free-space floor until the fault ends, but has space
     /// for settlements.
     pub filled_is_short: bool,
+    /// The faults make the cluster lose committed entries, so it uses sequences and terms again.
+    pub loses_commits: bool,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
     /// There is no election while no fault is active. Faults must not overlap.
@@ -82,6 +84,7 @@ impl Default for Rules {
             drained_disk_bytes_max: None,
             resources_flat: false,
             filled_is_short: false,
+            loses_commits: false,
             leader_stays: false,
             leader_stays_between_faults: false,
             failover_ms_max: None,

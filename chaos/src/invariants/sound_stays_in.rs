@@ -3,7 +3,8 @@
 //!
 //! Damage to live data excuses a node until it is wiped or clears its data. A failing disk excuses
 //! an exit during the fault and shortly after it. A full disk does not, because the node must wait
-//! for space. A file in a newer format excuses one exit.
+//! for space. A file in a newer format excuses one exit. A node may stop as diverged only if it is
+//! the witness of a peer's revert, which is that fault's first target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,8 @@ pub(super) struct SoundStaysIn {
     failing: BTreeMap<u64, u64>,
     /// Nodes that are expected to refuse to start.
     refusing: BTreeSet<u64>,
+    /// Nodes with committed entries that a peer's revert took from the cluster.
+    witnesses: BTreeSet<u64>,
     told: BTreeSet<u64>,
 }
 
@@ -73,6 +76,15 @@ impl Invariant for SoundStaysIn {
                 if fault.starts_with("newer_format") =>
             {
                 self.refusing.extend(targets);
+            }
+            What::Fault { fault, targets, .. } if fault.starts_with("revert") => {
+                self.witnesses.extend(targets.first());
+            }
+            What::Node { node, view }
+                if view.role == "diverged" && !self.witnesses.contains(node) =>
+            {
+                let what = format!("node {node} has stopped as diverged without a peer's revert");
+                return self.object(*node, what);
             }
             What::Exited { node, .. } if self.refusing.remove(node) => {}
             What::Node { node, view } if view.role == "quarantined" => {
@@ -128,6 +140,19 @@ mod tests {
         holds(SoundStaysIn::default(), exits(over.wait(9_000)));
         let over = fault(fault(story(), Stage::Begin), Stage::End);
         catches(SoundStaysIn::default(), exits(over.wait(11_000)), "ended by itself");
+    }
+
+    #[test]
+    fn a_revert_excuses_only_the_divergence_of_its_witness() {
+        let revert = |targets| {
+            let fault = "revert(witness paused)".into();
+            story().then(What::Fault { fault, targets, stage: Stage::Begin, detail: String::new() })
+        };
+        let diverged = || NodeView { role: "diverged".into(), ..NodeView::default() };
+        holds(SoundStaysIn::default(), revert(vec![2, 1, 3]).node(2, diverged()));
+        catches(SoundStaysIn::default(), revert(vec![1, 2, 3]).node(2, diverged()), "diverged");
+        catches(SoundStaysIn::default(), story().node(2, diverged()), "diverged");
+        catches(SoundStaysIn::default(), quarantined(revert(vec![2, 1, 3])), "quarantined");
     }
 
     #[test]

@@ -131,6 +131,7 @@ impl Probe for AdminProbe {
 
 fn view(report: &NodeReport, life: u64) -> NodeView {
     let role = match report.role {
+        Role::Down if report.state.contains("has diverged") => "diverged",
         Role::Down if report.state.starts_with("quarantined") => "quarantined",
         Role::Down => "stopped",
         role => role.as_str(),

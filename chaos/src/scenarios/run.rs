@@ -445,21 +445,14 @@ impl Run<'_> {
     async fn audit(&self, testbed: &Testbed) -> Result<()> {
         let deadline = Instant::now() + AUDIT_WITHIN;
         loop {
-            let audit = testbed.admin().audit().await.context("audit the nodes")?.value;
+            let hashes = testbed.state_hashes().await?;
             let ready =
                 testbed.nodes().iter().filter(|n| n.member && n.state == State::Ready).count();
-            let hashed = audit.nodes.iter().filter(|node| node.hash.is_some()).count();
-            if hashed < ready && Instant::now() < deadline {
+            if hashes.len() < ready && Instant::now() < deadline {
                 tokio::time::sleep(LOOK_EVERY).await;
                 continue;
             }
-            for node in audit.nodes {
-                let hash = node.hash.map(|hash| u64::from_str_radix(&hash, 16)).transpose();
-                let Some(hash) = hash.context("read a state hash")? else { continue };
-                let (index, ledger_ok) = (audit.index, node.ledger_ok);
-                let node = node.id.0;
-                self.recorder.record("audit", What::StateHash { node, index, hash, ledger_ok });
-            }
+            hashes.into_iter().for_each(|hash| self.recorder.record("audit", hash));
             return Ok(());
         }
     }

@@ -10,6 +10,7 @@ use tokio::process::Command;
 
 use super::registry::{Admin, NodeInfo, State};
 use super::testbed::Testbed;
+use crate::history::What;
 
 /// The name of the testbed's admin clients.
 const NAME: &str = "bed";
@@ -29,8 +30,12 @@ impl Testbed {
 
     /// An admin client that uses any ready node.
     pub fn admin(&self) -> Admin {
+        self.admin_within(PATIENCE)
+    }
+
+    fn admin_within(&self, patience: Duration) -> Admin {
         let ready = |node: &&NodeInfo| node.state == State::Ready && !node.paused;
-        self.registry().admin(NAME, self.nodes().iter().filter(ready), PATIENCE)
+        self.registry().admin(NAME, self.nodes().iter().filter(ready), patience)
     }
 
     /// An admin client that uses only this node.
@@ -85,6 +90,20 @@ impl Testbed {
             tokio::time::sleep(PAUSE).await;
         }
         bail!("not within {SOON:?}: {what}; {last}")
+    }
+
+    /// Audits the cluster, and returns a record for each node that has answered.
+    pub async fn state_hashes(&self) -> Result<Vec<What>> {
+        // The leader waits longer than `PATIENCE` for a member that is behind.
+        let audit = self.admin_within(SOON).audit().await.context("audit the nodes")?.value;
+        let mut hashes = Vec::new();
+        for node in audit.nodes {
+            let Some(hash) = node.hash else { continue };
+            let hash = u64::from_str_radix(&hash, 16).context("read a state hash")?;
+            let ledger_ok = node.ledger_ok;
+            hashes.push(What::StateHash { node: node.id.0, index: audit.index, hash, ledger_ok });
+        }
+        Ok(hashes)
     }
 
     /// Transfers leadership to a node, or to the best candidate. Returns the new leader.

@@ -15,6 +15,7 @@ pub mod binary;
 pub mod certificates;
 mod cleanup;
 mod cluster;
+mod copies;
 mod delays;
 mod disk;
 mod disk_work;
@@ -32,6 +33,7 @@ mod sockets;
 mod testbed;
 
 pub use cleanup::sweep;
+pub use copies::NodeCopy;
 pub use delays::Delays;
 pub use disk::Disk;
 pub use network::{Host, Links, Network, Shape};

@@ -18,8 +18,7 @@ impl Testbed {
         let deadline = Instant::now() + READY_WITHIN;
         'round: loop {
             for node in self.nodes().iter().filter(|node| hosts.contains(&node.host)) {
-                let answer = tokio::time::timeout(ANSWER_WITHIN, probe(&node.http_addr)).await;
-                let Err(why) = answer.context("no answer").flatten() else { continue };
+                let Err(why) = probe(&node.http_addr).await else { continue };
                 if !node.state.is_running() || Instant::now() > deadline {
                     let (host, state) = (node.host.0, &node.state);
                     bail!("/readyz fails at host {host}, whose process {state}: {why:#}");
@@ -33,7 +32,11 @@ impl Testbed {
 }
 
 /// The error has the node's reason.
-async fn probe(addr: &str) -> Result<()> {
+pub(super) async fn probe(addr: &str) -> Result<()> {
+    tokio::time::timeout(ANSWER_WITHIN, ask(addr)).await.context("no answer")?
+}
+
+async fn ask(addr: &str) -> Result<()> {
     let (mut stream, mut answer) = (TcpStream::connect(addr).await?, String::new());
     stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await?;
     stream.read_to_string(&mut answer).await?;

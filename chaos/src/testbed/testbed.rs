@@ -44,7 +44,7 @@ pub struct Testbed {
     left_out: Vec<String>,
     disk_work: DiskWork,
     // Dropped last, so that the file outlives the resources that it lists.
-    cleanup: CleanupFile,
+    pub(super) cleanup: CleanupFile,
 }
 
 /// The resources of one host, which outlive its processes.

@@ -168,7 +168,7 @@ fn losses() -> Plan {
 }
 
 /// Enough for a snapshot every other second.
-fn snapshots_soon(_: &mut fastrand::Rng) -> Load {
+pub(super) fn snapshots_soon(_: &mut fastrand::Rng) -> Load {
     let mut load = Load::default();
     for supplier in &mut load.suppliers {
         *supplier = SupplierSpec { bytes: Span::bytes(200, 2_500), ..supplier.clone() };

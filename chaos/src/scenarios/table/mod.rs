@@ -10,6 +10,7 @@ mod http;
 mod jobs;
 mod links;
 mod members;
+mod mistakes;
 mod overload;
 mod power;
 mod quality;
@@ -30,6 +31,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         links::ALL,
         delays::ALL,
         members::ALL,
+        mistakes::ALL,
         consumers::ALL,
         jobs::ALL,
         quality::ALL,
