@@ -55,8 +55,33 @@ pub fn place(mut plan: Plan) -> Plan {
     let rate: u64 = plan.load.suppliers.iter().map(|supplier| supplier.rate).sum();
     let published = (rate as f64 * settling.as_secs_f64()) as u32;
     for consumer in &mut plan.load.consumers {
-        consumer.credit = consumer.credit.max(published / consumer.clients.max(1));
+        let is_exclusive = consumer.qos.contains_key("exclusive_consumer");
+        let receivers = if is_exclusive { 1 } else { consumer.clients.max(1) };
+        consumer.credit = consumer.credit.max(published / receivers);
     }
     plan.cluster.placement = placement;
     plan
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::sim::plan::draw;
+
+    #[test]
+    fn the_holder_of_an_exclusive_proxy_has_credit_for_the_whole_load() {
+        let mut checked = 0;
+        for plan in (0..2_000).map(draw) {
+            let placement = plan.cluster.placement;
+            let settling_ms = 2 * placement.round_trip_ms + placement.sync_ms;
+            let rate: u64 = plan.load.suppliers.iter().map(|supplier| supplier.rate).sum();
+            for consumer in &plan.load.consumers {
+                if settling_ms > 0 && consumer.qos.contains_key("exclusive_consumer") {
+                    let credit = u64::from(consumer.credit);
+                    assert!((credit + 1) * 1_000 >= rate * settling_ms, "seed {}", plan.seed);
+                    checked += 1;
+                }
+            }
+        }
+        assert!(checked > 0);
+    }
 }
