@@ -1,5 +1,7 @@
 //! A backup of a cluster under load, and the cluster that comes of it.
 
+mod copies;
+mod identity;
 mod pipes;
 mod volumes;
 

@@ -73,6 +73,10 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         self.start_import_lag();
         if self.bridge.is_paused() {
             self.status.link(BridgeState::Paused, None);
+            // The report of a copy would replace the original's at the peer, or bind its token.
+            if self.bridge.pinned_clusters().is_some_and(|bond| bond.home != self.node.cluster_id) {
+                return std::future::pending().await;
+            }
             match self.report().await {}
         }
         let mut attempt = 0;
@@ -290,10 +294,21 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         if !is_ours || legs.iter().all(|leg| leg.way == Direction::Export) {
             return Ok(());
         }
-        let answer = ask_peer(&self.peer_admin, &self.node.cluster, &self.bridge).await?;
+        let importer = (!self.bridge.is_paused()).then_some(self.node.cluster_id);
+        let answer = ask_peer(&self.peer_admin, &self.node.cluster, &self.bridge, importer).await?;
         for (leg, at_peer) in legs.iter().zip(answer.legs) {
             let Some(ledger) = at_peer.ledger else { continue };
             self.status.ledger(&leg.remote, ledger);
+            if let Some(other) = at_peer.other_importer {
+                let message = format!(
+                    "cluster {other} has imported '{}' through the same proxy, and the events that it \
+                     took are missing here; one cluster is a copy of the other: run `aqueduct bridge \
+                     pause {}` in the copy",
+                    leg.remote,
+                    self.bridge.name()
+                );
+                self.status.shared_proxy(&key_of(leg), message);
+            }
             if let Some(refusal) = at_peer.refusal {
                 self.status
                     .fail(format!("the import of '{}' was not changed: {refusal}", leg.remote));

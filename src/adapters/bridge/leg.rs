@@ -376,7 +376,7 @@ impl<C: Cluster> LegTask<C> {
         let (mut echoes, mut elsewhere, mut too_far) = (0, 0, Vec::new());
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {
-            match transform.decide(delivery, proxy) {
+            match transform.decide_within_limit(delivery, proxy, self.source.leg.source()) {
                 Decision::Forward(event) => {
                     forwarded.push((delivery.seq, accepted(delivery, wall), event))
                 }

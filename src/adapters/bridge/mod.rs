@@ -44,7 +44,7 @@ mod transform;
 mod window;
 
 pub(crate) use members::known_members;
-pub(crate) use peer::{admin_of_peer, ask_peer};
+pub(crate) use peer::{admin_of_peer, ask_peer, running_importer};
 pub(crate) use status::Observed;
 pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
 pub use supervisor::{Describe, Handle, Options, supervise};

@@ -11,6 +11,9 @@ use crate::support::env::Runtime;
 use crate::types::{BridgeId, Direction, Name, Timestamp};
 use crate::wire::admin::LegLedger;
 
+/// How long an import counts as blocked after another cluster has used its proxy.
+const SHARED_PROXY_MS: u64 = 5_000;
+
 /// The state of a bridge.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BridgeState {
@@ -137,6 +140,8 @@ struct Entry {
     observed: Observed,
     /// The state that was logged last.
     logged: Option<BridgeState>,
+    /// Until when each import whose proxy another cluster has used counts as blocked.
+    shared_until: BTreeMap<LegKey, Timestamp>,
 }
 
 /// The status of all bridges that run on this node.
@@ -241,8 +246,24 @@ impl StatusWriter {
 
     /// Sets a leg's state. The reason of a blocked one becomes the last error.
     pub fn leg(&self, key: &LegKey, state: LegState) {
+        if state == LegState::Carrying && self.is_shared(key) {
+            return;
+        }
         let error = if let LegState::Blocked(why) = &state { Some(why.clone()) } else { None };
         self.change_state(error, |status| drop(status.legs.insert(key.clone(), state)));
+    }
+
+    /// Shows an import as blocked for a while, because another cluster has used its proxy.
+    pub fn shared_proxy(&self, key: &LegKey, message: String) {
+        let until = (self.clock)().plus_millis(SHARED_PROXY_MS);
+        self.write(|entry| _ = entry.shared_until.insert(key.clone(), until));
+        self.leg(key, LegState::Blocked(message));
+    }
+
+    fn is_shared(&self, key: &LegKey) -> bool {
+        let table = self.table.lock();
+        let until = table.get(&self.bridge).and_then(|entry| entry.shared_until.get(key));
+        until.is_some_and(|until| (self.clock)() < *until)
     }
 
     /// Sets a leg's backlog.

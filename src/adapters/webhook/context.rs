@@ -24,6 +24,8 @@ pub(super) trait ClusterState: Send + Sync {
     fn time(&self) -> Timestamp;
     /// The attempts that the log has recorded for an event.
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
+    /// The earlier cluster that accepted an event, if this one was restored since.
+    fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId>;
     /// How a replayed dead letter was first published. `None` for other events.
     fn first_published(
         &self,
@@ -40,6 +42,10 @@ impl<C: Cluster> ClusterState for C {
 
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {
         self.read_pair(|machines| machines.attempts(proxy, seq))
+    }
+
+    fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId> {
+        self.read(|machine| machine.channel(channel)?.predecessor(seq))
     }
 
     fn first_published(

@@ -25,6 +25,7 @@ const STRUCTURED: &str = "application/cloudevents+json; charset=utf-8";
 
 /// The channel that a webhook's events come from.
 pub(super) struct Source {
+    /// The cluster that accepted the event.
     pub cluster: ClusterId,
     pub channel: Name,
     pub channel_id: ChannelId,
@@ -38,7 +39,7 @@ pub(super) struct Published {
 
 /// One attempt to post an event.
 pub(super) struct Message {
-    /// The same for every attempt, under every leader.
+    /// The same for every attempt, under every leader, and after a restore.
     pub id: String,
     pub seq: Seq,
     pub delivery: u32,

@@ -143,7 +143,7 @@ impl Worker {
         deliveries: Vec<Delivery>,
     ) -> Result<(), Rejection> {
         let (channel, channel_id) = (self.plan.channel.clone(), self.plan.channel_id);
-        let source = Source { cluster: self.context.cluster(), channel, channel_id };
+        let mut source = Source { cluster: self.context.cluster(), channel, channel_id };
         let seqs: Vec<Seq> = deliveries.iter().map(|delivery| delivery.seq).collect();
         let lease = Arc::new(puller.keep_leased(&seqs));
         for delivery in deliveries {
@@ -161,6 +161,9 @@ impl Worker {
                 self.is_leaving = true;
                 continue;
             };
+            let first_seq = first.as_ref().map_or(delivery.seq, |first| first.seq);
+            let predecessor = self.context.state.predecessor(channel_id, first_seq);
+            source.cluster = predecessor.unwrap_or(self.context.cluster());
             match Message::new(&source, self.plan.webhook.mode, &delivery, first) {
                 Ok(message) => {
                     let time_limit = self.plan.time_limit;

@@ -17,10 +17,10 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::{Extended, escape};
 use crate::cli::support::{connect, output};
 use crate::core::consensus::offline::{
-    self, BackupHead, BackupReader, BackupWriter, OfflineError, Restored, RestoredAccess,
+    self, BackupHead, BackupReader, BackupWriter, OfflineError, Outgoing, Restored, RestoredAccess,
 };
 use crate::core::storage::FileInfo;
-use crate::types::{ClusterId, Name, limits};
+use crate::types::{Name, limits};
 use crate::wire::admin::{BackupFile, BackupPlan};
 
 /// How often a backup that waits for its reader tells the node that it is still wanted.
@@ -161,18 +161,18 @@ fn progress(total: u64) -> ProgressBar {
 
 /// Runs `restore`.
 pub fn restore(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
-    // An id of zero would read as "no cluster".
-    let cluster = ClusterId(fastrand::u64(1..));
+    let cluster = super::recover::new_cluster(flags.as_copy);
     let backup = match stream::input(&flags.file)? {
         Some(Stream { name, file }) => BackupReader::from_stream(name, file)?,
         None => BackupReader::open(&flags.file)?,
     };
-    let (report, added) = offline::restore_from(backup, &flags.data_dir, cluster)?;
-    output::result(common.output, &Extended { report, added }, restored_text);
+    let (report, added, outgoing) = offline::restore_from(backup, &flags.data_dir, cluster)?;
+    let document = Extended { report: Extended { report, added }, added: outgoing };
+    output::result(common.output, &document, |all| restored_text(&all.report, &all.added));
     Ok(Exit::Ok)
 }
 
-fn restored_text(restored: &Extended<Restored, RestoredAccess>) -> String {
+fn restored_text(restored: &Extended<Restored, RestoredAccess>, outgoing: &Outgoing) -> String {
     let Extended { report: restored, added: access } = restored;
     let Restored { backup, data_dir, .. } = restored;
     let mut lines = vec![format!(
@@ -198,6 +198,7 @@ fn restored_text(restored: &Extended<Restored, RestoredAccess>) -> String {
             escape(&list(&access.member_clusters))
         ));
     }
+    lines.extend(super::recover::outgoing_lines(outgoing));
     lines.push(format!(
         "{} is now node {} of the new cluster {}.\nStart it, then join new nodes with empty \
          directories.",

@@ -9,7 +9,8 @@ use crate::cli::args::{Common, Recover};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
 use crate::core::consensus::offline::{
-    Destination, LostEvents, OfflineError, RecoveredChannel, Recovery, recover,
+    Destination, LostEvents, NewCluster, OfflineError, Outgoing, RecoveredChannel, Recovery,
+    recover_as,
 };
 use crate::core::storage::{self, Identity, StorageError};
 use crate::types::ClusterId;
@@ -22,13 +23,18 @@ pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
         (Some(new), false) => Destination::Into(new.clone()),
         (None, false) => Destination::InPlace,
     };
-    // An id of zero would read as "no cluster".
-    let cluster = ClusterId(fastrand::u64(1..));
-    let recovery = recover(&flags.dir, &target, cluster)?;
+    let (recovery, outgoing) = recover_as(&flags.dir, &target, new_cluster(flags.as_copy))?;
     let mut document = json!(recovery);
+    output::merge(&mut document, &outgoing);
     document["dry_run"] = json!(flags.dry_run);
-    output::result(common.output, &document, |_| recovery_text(&recovery));
+    output::result(common.output, &document, |_| recovery_text(&recovery, &outgoing));
     Ok(Exit::Ok)
+}
+
+/// A cluster with a random id.
+pub(super) fn new_cluster(is_copy: bool) -> NewCluster {
+    // An id of zero would read as "no cluster".
+    NewCluster { id: ClusterId(fastrand::u64(1..)), is_copy }
 }
 
 fn unconfirmed(flags: &Recover) -> Failure {
@@ -71,7 +77,7 @@ fn occupant(dir: &Path) -> String {
     format!("it holds node {node} of cluster {cluster}{state}: start that, or move its files away")
 }
 
-fn recovery_text(recovery: &Recovery) -> String {
+fn recovery_text(recovery: &Recovery, outgoing: &Outgoing) -> String {
     let Recovery { from, known, .. } = recovery;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".into());
     let mut lines = vec![format!(
@@ -96,7 +102,8 @@ fn recovery_text(recovery: &Recovery) -> String {
     lines.extend(recovery.lost.iter().map(lost));
     lines.extend(recovery.findings.iter().map(|finding| format!("damaged   {finding}")));
     lines.extend(recovery.doubts.iter().map(|doubt| format!("unknown   {doubt}")));
-    lines.push(outcome(recovery));
+    lines.extend(outgoing_lines(outgoing));
+    lines.push(outcome(recovery, outgoing.as_copy));
     lines.join("\n")
 }
 
@@ -109,6 +116,37 @@ pub fn channel(channel: &RecoveredChannel) -> String {
         output::count(channel.pending),
         channel.consumers
     )
+}
+
+/// The lines about the webhooks and bridges of a recovered or restored cluster.
+pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
+    let mut lines = Vec::new();
+    for webhook in &outgoing.webhooks {
+        let names = format!("{} {}", webhook.channel, webhook.proxy);
+        let state = if webhook.paused {
+            format!("paused until `aqueduct proxy resume {names}`")
+        } else {
+            "posts as soon as the node starts".into()
+        };
+        let url = output::escape(&webhook.url);
+        let pending = output::count(webhook.pending);
+        lines.push(format!("webhook   {names} to {url}, {pending} pending: {state}"));
+    }
+    for bridge in &outgoing.bridges {
+        let name = &bridge.name;
+        let state = if bridge.paused {
+            format!("paused until `aqueduct bridge reseed {name}` and `bridge resume {name}`")
+        } else {
+            format!("starts in the original's place after `aqueduct bridge reseed {name}`")
+        };
+        let servers = bridge.servers.join(",");
+        lines.push(format!("bridge    {name} to {}: {state}", output::escape(&servers)));
+    }
+    if !lines.is_empty() && !outgoing.as_copy {
+        lines
+            .push("          If the original still runs, make this cluster with --as-copy.".into());
+    }
+    lines
 }
 
 fn lost(lost: &LostEvents) -> String {
@@ -126,15 +164,20 @@ fn lost(lost: &LostEvents) -> String {
     )
 }
 
-fn outcome(recovery: &Recovery) -> String {
+fn outcome(recovery: &Recovery, is_copy: bool) -> String {
     let Some(dir) = &recovery.data_dir else {
         return "nothing was written: this was a dry run".into();
     };
     let kept = recovery.kept.as_ref();
     let kept = kept.map(|kept| format!("\nThe old directory is now {}.", kept.display()));
+    let others = if is_copy {
+        "Do not start copies of the other members."
+    } else {
+        "Never start the other members of the old cluster again."
+    };
     format!(
         "{} is now node {} of the new cluster {}.{}\nStart it, then join new nodes with empty \
-         directories. Never start the other members of the old cluster again.",
+         directories. {others}",
         dir.display(),
         recovery.node_id,
         recovery.cluster_id,

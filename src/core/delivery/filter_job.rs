@@ -3,7 +3,6 @@
 
 use super::cluster::Cluster;
 use crate::core::dispatch::{FilterJob, FilterJobResult};
-use crate::core::filter::Origin;
 use crate::support::env::Runtime;
 use crate::types::{EventBytes, PayloadKey, Seq};
 
@@ -14,10 +13,8 @@ pub(super) async fn run(
     job: FilterJob,
 ) -> FilterJobResult {
     let FilterJob { channel, kind, selectors, members, events } = job;
-    let origin = cluster.read(|machine| {
-        let name = machine.channel(channel)?.name();
-        Some(Origin::new(cluster.cluster_id(), name, channel))
-    });
+    let origin =
+        cluster.read(|machine| Some(machine.channel(channel)?.event_origin(cluster.cluster_id())));
     let (read, error) = read(&cluster, &events).await;
     let unreadable = events.get(read.len()).map(|(seq, _)| *seq);
     // An event that was settled and freed meanwhile is no fault.

@@ -12,11 +12,11 @@ use serde::Deserialize;
 use super::eval::Problem;
 use super::header::{HeaderRef, Stored, first};
 use super::json::{Document, Json};
+use super::origin::Origin;
 use super::syntax::{Attribute, Place, Segment};
 use super::value::Scalar;
 use crate::types::{
-    ChannelId, CloudDefaults, ClusterId, DedupKey, EventBytes, Header, Name, OrderKey, Recipients,
-    Seq, TypeRef, Value, limits,
+    CloudDefaults, DedupKey, EventBytes, Header, Name, OrderKey, Recipients, Seq, TypeRef, limits,
 };
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -26,56 +26,6 @@ const DEFAULT_TYPE: &str = "event";
 const CHECKED: [&str; 3] = ["source", "time", "dataschema"];
 /// The steps of passing over one entry of the header.
 const ENTRY_STEPS: usize = 8;
-
-/// The channel that events come from, which gives the `source` of those that have none.
-#[derive(Debug, Clone, Default)]
-pub struct Origin {
-    source: String,
-}
-
-impl Origin {
-    /// The origin of the events of a channel.
-    pub fn new(cluster: ClusterId, channel: &Name, id: ChannelId) -> Origin {
-        Origin { source: format!("/clusters/{cluster}/channels/{channel}/{id}") }
-    }
-
-    /// Writes into an event the `id` and `source` that it has by default at sequence `first`, so
-    /// that it keeps them under another sequence. An event that has no room for them is unchanged.
-    pub(crate) fn identified(&self, event: EventBytes, first: Seq) -> EventBytes {
-        self.with_defaults(event, first, false)
-    }
-
-    /// Like [`Origin::identified`], so that the event keeps them in another channel too.
-    pub(crate) fn identified_everywhere(&self, event: EventBytes, seq: Seq) -> EventBytes {
-        self.with_defaults(event, seq, true)
-    }
-
-    fn with_defaults(&self, event: EventBytes, seq: Seq, leaves_channel: bool) -> EventBytes {
-        let Ok(mut decoded) = event.decode() else { return event };
-        let variable = &mut decoded.header.variable;
-        let has = |wanted: &str| {
-            variable.iter().any(|(name, value)| {
-                let is_valid =
-                    |text: &str| !text.is_empty() && Header::is_valid_attribute(name, text);
-                name == wanted && matches!(value, Value::Text(text) if is_valid(text))
-            })
-        };
-        let (has_id, has_source) = (has("id"), has("source"));
-        // With an id of its own, nothing depends on the sequence.
-        if has_id && (has_source || !leaves_channel) {
-            return event;
-        }
-        if !has_source {
-            let suffix = if has_id { CloudDefaults::OWN_ID_SUFFIX } else { "" };
-            variable.push(("source".into(), Value::Text([&self.source, suffix].concat())));
-        }
-        if !has_id {
-            variable.push(("id".into(), Value::Text(seq.to_string())));
-        }
-        let fits = |encoded: &EventBytes| encoded.len() <= limits::EVENT_BYTES_CEILING;
-        decoded.encode().ok().filter(fits).unwrap_or(event)
-    }
-}
 
 /// An event under evaluation. It scans its header and its body when a filter first needs them.
 #[derive(Debug)]
@@ -216,8 +166,10 @@ impl<'a> Subject<'a> {
             ),
             Attribute::Source => Some(match self.checked("source", header) {
                 Some(own) => own.into(),
-                None if header.texts("id").next().is_none() => self.origin.source.as_str().into(),
-                None => [&self.origin.source, CloudDefaults::OWN_ID_SUFFIX].concat().into(),
+                None if header.texts("id").next().is_none() => self.origin.source(self.seq).into(),
+                None => {
+                    [self.origin.source(self.seq), CloudDefaults::OWN_ID_SUFFIX].concat().into()
+                }
             }),
             Attribute::Time => self.checked("time", header).map(Cow::from),
             Attribute::Schema => self.checked("dataschema", header).map(Cow::from),

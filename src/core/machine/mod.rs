@@ -68,6 +68,7 @@ mod protocol_15;
 mod proxy;
 mod rejections;
 mod renumber;
+mod restored;
 mod shared;
 mod snapshot;
 mod state;

@@ -357,6 +357,7 @@ impl Machine {
             .chain(bridges)
             .chain(spared)
             .chain(self.needs_version_15.then(|| state_hash::of_words(HashKind::Protocol, [15])))
+            .chain(self.channels().flat_map(Channel::predecessor_terms))
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
 

@@ -53,6 +53,7 @@ pub(super) enum HashKind {
     AccessKey = 46,
     BridgeChanges = 47,
     MemberExtras = 48,
+    Predecessor = 49,
     Protocol = 55,
     Allowance = 56,
 }

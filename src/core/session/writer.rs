@@ -15,7 +15,6 @@ use crate::core::delivery::{
     Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId,
 };
 use crate::core::dispatch;
-use crate::core::filter::Origin;
 use crate::core::machine::Machine;
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
@@ -150,9 +149,8 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 false => BTreeMap::new(),
             };
             let (mut message, missing) = assemble(&heads, &frame, payloads, origins);
-            if frame.iter().any(|delivery| delivery.again) {
-                identify_replays(&self.cluster, heads.channel, &mut message.events);
-            }
+            let has_replays = frame.iter().any(|delivery| delivery.again);
+            identify(&self.cluster, heads.channel, &mut message.events, has_replays);
             if self.version < DATED_SINCE {
                 let undated = |delivery: Delivery| {
                     let event = delivery.event.undated();
@@ -319,19 +317,22 @@ fn assemble(
     (Deliver { consumer: heads.consumer, tenure: heads.tenure, events }, missing)
 }
 
-/// Gives replayed dead letters the CloudEvents `source` and `id` of their first publication.
-fn identify_replays(cluster: &impl Cluster, id: ChannelId, deliveries: &mut [Delivery]) {
+/// Gives replayed dead letters, and events from before a restore, the CloudEvents `source` and `id` of
+/// their first publication.
+fn identify(cluster: &impl Cluster, id: ChannelId, deliveries: &mut [Delivery], has_replays: bool) {
     let cluster_id = cluster.cluster_id();
     let found = cluster.read(|machine| {
         let channel = machine.channel(id)?;
+        let is_restored = |delivery: &Delivery| channel.predecessor(delivery.seq).is_some();
+        if !has_replays && !deliveries.iter().any(is_restored) {
+            return None;
+        }
         let firsts = deliveries.iter().map(|delivery| channel.first_seq_of_replay(delivery.seq));
-        Some((Origin::new(cluster_id, channel.name(), id), firsts.collect::<Vec<_>>()))
+        Some((channel.event_origin(cluster_id), firsts.collect::<Vec<_>>()))
     });
     let Some((origin, firsts)) = found else { return };
     for (delivery, first) in deliveries.iter_mut().zip(firsts) {
-        if let Some(first) = first {
-            delivery.event = origin.identified(delivery.event.clone(), first);
-        }
+        delivery.event = origin.delivered(delivery.event.clone(), delivery.seq, first);
     }
 }
 

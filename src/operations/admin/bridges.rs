@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::unexpected_reply;
-use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members};
+use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members, running_importer};
 use crate::client::{AdminClient, AdminError};
 use crate::core::machine::{Bridge, Command, Reply};
 use crate::support::env::Runtime;
@@ -91,7 +91,7 @@ impl<N: Net> AdminContext<N> {
             return Ok(check);
         }
         let (peer, cluster) = (self.admin_of_peer(&bridge), self.events_cluster());
-        let takes_updates = match ask_peer(&peer, &cluster, &bridge).await {
+        let takes_updates = match ask_peer(&peer, &cluster, &bridge, None).await {
             Ok(answer) => {
                 for (leg, at_peer) in spec.legs.iter().zip(answer.legs) {
                     let Some(Rejection { message, hint, .. }) = at_peer.refusal else { continue };
@@ -155,15 +155,41 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         change: BridgeChange,
     ) -> Result<BridgeReport, Rejection> {
-        let (bridge, _) = self.defined(name)?;
+        let (bridge, defined) = self.defined(name)?;
         let command = match change {
             BridgeChange::Pause => Command::PauseBridge { bridge, paused: true },
             BridgeChange::Resume => Command::PauseBridge { bridge, paused: false },
-            BridgeChange::Reseed => Command::BindBridge { bridge, bond: None },
+            BridgeChange::Reseed => {
+                self.check_imports_are_unused(defined).await?;
+                Command::BindBridge { bridge, bond: None }
+            }
         };
         self.propose(command).await?;
         self.bridge_handle().notify_changed();
         self.bridge(name).await.map_err(after_change)
+    }
+
+    /// Refuses the reseed of a restored bridge while its original imports through the same proxies.
+    async fn check_imports_are_unused(&self, mut bridge: Bridge) -> Result<(), Rejection> {
+        let imports = bridge.spec().legs.iter().any(|leg| leg.way == Direction::Import);
+        if !imports || self.is_original(&bridge) {
+            return Ok(());
+        }
+        // After the reseed, any cluster at its addresses is the peer.
+        bridge.bond = None;
+        let peer = self.admin_of_peer(&bridge);
+        let importer = running_importer(&peer, self.env(), &bridge);
+        let Ok(Some(other)) = tokio::time::timeout(PEER_WAIT, importer).await else {
+            return Ok(());
+        };
+        let name = bridge.name();
+        let message = format!(
+            "cluster {other} still runs bridge '{name}', and this copy would take its imports"
+        );
+        Err(Rejection::new(Code::NotAllowed, message).hint(format!(
+            "to replace that cluster, stop it or run `aqueduct bridge pause {name}` there; to import \
+             beside it, remove the bridge here and add it again"
+        )))
     }
 
     /// Removes a bridge. The work runs in its own task, so it completes even if the caller

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use super::copies::Processes;
 use super::report;
 use super::state::backups::Backups;
+use super::state::importers::Importers;
 use super::state::reports::Reports;
 use super::state::{Deployment, Hosts, SystemPublisher};
 use crate::adapters::{bridge, webhook};
@@ -86,6 +87,7 @@ struct Inner<N> {
     unserved_since: parking_lot::Mutex<Option<Duration>>,
     backups: Backups,
     reports: Reports,
+    importers: parking_lot::Mutex<Importers>,
     system: SystemPublisher,
     hosts: Hosts,
     processes: Processes,
@@ -119,6 +121,7 @@ impl<N: Net> AdminContext<N> {
             unserved_since: parking_lot::Mutex::default(),
             backups: Backups::default(),
             reports: Reports::default(),
+            importers: parking_lot::Mutex::default(),
             system: SystemPublisher::default(),
             hosts: Default::default(),
             processes: Processes::default(),
@@ -235,6 +238,10 @@ impl<N: Net> AdminContext<N> {
     /// The latest reports of other clusters.
     pub(super) fn reports(&self) -> &Reports {
         &self.0.reports
+    }
+
+    pub(super) fn importers(&self) -> &parking_lot::Mutex<Importers> {
+        &self.0.importers
     }
 
     pub(super) fn host_state(&self) -> &Hosts {

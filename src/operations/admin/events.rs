@@ -50,7 +50,7 @@ impl<N: Net> AdminContext<N> {
 
     /// The defaults of the CloudEvents attributes of a channel's events.
     pub(super) fn origin(&self, channel: &Channel) -> Origin {
-        Origin::new(self.cluster(), channel.name(), channel.id())
+        channel.event_origin(self.cluster())
     }
 }
 

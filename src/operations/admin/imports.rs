@@ -11,7 +11,9 @@ use crate::core::access::{Need, Principal};
 use crate::core::filter::Filter;
 use crate::core::machine::{Command, Machine, Proxy, Target, is_of_bridge};
 use crate::transport::Net;
-use crate::types::{Code, MemberCluster, Name, ProxyUpdate, QosKey, Rejection, Right, limits};
+use crate::types::{
+    ClusterId, Code, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right, limits,
+};
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
 impl<N: Net> AdminContext<N> {
@@ -39,16 +41,30 @@ impl<N: Net> AdminContext<N> {
         });
         let ids = found.iter().flatten().flatten().map(|(id, _)| *id).collect();
         let ledgers = self.delivery().leg_ledgers(ids).await;
-        let leg = |found| match found {
+        let leg = |(found, query): (_, &LegQuery)| match found {
             Ok(Some((id, filter))) => PeerLeg {
                 refusal: None,
                 ledger: ledgers.get(&id).copied(),
                 lacks_address: addressed(Option::as_deref(&filter), known_as) != filter,
+                other_importer: query
+                    .importer
+                    .and_then(|cluster| self.record_importer(id, cluster)),
+                last_importer: self.importers().lock().last(id),
             },
             other => PeerLeg { refusal: other.err(), ..PeerLeg::default() },
         };
         let takes_updates = self.replica().check_version(BRIDGE_UPDATES_SINCE, "").is_ok();
-        Ok(PeerLegs { may_relay, takes_updates, legs: found.into_iter().map(leg).collect() })
+        let legs = found.into_iter().zip(queries).map(leg).collect();
+        Ok(PeerLegs { may_relay, takes_updates, legs })
+    }
+
+    /// Records that `cluster` imports through a proxy, and returns another cluster that does so too.
+    fn record_importer(&self, proxy: ProxyId, cluster: ClusterId) -> Option<ClusterId> {
+        let mut importers = self.importers().lock();
+        if importers.last(proxy).is_none() {
+            self.replica().read(|machine| importers.retain(|id| machine.proxy(id).is_some()));
+        }
+        importers.record(proxy, cluster)
     }
 
     /// Changes the proxy of an import. A repeat completes a change that was interrupted.
@@ -104,7 +120,7 @@ impl<N: Net> AdminContext<N> {
 fn find_leg<'a>(
     machine: &'a Machine,
     principal: &Principal,
-    LegQuery { channel, proxy }: &LegQuery,
+    LegQuery { channel, proxy, .. }: &LegQuery,
 ) -> Result<Option<&'a Proxy>, Rejection> {
     let right = if proxy.is_some() { Right::Consume } else { Right::Publish };
     principal.decide(Need::Bridge(right, channel))?;

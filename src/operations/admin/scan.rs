@@ -220,10 +220,7 @@ fn as_delivered(candidate: Candidate, payload: Payload, origin: &Origin) -> Reta
         (false, Some(_)) => payload.event.undated(),
         (false, None) => payload.event,
     };
-    let event = match candidate.first_seq {
-        Some(first) => origin.identified(event, first),
-        None => event,
-    };
+    let event = origin.delivered(event, candidate.seq, candidate.first_seq);
     let payload = Payload { accepted: candidate.slot.accepted, event, ..payload };
     let mut retained = RetainedEvent::new(candidate.seq, payload);
     retained.dead_letter = candidate.dead_letter;

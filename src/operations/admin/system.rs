@@ -14,6 +14,9 @@ use crate::types::{ChannelId, Code, EventBytes, LaneId, Name, Rejection, Tenure}
 use crate::wire::RECORDED_LEASES_SINCE;
 use crate::wire::admin::{AdminServiceRequest, SYSTEM_SINCE, SystemEvent, SystemReport};
 
+/// The first protocol version whose nodes read the snapshot of a restored cluster.
+const PREDECESSORS_SINCE: u16 = 15;
+
 impl<N: Net> AdminContext<N> {
     /// Whether this node's state has the channel.
     pub(crate) fn has_system_channel(&self) -> bool {
@@ -43,12 +46,17 @@ impl<N: Net> AdminContext<N> {
     /// would get a vote, and fail when it applies the first of them.
     pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
         let needs_14 = self.replica().read(|machine| machine.needs_version_14());
+        // A node that shares this node's `protocol_version_max` cannot be told from an older build.
+        let needs_15 = self.replica().protocol_version() >= PREDECESSORS_SINCE
+            && self.replica().read(|machine| machine.has_predecessor());
         let (feature, since) = if version < SYSTEM_SINCE && self.has_system_channel() {
             ("the channel '@system'", SYSTEM_SINCE)
         } else if version < RECORDED_LEASES_SINCE && needs_14 {
             ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
         } else if version < 15 && self.replica().read(|machine| machine.needs_version_15()) {
             ("new commands in its log", 15)
+        } else if version < PREDECESSORS_SINCE && needs_15 {
+            ("the state of a restore", PREDECESSORS_SINCE)
         } else {
             return Ok(());
         };

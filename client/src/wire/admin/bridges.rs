@@ -181,6 +181,9 @@ pub struct LegQuery {
     pub channel: Name,
     /// The proxy of an import; `None` for an export.
     pub proxy: Option<Name>,
+    /// The cluster that asks, if its bridge is running.
+    #[serde(default)]
+    pub importer: Option<ClusterId>,
 }
 
 /// What a cluster tells the bridge of another about its legs.
@@ -205,6 +208,12 @@ pub struct PeerLeg {
     pub ledger: Option<LegLedger>,
     /// Whether the proxy would deliver events that are addressed to other clusters.
     pub lacks_address: bool,
+    /// The importer that has asked about the proxy last, and how often importers have asked.
+    #[serde(default)]
+    pub last_importer: Option<(ClusterId, u64)>,
+    /// Another importer that has asked about the proxy since the caller last did.
+    #[serde(default)]
+    pub other_importer: Option<ClusterId>,
 }
 
 /// The events of a leg's proxy, as its cluster counts them.

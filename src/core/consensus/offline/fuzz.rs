@@ -13,7 +13,7 @@ use crate::types::ClusterId;
 pub fn restore_in_memory(file: &Path) -> Option<MemDisk> {
     let mut backup = BackupReader::open(file).ok()?;
     let disk = MemDisk::new();
-    let (_, machine) = restore_on(&mut backup, Arc::new(disk.clone()), ClusterId(1)).ok()?;
+    let (_, machine) = restore_on(&mut backup, Arc::new(disk.clone()), ClusterId(1).into()).ok()?;
     channels(&machine);
     Some(disk)
 }

@@ -16,6 +16,7 @@ mod backup;
 mod dump;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod outgoing;
 mod recover;
 mod reinit;
 mod replay;
@@ -33,9 +34,12 @@ pub use dump::{
     DumpedRegisters, DumpedSegment, DumpedSnapshot, DumpedState, DumpedStore, LogFilter, LogItem,
     dump_log, dump_store,
 };
+pub(crate) use outgoing::Outgoing;
+pub(crate) use recover::recover_as;
 pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
 };
+pub(crate) use reinit::NewCluster;
 pub use restore::{Restored, restore};
 pub(crate) use restore::{RestoredAccess, restore_from};
 

@@ -15,7 +15,8 @@ use crate::types::{ClusterId, NodeId, SeqRanges};
 
 use super::super::member::Member;
 use super::OfflineError;
-use super::reinit::FirstMember;
+use super::outgoing::Outgoing;
+use super::reinit::{FirstMember, NewCluster};
 use super::replay::{ReplayedState, replay_state};
 use crate::core::consensus::raft::config::RaftVote;
 use crate::core::consensus::raft::entry::entry_id;
@@ -108,6 +109,15 @@ pub fn recover(
     target: &Destination,
     cluster: ClusterId,
 ) -> Result<Recovery, OfflineError> {
+    recover_as(dir, target, cluster.into()).map(|(recovery, _)| recovery)
+}
+
+/// Like [`recover`], and also for a copy.
+pub(crate) fn recover_as(
+    dir: &Path,
+    target: &Destination,
+    cluster: NewCluster,
+) -> Result<(Recovery, Outgoing), OfflineError> {
     if *target != Destination::Nowhere {
         finish_moving(dir)?;
     }
@@ -119,7 +129,7 @@ pub fn recover(
         let disk = disk.map_err(StorageError::io(format!("opening {}", to.display())))?;
         recover_on(inspector, Some(Arc::new(disk)), cluster, &name)
     };
-    let (recovery, data_dir, kept) = match target {
+    let ((recovery, outgoing), data_dir, kept) = match target {
         Destination::Nowhere => return recover_on(&inspector, None, cluster, &name),
         Destination::Into(new) => {
             let staging = NestedStaging::in_empty(new)?;
@@ -139,16 +149,16 @@ pub fn recover(
             (recovery, dir, Some(staging.replace()?))
         }
     };
-    Ok(Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery })
+    Ok((Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery }, outgoing))
 }
 
 /// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.
 pub(super) fn recover_on(
     inspector: &Inspector,
     disk: Option<Arc<dyn Disk>>,
-    cluster: ClusterId,
+    cluster: NewCluster,
     dir: &str,
-) -> Result<Recovery, OfflineError> {
+) -> Result<(Recovery, Outgoing), OfflineError> {
     let salvaged = inspector.events()?;
     let mut replayed = replay_state(inspector, &salvaged, dir)?;
     let vote = vote(inspector, &mut replayed.findings);
@@ -164,11 +174,19 @@ pub(super) fn recover_on(
     })?;
     let losses = replayed.machine.give_up(&lost);
     replayed.machine.check_ledger().map_err(OfflineError::Unsound)?;
+    match identity {
+        Some(identity) => replayed.machine.record_predecessor(identity.cluster),
+        None => replayed.findings.push(
+            "the old cluster's id is unknown: its events get another default source and webhook-id"
+                .into(),
+        ),
+    }
+    let outgoing = Outgoing::of(&replayed.machine, cluster.is_copy);
     let recovery = report(inspector, &replayed, vote, &first_member, &losses);
     if let (Some(fresh), Some(writer)) = (fresh, writer) {
         first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
-    Ok(recovery)
+    Ok((recovery, outgoing))
 }
 
 fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {

@@ -12,10 +12,25 @@ use crate::core::consensus::raft::config::{RaftLeaderId, RaftMembership, RaftVot
 use crate::core::consensus::raft::entry::log_id;
 use crate::core::consensus::snapshot::build::{SnapshotHeader, live_keys};
 
+/// The cluster that a restore or a recovery makes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NewCluster {
+    pub id: ClusterId,
+    /// Whether it will run beside the original, instead of replacing it.
+    pub is_copy: bool,
+}
+
+impl From<ClusterId> for NewCluster {
+    fn from(id: ClusterId) -> NewCluster {
+        NewCluster { id, is_copy: false }
+    }
+}
+
 /// The only member of the new cluster.
 #[derive(Debug, Clone)]
 pub(super) struct FirstMember {
     pub cluster: ClusterId,
+    is_copy: bool,
     /// One more than the greatest node id known to have been assigned.
     pub node: NodeId,
     /// Greater than every term found.
@@ -30,12 +45,13 @@ impl FirstMember {
     pub fn after(
         header: &SnapshotHeader,
         term: u64,
-        cluster: ClusterId,
+        cluster: NewCluster,
         addresses: Member,
     ) -> FirstMember {
         let last = header.last.map_or(0, |id| id.leader_id.term);
         let node = NodeId(header.last_node.saturating_add(1));
-        FirstMember { cluster, node, term: term.max(last).saturating_add(1), addresses }
+        let term = term.max(last).saturating_add(1);
+        FirstMember { cluster: cluster.id, is_copy: cluster.is_copy, node, term, addresses }
     }
 
     /// Appends the new configuration to the state and writes the snapshot, vote and identity. Every
@@ -47,6 +63,9 @@ impl FirstMember {
         mut machine: Machine,
         mut header: SnapshotHeader,
     ) -> Result<Identity, OfflineError> {
+        if self.is_copy {
+            machine.make_copy(self.cluster).map_err(|why| OfflineError::Unsound(why.message))?;
+        }
         let last = self.enter(&mut machine, &mut header);
         let live = live_keys(&machine);
         if let Some(key) = live.iter().find(|key| !writer.holds(*key)) {

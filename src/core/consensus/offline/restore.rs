@@ -13,8 +13,9 @@ use crate::types::{ClusterId, Name, NodeId};
 use super::super::member::Member;
 use super::OfflineError;
 use super::backup::{BackupHead, BackupReader};
+use super::outgoing::Outgoing;
 use super::recover::{RecoveredChannel, channels};
-use super::reinit::FirstMember;
+use super::reinit::{FirstMember, NewCluster};
 use super::replay::unsound;
 use crate::core::consensus::snapshot::build::SnapshotHeader;
 
@@ -40,15 +41,15 @@ pub(crate) struct RestoredAccess {
 /// Makes a data directory from a backup, for the only member of a new incarnation of the cluster.
 /// `dir` must be absent or hold no node's data; it may be a mount point.
 pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, OfflineError> {
-    restore_from(BackupReader::open(file)?, dir, cluster).map(|(restored, _)| restored)
+    restore_from(BackupReader::open(file)?, dir, cluster.into()).map(|(restored, ..)| restored)
 }
 
 /// Like [`restore`], from an open backup.
 pub(crate) fn restore_from(
     mut backup: BackupReader,
     dir: &Path,
-    cluster: ClusterId,
-) -> Result<(Restored, RestoredAccess), OfflineError> {
+    cluster: NewCluster,
+) -> Result<(Restored, RestoredAccess, Outgoing), OfflineError> {
     let staging_dir = NestedStaging::in_empty(dir)?;
     let opening = StorageError::io(format!("opening {}", staging_dir.dir().display()));
     let disk = RealDisk::open(staging_dir.dir()).map_err(opening)?;
@@ -66,20 +67,21 @@ pub(crate) fn restore_from(
         data_dir: dir.to_path_buf(),
         channels: channels(&machine),
     };
-    Ok((restored, access))
+    Ok((restored, access, Outgoing::of(&machine, cluster.is_copy)))
 }
 
 /// Like [`restore`], onto an empty disk.
 pub(super) fn restore_on(
     backup: &mut BackupReader,
     disk: Arc<dyn Disk>,
-    cluster: ClusterId,
+    cluster: NewCluster,
 ) -> Result<(FirstMember, Machine), OfflineError> {
     let fresh = NewDataDir::begin(disk)?;
     let mut staging = fresh.events.stage(backup.head.files.clone())?;
     backup.read(&mut |file, offset, piece| staging.write_chunk(&file.name, offset, piece))?;
     let snapshot = staging.complete()?.install()?;
-    let machine = Machine::decode(&fresh.events.read_machine(&snapshot)?).map_err(unsound)?;
+    let mut machine = Machine::decode(&fresh.events.read_machine(&snapshot)?).map_err(unsound)?;
+    machine.record_predecessor(backup.head.cluster_id);
     let header = SnapshotHeader::decode(&snapshot.meta)?;
     let first_member = FirstMember::after(&header, 0, cluster, Member::default());
     let writer = fresh.events.writer();

@@ -57,7 +57,8 @@ fn inspector(disk: &MemDisk) -> Inspector {
 }
 
 fn recover(from: &MemDisk, to: &MemDisk) -> Result<Recovery, super::OfflineError> {
-    recover_on(&inspector(from), Some(Arc::new(to.clone())), NEW, "the disk")
+    recover_on(&inspector(from), Some(Arc::new(to.clone())), NEW.into(), "the disk")
+        .map(|(recovery, _)| recovery)
 }
 
 fn reopen(disk: &MemDisk) -> Result<Opened, StorageError> {
@@ -74,7 +75,7 @@ async fn the_last_node_founds_a_new_incarnation_and_others_join_it() {
     let (mut rig, mut supplier) = dead_cluster(3, 60).await;
     let (survivor, new) = (rig.disks[&3].clone(), MemDisk::new());
     let before = content(&survivor);
-    let dry = recover_on(&inspector(&survivor), None, NEW, "the disk").unwrap();
+    let (dry, _) = recover_on(&inspector(&survivor), None, NEW.into(), "the disk").unwrap();
     let recovery = recover(&survivor, &new).unwrap();
     assert_eq!(dry, recovery, "a dry run says what will be");
     assert_eq!(content(&survivor), before, "the old disk is untouched");
@@ -348,7 +349,7 @@ async fn back_up(node: &Node, path: &std::path::Path) -> BackupHead {
 
 fn restore(path: &std::path::Path, disk: &MemDisk) -> Result<(), super::OfflineError> {
     let mut backup = BackupReader::open(path)?;
-    restore_on(&mut backup, Arc::new(disk.clone()), NEW).map(drop)
+    restore_on(&mut backup, Arc::new(disk.clone()), NEW.into()).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -76,3 +76,28 @@ fn an_identified_event_is_the_same_cloud_event_under_another_sequence() {
         assert_eq!(written(&origin().identified(event.clone(), 7), 20), written(&event, 7));
     }
 }
+
+#[test]
+fn a_restored_event_is_the_same_cloud_event_whichever_attributes_it_has() {
+    use crate::types::{Event, Name, Value};
+
+    let channel = Name::new("orders").unwrap();
+    let restored = Origin::restored(ClusterId(2), &channel, ChannelId(3), &[(7, ClusterId(1))]);
+    let written = |event: &Event, cluster, seq| {
+        let source = format!("/clusters/{}/channels/orders/3", ClusterId(cluster));
+        event.to_cloud_event(CloudDefaults::in_channel(event, seq, &source))
+    };
+    for own in [&[][..], &["id"], &["source"], &["source", "id"]] {
+        let mut event = Event::of_body("x");
+        event.header.variable =
+            own.iter().map(|name| (name.to_string(), Value::Text("/a".into()))).collect();
+        let delivered =
+            |seq, first| restored.delivered(event.encode().unwrap(), seq, first).decode().unwrap();
+        let mut old = delivered(7, None);
+        assert_eq!(written(&old, 2, 7), written(&event, 1, 7), "{own:?}");
+        assert_eq!(written(&delivered(9, Some(7)), 2, 9), written(&event, 1, 7), "{own:?}");
+        assert_eq!(delivered(8, None), event);
+        Origin::remove_defaults(&mut old, &channel, 7);
+        assert_eq!(old, event);
+    }
+}

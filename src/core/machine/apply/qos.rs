@@ -157,7 +157,7 @@ impl Machine {
             .hint("create another channel with the reliability you want"))
     }
 
-    pub(super) fn suspend(&mut self, target: &Target, suspended: bool) -> Answer {
+    pub(in crate::core::machine) fn suspend(&mut self, target: &Target, suspended: bool) -> Answer {
         let found = self.find(target)?;
         match target {
             Target::Channel(_) => {

@@ -29,9 +29,9 @@ use super::admin::Admins;
 use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
 use crate::types::{
-    ChannelId, ChannelQos, DedupKey, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
-    PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp, TypeId,
-    TypeRef, limits,
+    ChannelId, ChannelQos, ClusterId, DedupKey, EventQos, EventType, LaneId, LaneQos, Name,
+    OrderKey, PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp,
+    TypeId, TypeRef, limits,
 };
 
 /// An event channel.
@@ -60,6 +60,10 @@ pub struct Channel {
     pub(super) slots: Slots,
     pub(super) letters: DeadLetters,
     pub(super) dedup: Dedup,
+    /// The clusters that this one was restored from, oldest first, each after the last sequence that it
+    /// gave out. A restore adds at most one. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub(super) predecessors: Vec<(Seq, ClusterId)>,
     /// Serialized in a separate snapshot section: only the target channel of a bridge has any.
     #[serde(skip)]
     pub(super) hop_dedup: HopDedup,
@@ -94,6 +98,7 @@ impl Channel {
             slots: Slots::new(id),
             letters: DeadLetters::new(id),
             dedup: Dedup::default(),
+            predecessors: Vec::new(),
             hop_dedup: HopDedup::default(),
             extras: Arc::default(),
             proxies: BTreeMap::new(),

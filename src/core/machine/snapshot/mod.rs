@@ -16,6 +16,7 @@
 //!         from version 15: the shapes of thin chunks;
 //!         from version 16: labels, what is left of start delays, and access keys;
 //!         from version 17: changes of bridges, and more about member clusters;
+//!         from version 18: the clusters that accepted the events of a restored channel;
 //!         from version 19: whether protocol version 15 has begun, and the allowances of replays
 //! ```
 //!
@@ -35,8 +36,8 @@ use thiserror::Error;
 use self::allowances::AllowanceSection;
 use self::extension::Extension;
 use self::sections::{
-    BridgeSection, LabelSection, LeaseSection, RetrySection, ThinSection, UpdateSection,
-    WebhookSection,
+    BridgeSection, LabelSection, LeaseSection, PredecessorSection, RetrySection, ThinSection,
+    UpdateSection, WebhookSection,
 };
 use super::federation::hop_dedup::Dated;
 use super::{Channel, Lane, Machine, Proxy};
@@ -64,6 +65,7 @@ const WITH_THIN: u8 = 15;
 /// The latest version that builds before protocol version 15 can read.
 const WITH_LABELS: u8 = 16;
 const WITH_UPDATES: u8 = 17;
+const WITH_PREDECESSORS: u8 = 18;
 const WITH_ALLOWANCES: u8 = 19;
 
 /// Why bytes cannot be decoded as a machine.
@@ -110,6 +112,7 @@ impl Machine {
         let updates = UpdateSection::of(self);
         let version = match bridged {
             _ if self.needs_version_15 => WITH_ALLOWANCES,
+            _ if self.has_predecessor() => WITH_PREDECESSORS,
             _ if !updates.is_empty() => WITH_UPDATES,
             _ if !labels.is_empty() => WITH_LABELS,
             _ if !thin.is_empty() => WITH_THIN,
@@ -166,6 +169,9 @@ impl Machine {
         if version >= WITH_UPDATES {
             put(&mut out, &updates);
         }
+        if version >= WITH_PREDECESSORS {
+            put(&mut out, &PredecessorSection::of(self));
+        }
         if version >= WITH_ALLOWANCES {
             put(&mut out, &AllowanceSection::of(self));
         }
@@ -219,6 +225,9 @@ impl Machine {
         }
         if *version >= WITH_UPDATES {
             take::<UpdateSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_PREDECESSORS {
+            take::<PredecessorSection>(&mut rest)?.restore(&mut machine);
         }
         if *version >= WITH_ALLOWANCES {
             take::<AllowanceSection>(&mut rest)?.restore(&mut machine);

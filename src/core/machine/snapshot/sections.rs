@@ -16,7 +16,7 @@ use crate::core::machine::federation::members::MemberExtras;
 use crate::core::machine::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, KeyRecord, Machine, ReporterId,
 };
-use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Webhook};
+use crate::types::{ChannelId, ClusterId, Delay, MemberCluster, Name, ProxyId, Seq, Webhook};
 
 /// The section of version 7: state of clusters that have bridges or are their peers.
 #[derive(Default, Serialize, Deserialize)]
@@ -212,5 +212,25 @@ impl UpdateSection {
             Arc::make_mut(bridge).changes = self.bridges.remove(name).unwrap_or_default();
         }
         machine.member_extras = self.members;
+    }
+}
+
+/// The section of version 18: the predecessors of restored channels.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PredecessorSection(BTreeMap<ChannelId, Vec<(Seq, ClusterId)>>);
+
+impl PredecessorSection {
+    pub fn of(machine: &Machine) -> PredecessorSection {
+        let restored = machine.channels().filter(|channel| !channel.predecessors.is_empty());
+        PredecessorSection(
+            restored.map(|channel| (channel.id(), channel.predecessors.clone())).collect(),
+        )
+    }
+
+    /// Entries without a channel are dropped, which the hash check then detects.
+    pub fn restore(mut self, machine: &mut Machine) {
+        for (id, channel) in &mut machine.channels {
+            Arc::make_mut(channel).predecessors = self.0.remove(id).unwrap_or_default();
+        }
     }
 }

@@ -14,6 +14,7 @@ mod random;
 mod random_filters;
 mod random_users;
 mod random_webhooks;
+mod restored;
 mod scattered;
 mod scripts;
 mod stored;

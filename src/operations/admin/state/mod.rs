@@ -1,6 +1,7 @@
 //! The admin service's soft state. The context holds it, and the files of the operations use it.
 
 pub mod backups;
+pub mod importers;
 pub mod reports;
 
 use std::sync::atomic::AtomicBool;
