@@ -29,6 +29,7 @@ mod drill;
 mod dump;
 mod exclusive;
 mod explain;
+mod failed_attempts;
 mod failover;
 mod filter_edits;
 mod filtered_client;

@@ -299,6 +299,7 @@ impl FakeSession {
                 self.requeue(&settle);
                 cluster.settle(settle).into_iter().collect()
             }
+            ClientMessage::SettleReported(of) => self.hear(cluster, of.settle.into(), now),
             ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
             // No lease outlives a connection here.
             ClientMessage::Claim(_) | ClientMessage::Hangup(_) | ClientMessage::WatchMembers(_) => {

@@ -7,7 +7,7 @@ use super::client::{Attachment, ClientGuard};
 use super::conversation::Mode;
 use super::subscriber::Settler;
 use super::{LeaseTerms, SubscribeOptions};
-use crate::types::{Name, Rejection, Seq, limits};
+use crate::types::{Lease, Name, Rejection, Seq, limits};
 use crate::wire::Delivery;
 
 /// A consumer that fetches events on request. Created by [`Client::puller`](super::Client::puller).
@@ -42,6 +42,18 @@ impl Puller {
     /// Returns a handle for settling this consumer's events from another task.
     pub fn settler(&self) -> Settler {
         self.settler.clone()
+    }
+
+    /// Whether a delivery of the latest fetch is a *suspect*: its earlier attempts ended without a
+    /// verdict, so it may have killed its worker. It comes alone, and should run beside no other job.
+    pub fn is_suspect(&self, delivery: &Delivery) -> bool {
+        let attachment = &self.settler.attachment;
+        let lease = Lease { tenure: delivery.tenure, delivery: delivery.delivery };
+        let latest = || {
+            let mut state = attachment.client_guard.shared.lock();
+            state.conversation.consumer(attachment.key)?.suspect
+        };
+        lease.delivery > 1 && latest().is_some_and(|of| of.seq == delivery.seq && of.lease == lease)
     }
 
     /// Detaches, and releases `unprocessed` and any events that arrived but were not fetched. They

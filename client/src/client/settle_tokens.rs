@@ -17,6 +17,17 @@ const SINGLES_MAX: usize = 256;
 /// Makes a settlement one by token, where it does not matter which delivery it names.
 const ANY_LEASE: Option<Lease> = Some(Lease { tenure: Tenure(0), delivery: 0 });
 
+/// What a verdict by token may say besides.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Details<'a> {
+    /// The length that a touch gives the lease.
+    pub length_ms: Option<u64>,
+    /// The worker that a touch is for.
+    pub worker: Option<&'a str>,
+    /// The reason of a nack.
+    pub reason: &'a str,
+}
+
 impl Client {
     /// Gives one verdict on many deliveries, waits for the commit, and returns a result for each token,
     /// in order. The rules are those of [`Client::settle_token`], but the verdicts share commits.
@@ -29,7 +40,7 @@ impl Client {
         verdict: Verdict,
     ) -> Vec<Result<(), Rejection>> {
         if verdict != Verdict::Ack {
-            return self.settle_singly(tokens, &verdict, None).await;
+            return self.settle_singly(tokens, &verdict, Details::default()).await;
         }
         let mut groups = BTreeMap::<(ProxyId, u64), Vec<Seq>>::new();
         for token in tokens {
@@ -48,6 +59,31 @@ impl Client {
         tokens.iter().map(|token| refusal(token).map_or(Ok(()), Err)).collect()
     }
 
+    /// Like [`Client::settle_tokens`] with a nack, and a reason as in
+    /// [`Settler::fail`](super::Settler::fail).
+    pub async fn fail_tokens(
+        &self,
+        tokens: &[DeliveryToken],
+        delay: Duration,
+        reason: &str,
+    ) -> Vec<Result<(), Rejection>> {
+        let verdict = Verdict::Nack { delay_ms: delay.as_millis().try_into().unwrap_or(u64::MAX) };
+        self.settle_singly(tokens, &verdict, Details { reason, ..Details::default() }).await
+    }
+
+    /// For adapters: renews the leases of a worker that is not this client. The tokens have leases.
+    #[doc(hidden)]
+    pub async fn touch_tokens_for(
+        &self,
+        worker: &str,
+        tokens: &[DeliveryToken],
+        length: Option<Duration>,
+    ) -> Vec<Result<(), Rejection>> {
+        let length_ms = length.and_then(|length| LeaseTerms::default().length(length).length_ms);
+        let details = Details { length_ms, worker: Some(worker), reason: "" };
+        self.settle_singly(tokens, &Verdict::Touch, details).await
+    }
+
     /// Lets the leases of these deliveries end after `length` from now, which may be sooner than
     /// before. Waits for the commit, and returns a result for each token, in order. A length of 0 ends
     /// a lease at once, as a failed attempt.
@@ -64,7 +100,8 @@ impl Client {
             Err(why) => return vec![Err(why); tokens.len()],
         };
         let named: Vec<_> = tokens.iter().copied().filter(|t| t.lease.is_some()).collect();
-        let mut results = self.settle_singly(&named, &Verdict::Touch, length_ms).await.into_iter();
+        let details = Details { length_ms, ..Details::default() };
+        let mut results = self.settle_singly(&named, &Verdict::Touch, details).await.into_iter();
         let unnamed = || Err(Rejection::new(Code::BadRequest, "the token names no delivery"));
         tokens
             .iter()
@@ -103,7 +140,7 @@ impl Client {
         let doubtful = seqs.iter().filter(|seq| !is_complete || late.contains(**seq));
         let doubtful: Vec<_> =
             doubtful.map(|&seq| DeliveryToken { proxy, seq, lease, fencing }).collect();
-        let results = self.settle_singly(&doubtful, &Verdict::Ack, None).await;
+        let results = self.settle_singly(&doubtful, &Verdict::Ack, Details::default()).await;
         let refusals = doubtful.iter().zip(results).filter_map(|(t, r)| Some((t.seq, r.err()?)));
         refusals
             .filter(|(seq, why)| why.code != Code::AlreadySettled || late.contains(*seq))
@@ -116,11 +153,11 @@ impl Client {
         &self,
         tokens: &[DeliveryToken],
         verdict: &Verdict,
-        length_ms: Option<u64>,
+        details: Details<'_>,
     ) -> Vec<Result<(), Rejection>> {
         let shared = &self.client_guard.shared;
         let queue = |token: &DeliveryToken| {
-            Queued::new(shared, |c| c.settle_with_length(*token, verdict.clone(), length_ms))
+            Queued::new(shared, |c| c.settle_with_details(*token, verdict.clone(), details))
         };
         let mut results = Vec::with_capacity(tokens.len());
         for tokens in tokens.chunks(SINGLES_MAX) {

@@ -133,6 +133,14 @@ impl Subscriber {
         state.conversation.consumer(attachment.key).into_iter().for_each(|c| c.withhold_credit());
     }
 
+    /// Whether this subscriber has received a [suspect](super::Puller::is_suspect), which may still be in
+    /// its buffer. If that kills the program, all buffered events fail with it.
+    pub fn has_received_suspect(&self) -> bool {
+        let attachment = &self.settler.attachment;
+        let mut state = attachment.client_guard.shared.lock();
+        state.conversation.consumer(attachment.key).is_some_and(|c| c.suspect.is_some())
+    }
+
     /// For bridges: replaces [`SubscribeOptions::credit_bytes`].
     #[doc(hidden)]
     pub fn set_credit_bytes(&self, bytes: u64) {
@@ -377,12 +385,17 @@ impl Settler {
     /// The consumer has ended.
     pub async fn settle(&self, seqs: &[Seq], verdict: Verdict) -> Result<(), Rejection> {
         for chunk in seqs.chunks(SETTLE_AT_ONCE) {
-            self.settle_some(chunk, &verdict).await?;
+            self.settle_some(chunk, &verdict, None).await?;
         }
         Ok(())
     }
 
-    async fn settle_some(&self, seqs: &[Seq], verdict: &Verdict) -> Result<(), Rejection> {
+    async fn settle_some(
+        &self,
+        seqs: &[Seq],
+        verdict: &Verdict,
+        reason: Option<&str>,
+    ) -> Result<(), Rejection> {
         let attachment = &self.attachment;
         let (shared, key) = (&attachment.client_guard.shared, attachment.key);
         let queued = shared.wait(&attachment.notify, |state| {
@@ -394,6 +407,9 @@ impl Settler {
                 return None;
             }
             state.conversation.settle(key, seqs, verdict.clone());
+            if let (&[seq], Some(reason)) = (seqs, reason) {
+                state.conversation.add_reason(key, seq, reason);
+            }
             Some(Ok(()))
         });
         let queued = queued.await;
@@ -415,6 +431,16 @@ impl Settler {
     /// As [`Settler::settle`].
     pub async fn nack(&self, seqs: &[Seq], delay: Duration) -> Result<(), Rejection> {
         self.settle(seqs, Verdict::Nack { delay_ms: delay.as_millis() as u64 }).await
+    }
+
+    /// Like [`Settler::nack`] for one event, with the reason for `aqueduct jobs` and the dead letter. It
+    /// is cut at 512 bytes, and a cluster before protocol version 15 does not get it.
+    ///
+    /// # Errors
+    /// As [`Settler::settle`].
+    pub async fn fail(&self, seq: Seq, delay: Duration, reason: &str) -> Result<(), Rejection> {
+        let verdict = Verdict::Nack { delay_ms: delay.as_millis().try_into().unwrap_or(u64::MAX) };
+        self.settle_some(&[seq], &verdict, Some(reason)).await
     }
 
     /// Moves the events to the dead-letter channel, with `reason`.

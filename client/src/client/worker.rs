@@ -1,5 +1,7 @@
 //! [`Worker`]: runs a handler for each event of a durable consumer.
 
+use std::any::Any;
+use std::error::Error;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -11,11 +13,13 @@ use tokio::task::JoinSet;
 
 use super::job::{Job, JobError, Reaction};
 use super::{Client, Delivery, LeaseTerms, Puller, Settler, SubscribeOptions};
-use crate::types::{Code, Name, Rejection};
+use crate::types::{Code, Name, Rejection, Seq};
 use crate::wire::RECORDED_LEASES_SINCE;
 
 /// How long one fetch waits for an event.
 const FETCH_WAIT: Duration = Duration::from_secs(20);
+/// How long a suspect waits until earlier verdicts are confirmed.
+const FLUSH_WAIT: Duration = Duration::from_secs(5);
 
 type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync;
 
@@ -29,7 +33,7 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 /// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay`. Without one, the delay doubles from 1 s to 60 s |
 ///
 /// A worker fetches only the events that it can start at once, and renews their leases while they run.
-/// It keeps trying while the cluster is away.
+/// It keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone.
 #[must_use = "a worker does nothing until `run` is awaited"]
 pub struct Worker {
     client: Client,
@@ -92,8 +96,17 @@ impl Worker {
     async fn work(mut self, handler: Arc<Handler>) -> Result<(), Rejection> {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
         let mut running = JoinSet::new();
+        // A suspect that waits for the other jobs to end.
+        let mut suspect: Option<(Seq, BoxFuture<'static, ()>)> = None;
+        let mut has_suspect = false;
         let ended = loop {
-            let free = self.concurrency - running.len() as u32;
+            if running.is_empty() {
+                has_suspect = suspect.is_some();
+                if let Some((_, job)) = suspect.take() {
+                    running.spawn(job);
+                }
+            }
+            let free = if has_suspect { 0 } else { self.concurrency - running.len() as u32 };
             let version = self.client.server().map_or(0, |server| server.version);
             let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
             let fetched = tokio::select! { biased;
@@ -107,12 +120,31 @@ impl Worker {
                 Err(rejection) => break Err(rejection),
             };
             for delivery in deliveries {
-                let lease = puller.keep_leased(&[delivery.seq]);
+                let seq = delivery.seq;
+                let is_suspect = puller.is_suspect(&delivery);
+                let lease = puller.keep_leased(&[seq]);
                 let job = run_job(handler.clone(), delivery, puller.settler(), self.job_timeout);
-                running.spawn(job.map(move |()| drop(lease)));
+                let job = job.map(move |()| drop(lease));
+                if is_suspect {
+                    let settler = puller.settler();
+                    let job = async move {
+                        // The last jobs' verdicts would be lost with this process.
+                        let _ = tokio::time::timeout(FLUSH_WAIT, settler.flush()).await;
+                        job.await;
+                    };
+                    suspect = Some((seq, job.boxed()));
+                    has_suspect = true;
+                } else {
+                    running.spawn(job);
+                }
             }
         };
         puller.attachment.leave();
+        if let Some((seq, _)) = suspect.take() {
+            let shared = &puller.attachment.client_guard.shared;
+            shared.lock().conversation.release_pulled(puller.attachment.key, &[seq]);
+            shared.wake.notify_one();
+        }
         while running.join_next().await.is_some() {}
         ended.and(puller.finish(&[]).await)
     }
@@ -147,6 +179,19 @@ impl fmt::Debug for Worker {
     }
 }
 
+fn message_of(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
+}
+
+/// An error's text, followed by those of its causes that it does not contain.
+fn with_causes(error: &dyn Error) -> String {
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.map(ToString::to_string).fold(error.to_string(), |text, cause| {
+        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
+    })
+}
+
 /// Runs the handler for one delivery, and queues the verdict.
 async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, limit: Duration) {
     let (seq, attempt) = (delivery.seq, delivery.delivery);
@@ -157,23 +202,27 @@ async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, li
     let outcome = match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await
     {
         Ok(Ok(outcome)) => outcome,
-        Ok(Err(_)) => Err("the handler panicked".into()),
+        Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
         Err(_) => Err(format!("the handler ran for {limit:?}").into()),
     };
     // A verdict is refused only when the consumer has ended, which the worker reports.
     let _ = match outcome.map_err(|error| error.0) {
         Ok(()) => settler.ack(&[seq]).await,
         Err(Reaction::Retry(delay)) => {
-            settler.nack(&[seq], delay.max(Duration::from_millis(1))).await
+            let reason = format!("the handler asked for a retry in {delay:?}");
+            settler.fail(seq, delay.max(Duration::from_millis(1)), &reason).await
         }
         Err(Reaction::GiveUp(reason)) => {
             tracing::warn!(seq, ?reason, "a job is given up");
             settler.terminate(&[seq], &reason).await
         }
         Err(Reaction::BackOff(error)) => {
-            tracing::warn!(seq, attempt, error = ?error.to_string(), "a job has failed");
+            let reason = with_causes(&*error);
+            tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
             let shared = &settler.attachment.client_guard.shared;
-            shared.lock().conversation.back_off(settler.attachment.key, seq, attempt);
+            let mut state = shared.lock();
+            state.conversation.back_off(settler.attachment.key, seq, attempt);
+            state.conversation.add_reason(settler.attachment.key, seq, &reason);
             shared.wake.notify_one();
             Ok(())
         }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::block::EventsBlock;
 use super::codec::{Payload, WireError, messages, put_head, take_head};
+use super::failures::SettleReported;
 use super::leases::{Claim, Hangup, PullLeased, TouchDelivery};
 use super::notices::WatchMembers;
 use crate::types::{
@@ -31,6 +32,7 @@ messages! {
         0x22 TouchDelivery head,
         0x23 Hangup head,
         0x24 WatchMembers head,
+        0x26 SettleReported head,
     }
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Payload, WireError, messages};
 use super::deliver::Deliver;
+use super::failures::Suspect;
 use super::notices::{ExpiredOnArrival, MemberAddresses};
 use crate::types::{
     FilterErrors, LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp,
@@ -31,6 +32,7 @@ messages! {
         0x51 Moved head,
         0x52 MemberAddresses head,
         0x53 ExpiredOnArrival head,
+        0x55 Suspect head,
     }
 }
 

@@ -14,7 +14,7 @@ use super::{Api, ApiError, Authenticator, Peer, WithoutToken, browser, limits, q
 use crate::client::{AdminClient, AdminOptions};
 use crate::core::access::{Need, Principal};
 use crate::transport::Network;
-use crate::types::{Code, Rejection, TokenDigest};
+use crate::types::{Code, Name, Rejection, TokenDigest};
 
 /// The authenticated sender of a request. A stopping node waits briefly until all callers are dropped.
 #[derive(Clone)]
@@ -100,6 +100,17 @@ impl Caller {
 
     pub fn api(&self) -> &Api {
         &self.api
+    }
+
+    /// Names this caller as the holder of leases. The port is left out, because a worker has many.
+    pub fn worker(&self, name: Option<&Name>) -> String {
+        let name = name.map_or(self.account.name, Name::as_str);
+        let addr = self.peer.addr.as_str();
+        let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+        match &self.principal {
+            Principal::Root => format!("{name} at {host}"),
+            principal => format!("{name} ({}) at {host}", principal.name()),
+        }
     }
 
     /// What the requests with this caller's token share.

@@ -79,6 +79,10 @@ struct PulledEvent {
     delivery: u32,
     /// Whether the event may have been delivered before.
     maybe_redelivered: bool,
+    /// Present if earlier attempts ended without an answer, so that the event may have killed its worker.
+    /// It comes alone, and should run beside no other job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suspect: Option<bool>,
     /// The fencing token of an exclusive proxy. It rises with each new holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     fencing: Option<u64>,
@@ -173,7 +177,11 @@ where
         .hint(format!("use a number from {least} to {most}")))
 }
 
-fn pulled((token, delivery): (String, Delivery), source: &str, bodies: Bodies) -> PulledEvent {
+fn pulled(
+    (token, delivery, is_suspect): (String, Delivery, bool),
+    source: &str,
+    bodies: Bodies,
+) -> PulledEvent {
     let mut event = CloudEvent::new(&delivery.event, delivery.seq, source);
     let data_format =
         if bodies == Bodies::Bytes { event.remove_data(&delivery.event) } else { None };
@@ -182,6 +190,7 @@ fn pulled((token, delivery): (String, Delivery), source: &str, bodies: Bodies) -
         seq: delivery.seq,
         delivery: delivery.delivery,
         maybe_redelivered: delivery.maybe_redelivered,
+        suspect: is_suspect.then_some(true),
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
         event,
         body_base64: (bodies != Bodies::Data).then(|| body_base64(&delivery.event)),

@@ -52,7 +52,10 @@ struct SettleRequest {
     /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
     #[schema(maximum = 43200000)]
     lease_ms: Option<u64>,
+    /// Why the events in `nack` and `give_up` have failed. It is cut at 512 bytes.
     reason: Option<String>,
+    /// The worker's name, as in its pull. A new leader learns from it who holds the events in `touch`.
+    consumer: Option<Name>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -121,6 +124,8 @@ async fn settle(
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
     instance::check(caller.api(), &headers)?;
     let (lease, warnings) = (request.lease()?, request.unused_options());
+    let worker = caller.worker(request.consumer.as_ref());
+    let reason = request.reason.clone().unwrap_or_default();
     let mut lists = request.into_lists()?;
     let mut known = proxies::recent(&caller, &channel, &proxy).await?;
     if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
@@ -130,7 +135,8 @@ async fn settle(
     let settled = async {
         let seeks = seeks(&client, &lists, known.id).await;
         lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy, &seeks));
-        futures::future::join_all(lists.iter_mut().map(|list| list.settle(&client, lease))).await
+        let each = lists.iter_mut().map(|list| list.settle(&client, lease, &worker, &reason));
+        futures::future::join_all(each).await
     };
     timeout(limits::WAIT_MAX, settled).await.map_err(|_| {
         ApiError::unknown("no leader has confirmed the settlement in time").hint("send it again")
@@ -173,12 +179,17 @@ impl SettleRequest {
     /// Only warnings, because a worker may send the same options whichever lists are empty.
     fn unused_options(&self) -> Warnings {
         let mut warnings = Warnings::default();
-        for (option, is_given, list, tokens) in [
-            ("delay_ms", self.delay_ms.is_some(), "nack", &self.nack),
-            ("lease_ms", self.lease_ms.is_some(), "touch", &self.touch),
-            ("reason", self.reason.is_some(), "give_up", &self.give_up),
+        for (option, is_given, list, count) in [
+            ("delay_ms", self.delay_ms.is_some(), "nack", self.nack.len()),
+            ("lease_ms", self.lease_ms.is_some(), "touch", self.touch.len()),
+            (
+                "reason",
+                self.reason.is_some(),
+                "nack and give_up",
+                self.nack.len() + self.give_up.len(),
+            ),
         ] {
-            if is_given && tokens.is_empty() {
+            if is_given && count == 0 {
                 let hint = format!("it applies only to the tokens in {list}");
                 warnings.add(Warning::new(format!("{option} has no effect"), hint));
             }
@@ -233,11 +244,20 @@ impl List {
         }
     }
 
-    async fn settle(&mut self, client: &Client, lease: Option<Duration>) {
+    async fn settle(
+        &mut self,
+        client: &Client,
+        lease: Option<Duration>,
+        worker: &str,
+        reason: &str,
+    ) {
         let valid: Vec<DeliveryToken> = self.valid().collect();
-        let results = match lease.filter(|_| self.action == Action::Touch) {
-            Some(lease) => client.touch_tokens(&valid, lease).await,
-            None => client.settle_tokens(&valid, self.verdict.clone()).await,
+        let results = match self.verdict {
+            Verdict::Touch => client.touch_tokens_for(worker, &valid, lease).await,
+            Verdict::Nack { delay_ms } => {
+                client.fail_tokens(&valid, Duration::from_millis(delay_ms), reason).await
+            }
+            _ => client.settle_tokens(&valid, self.verdict.clone()).await,
         };
         let sent = self.tokens.iter_mut().map(|(_, token)| token).filter(|token| token.is_ok());
         for (token, result) in sent.zip(results) {

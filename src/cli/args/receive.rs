@@ -25,7 +25,7 @@ pub struct Subscribe {
     pub max: Option<u64>,
     /// Number of events to buffer in this client. Other clients of the same --name cannot receive
     /// them, and if this one crashes each counts as a failed delivery. With --exec the running
-    /// event counts too, and the default is 1.
+    /// event counts too, and the default is 1; an event that may have killed a worker lowers it to 1.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(default_value_if("exec", ArgPredicate::IsPresent, "1"))]
     pub prefetch: u32,
@@ -195,6 +195,9 @@ pub struct Nack {
     /// proxy's redelivery_delay.
     #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
     pub delay: f64,
+    /// Why the attempt has failed. `jobs ls`, `explain` and the dead letter show it.
+    #[arg(long, value_name = "TEXT", conflicts_with = "give_up")]
+    pub reason: Option<String>,
     /// Move the event to the dead-letter channel at once, with this reason.
     #[arg(long, value_name = "REASON", conflicts_with = "delay")]
     pub give_up: Option<String>,

@@ -60,6 +60,7 @@ impl<'a> Need<'a> {
             | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
                 Need::Proxy(settle.proxy)
             }
+            ClientMessage::SettleReported(reported) => Need::Proxy(reported.settle.proxy),
             ClientMessage::TouchDelivery(touch) => Need::Proxy(touch.delivery.settle.proxy),
             ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
             ClientMessage::Publish(_)

@@ -7,6 +7,7 @@ mod settle;
 mod stats;
 mod unwanted;
 mod users;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ use crate::support::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, Tenure, Timestamp, limits,
 };
-use crate::wire::{Backlog, Closed, Failed, Gap, PullDone, ServerMessage};
+use crate::wire::{Backlog, Closed, Failed, Gap, PullDone, ServerMessage, SettleReported};
 
 /// An action for the delivery task. Outputs must be carried out in order.
 #[derive(Debug, PartialEq)]
@@ -49,6 +50,8 @@ pub struct Driver {
     consumers: BTreeMap<ConsumerKey, AttachedConsumer>,
     next_key: u64,
     users: Users,
+    /// The words that name each session's client.
+    labels: BTreeMap<SessionId, String>,
     confirmations: Confirmations,
     leases: Leases,
     handover: Option<Handover>,
@@ -75,6 +78,8 @@ struct AttachedConsumer {
     identity: ConsumerIdentity,
     pulls: bool,
     is_webhook: bool,
+    /// Whether it was sent a `Suspect`.
+    had_suspect: bool,
     dead_letters: bool,
 }
 
@@ -93,6 +98,7 @@ impl Driver {
             consumers: BTreeMap::new(),
             next_key: 1,
             users: Users::new(),
+            labels: BTreeMap::new(),
             confirmations: Confirmations::default(),
             leases: Leases::default(),
             handover: None,
@@ -135,7 +141,7 @@ impl Driver {
                 self.pull(state, (consumer, request), (pull, Terms::default()), now);
             }
             Request::Settle { session, settle, lease } => {
-                self.settle(state, session, (settle, lease), None, now);
+                self.settle(state, session, SettleReported::new(settle, lease), now);
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
                 // A detached consumer has already returned its deliveries.
@@ -173,6 +179,9 @@ impl Driver {
         }
         if let Attachment::Durable(proxy) = attachment {
             self.visited.insert(proxy);
+            if let Some(label) = self.labels.get(&id.session) {
+                self.dispatcher.set_worker(key, label);
+            }
         }
         self.dispatcher.set_user(key, self.users.of(id.session));
         self.bound.insert(id, key);
@@ -180,7 +189,15 @@ impl Driver {
         let (identity, is_webhook) = (member, false);
         self.consumers.insert(
             key,
-            AttachedConsumer { id, attachment, identity, pulls, is_webhook, dead_letters },
+            AttachedConsumer {
+                id,
+                attachment,
+                identity,
+                pulls,
+                is_webhook,
+                had_suspect: false,
+                dead_letters,
+            },
         );
     }
 
@@ -232,6 +249,7 @@ impl Driver {
         self.abandon_claims(session, departure);
         self.confirmations.forget(session);
         self.users.remove_session(session);
+        self.labels.remove(&session);
     }
 
     /// Notes that the state of these channels has changed.
@@ -309,6 +327,9 @@ impl Driver {
     fn act(&mut self, action: Action) {
         match action {
             Action::Deliver { consumer, proxy, channel, events, batch_max } => {
+                if let Some(proxy) = proxy {
+                    self.mark_suspect(proxy, consumer, &events);
+                }
                 let Some(AttachedConsumer { id, dead_letters, .. }) = self.consumers.get(&consumer)
                 else {
                     return;

@@ -2,7 +2,7 @@
 
 use crate::core::dispatch::{Attachment, Mode};
 use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
-use crate::wire::{Claim, PullLeased, Settle, TouchDelivery};
+use crate::wire::{Claim, PullLeased, Settle, SettleReported, TouchDelivery};
 
 /// A session of this node; never reused while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,6 +51,18 @@ pub(crate) enum LeaseRequest {
     Pull(PullLeased),
     /// Like [`Request::Settle`] with a lease.
     Touch(TouchDelivery),
+    /// Like [`Request::Settle`], with reasons or a worker's name.
+    Reported(Box<SettleReported>),
+}
+
+impl LeaseRequest {
+    /// Whether the answer is a `SettleConfirmed`.
+    pub fn is_confirmed(&self) -> bool {
+        match self {
+            LeaseRequest::Reported(of) => of.lease.is_some() || has_verdict(&of.settle),
+            other => matches!(other, LeaseRequest::Touch(_)),
+        }
+    }
 }
 
 /// Which leases of a session's consumers outlive the leader.

@@ -189,6 +189,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.driver = tenure.map(|tenure| Driver::new(tenure, self.next_token, handed_over));
         if let Some(driver) = &mut self.driver {
             self.users.iter().for_each(|(session, user)| driver.set_user(*session, user));
+            self.labels.iter().for_each(|(session, label)| driver.set_label(*session, label));
             let now = self.cluster.now();
             self.cluster.read_pair(|machines| driver.inherit(&machines, now));
             if self.handovers > 0 {
@@ -218,6 +219,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             UrgentInput::Describe(session, label) => {
                 if self.outboxes.contains_key(&session) {
+                    self.driver.iter_mut().for_each(|driver| driver.set_label(session, &label));
                     self.labels.insert(session, label);
                 }
             }

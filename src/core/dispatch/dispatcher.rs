@@ -12,11 +12,13 @@ use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
 use super::leases::LeaseActions;
 use super::owner::Owner;
+use super::proxy::failures::FailureCounts;
 use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
 use super::proxy::timers::ProxyTimers;
 use super::settle::proposals::Retry;
-use super::{Action, Attachment, ConsumerKey, Departure, Mode, Pull, StateView};
+use super::workers::Workers;
+use super::{Action, Attachment, ConsumerKey, Departure, Failure, Mode, Pull, Reasons, StateView};
 use crate::core::schedule::Claim;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
@@ -38,6 +40,8 @@ pub struct Dispatcher {
     /// The previous leader handed over in order, so no event can have crashed it.
     pub(super) handed_over: bool,
     pub(super) consumers: Consumers,
+    pub(super) workers: Workers,
+    pub(super) failure_counts: FailureCounts,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
     pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
     by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
@@ -67,6 +71,8 @@ impl Dispatcher {
             tenure,
             handed_over: false,
             consumers: Consumers::default(),
+            workers: Workers::default(),
+            failure_counts: FailureCounts::default(),
             queues: BTreeMap::new(),
             cursors: BTreeMap::new(),
             by_channel: BTreeMap::new(),
@@ -284,6 +290,11 @@ impl Dispatcher {
             reason.pop();
         }
         self.settle_for_consumer(view, proxy, ranges, |queue, events| {
+            let entries = events.iter().flat_map(|range| queue.window.range(range));
+            let attempts = entries.filter(|entry| entry.state.is_in_flight()).count();
+            if attempts > 0 {
+                queue.failures.count(attempts as u64, Failure::reported(why));
+            }
             events.iter().for_each(|range| queue.terminate(view, range, &reason));
         })
     }
@@ -321,9 +332,21 @@ impl Dispatcher {
         delay_ms: u64,
         now: Timestamp,
     ) {
+        self.nack_with(proxy, from, (ranges, &Reasons::new()), delay_ms, now);
+    }
+
+    /// Like [`Dispatcher::nack`], with the consumer's reasons.
+    pub(crate) fn nack_with(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        (ranges, reasons): (&SeqRanges, &Reasons),
+        delay_ms: u64,
+        now: Timestamp,
+    ) {
         let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
         let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
-        self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, now));
+        self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, reasons, now));
     }
 
     /// Like [`Dispatcher::nack`] without a delay. If the proxy has no `redelivery_delay`, `delay_ms` gives
@@ -332,7 +355,7 @@ impl Dispatcher {
         &mut self,
         proxy: ProxyId,
         from: Option<ConsumerKey>,
-        ranges: &SeqRanges,
+        (ranges, reasons): (&SeqRanges, &Reasons),
         delay_ms: fn(u32) -> u64,
         now: Timestamp,
     ) {
@@ -342,7 +365,7 @@ impl Dispatcher {
             let failures: Vec<_> = in_flight.map(|slot| (slot.seq, slot.failed)).collect();
             for (seq, before) in failures {
                 let until = (!has_own).then(|| now.plus_millis(delay_ms(before.saturating_add(1))));
-                queue.nack(SeqRange::one(seq), from, until, now);
+                queue.nack(SeqRange::one(seq), from, until, reasons, now);
             }
         });
     }
@@ -593,6 +616,7 @@ impl Dispatcher {
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
         queue.pass_time(now);
+        self.failure_counts.collect(view, queue, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();
         queue.take_filter_results(view, index);
         let more = queue.settle_unattended(view, index, now);

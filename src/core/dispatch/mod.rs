@@ -35,6 +35,7 @@
 //! - A failed attempt is a nack, an expired lease or a broken connection. After `max_deliveries` of
 //!   them an event is dead-lettered and not delivered again, even if that proposal fails. Proxies
 //!   with this limit record every attempt in the log.
+//! - An event that may have killed its worker comes alone in its pull: see `proxy/failures.rs`.
 //! - An event that does not match the types of its proxy and admin is not delivered. Its only
 //!   possible outcome is `filtered`, unless a consumer already has it.
 //! - A plain subscriber gets every matching event from its start on, or is told of the gap. It
@@ -74,6 +75,7 @@ mod owner;
 mod proxy;
 mod settle;
 mod view;
+mod workers;
 
 #[cfg(test)]
 mod tests;
@@ -85,5 +87,7 @@ pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport};
 pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
 pub(crate) use flow::demand::Terms;
+pub(crate) use proxy::failures::{Failure, Reasons};
 pub(crate) use proxy::{claims::Claim, records::Protected};
 pub use view::{FilterView, ProxyView, SlotView, StateView};
+pub(crate) use workers::WorkerKey;

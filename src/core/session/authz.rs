@@ -16,7 +16,8 @@ use crate::types::{
     TokenDigest,
 };
 use crate::wire::{
-    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleDelivery, TouchDelivery,
+    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleDelivery, SettleReported,
+    TouchDelivery,
 };
 
 /// The authenticated client of a session, and the log of its refusals.
@@ -96,6 +97,7 @@ impl Session {
             }
             ClientMessage::Settle(settle)
             | ClientMessage::SettleDelivery(SettleDelivery { settle, .. })
+            | ClientMessage::SettleReported(SettleReported { settle, .. })
             | ClientMessage::TouchDelivery(TouchDelivery {
                 delivery: SettleDelivery { settle, .. },
                 ..

@@ -4,7 +4,7 @@ use super::consumers::check_settle;
 use super::protocol::{Session, Step};
 use crate::core::delivery::LeaseRequest;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::{Claim, LeaseTerms, PullLeased, TouchDelivery};
+use crate::wire::{Claim, LeaseTerms, PullLeased, SettleReported, TouchDelivery};
 
 impl Session {
     /// A claim has no answer, so one beyond the limits ends the session. Each consumer claims once.
@@ -26,6 +26,15 @@ impl Session {
         match self.check_pull(&leased.pull).and(leased.terms.check()) {
             Ok(_) => self.step(Step::Ask(LeaseRequest::Pull(leased))),
             Err(rejection) => self.fail(leased.pull.request, rejection),
+        }
+    }
+
+    pub(super) fn settle_reported(&mut self, reported: SettleReported) {
+        let mut terms = LeaseTerms::default();
+        terms.length_ms = reported.length_ms;
+        match check_settle(&reported.settle, reported.lease.is_some()).and(terms.check()) {
+            Ok(_) => self.step(Step::Ask(LeaseRequest::Reported(Box::new(reported)))),
+            Err(rejection) => self.refuse_settle(&reported.settle, rejection),
         }
     }
 

@@ -191,6 +191,7 @@ impl Session {
             ClientMessage::Pull(pull) => self.pull(pull),
             ClientMessage::Settle(settle) => self.settle(settle, None),
             ClientMessage::SettleDelivery(one) => self.settle(one.settle, Some(one.lease)),
+            ClientMessage::SettleReported(reported) => self.settle_reported(reported),
             ClientMessage::Detach(detach) => self.detach(detach.consumer),
             ClientMessage::Claim(mut claim) => {
                 if let Principal::User(user) = &principal {

@@ -23,7 +23,7 @@ use super::view::{
 };
 use super::writer::Writer;
 use crate::core::access::{Need, Principal};
-use crate::core::delivery::{Cluster, Connection, Handle, LeaseRequest, Outbox, SessionKind};
+use crate::core::delivery::{Cluster, Connection, Handle, Outbox, SessionKind};
 use crate::core::dispatch::Departure;
 use crate::core::intake::SourceId;
 use crate::core::machine::Reply;
@@ -389,7 +389,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             let effect = match step {
                 Step::Effect(effect) => effect,
                 Step::Ask(request) => {
-                    if matches!(request, LeaseRequest::Touch(_)) {
+                    if request.is_confirmed() {
                         self.outbox.expect_confirmation();
                     }
                     self.delivery.ask_about_leases(self.session.id(), request).await;

@@ -22,7 +22,7 @@ use crate::transport::{FrameError, FrameWriter};
 use crate::types::{ChannelId, Code, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
 use crate::wire::{
     Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved,
-    NOTICES_SINCE, Pong, ROUTES_SINCE, ServerMessage,
+    NOTICES_SINCE, Pong, ROUTES_SINCE, ServerMessage, Suspect,
 };
 
 /// Approximate bytes of a delivery, without its event.
@@ -96,6 +96,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             ServerMessage::Backlog(_) => ROUTES_SINCE,
             ServerMessage::FilterFailed(_) | ServerMessage::Moved(_) => FILTERS_SINCE,
             ServerMessage::MemberAddresses(_) | ServerMessage::ExpiredOnArrival(_) => NOTICES_SINCE,
+            ServerMessage::Suspect(_) => Suspect::SINCE,
             _ => 0,
         };
         if self.version < since {

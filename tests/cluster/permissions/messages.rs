@@ -7,7 +7,7 @@ use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
     LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, Serve, ServerMessage as Answer,
-    SettleDelivery, Skip, TouchDelivery, WatchMembers,
+    SettleDelivery, SettleReported, Skip, TouchDelivery, WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -115,6 +115,7 @@ pub fn table() -> Vec<Row> {
         "Settle", Proxy, |ids| ack(ids.proxy), SettleConfirmed, CONSUME;
         "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
+        "SettleReported", Proxy, |ids| SettleReported::new(ack(ids.proxy), None), SettleConfirmed, CONSUME;
         "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;
         "Hangup", Nothing, |_| Hangup::default(), Pong, ANYBODY;
         "WatchMembers", Nothing, |_| WatchMembers::default(), MemberAddresses, ANYBODY;

@@ -21,6 +21,7 @@ use crate::types::{
 };
 use crate::wire::{
     AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseTerms, Pull, SettleConfirmed,
+    Suspect,
 };
 
 /// How a consumer gets its events.
@@ -69,6 +70,8 @@ pub struct Consumer {
     earlier_filter_errors: u64,
     moves: Moves,
     received: VecDeque<Delivery>,
+    /// The latest delivery that the server has marked.
+    pub(in crate::client) suspect: Option<Suspect>,
     /// The proxy's latest reported progress.
     backlog: Option<Backlog>,
     /// The cluster's latest reported time, and the local time of its arrival. Survives
@@ -134,6 +137,7 @@ impl Consumer {
             earlier_filter_errors: 0,
             moves: Moves::default(),
             received: VecDeque::new(),
+            suspect: None,
             backlog: None,
             clock: (Timestamp(0), Duration::ZERO),
             active: false,

@@ -14,7 +14,7 @@ use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
     Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, Nack, OpenLane, Poll, Polled, Publish,
     PublishAck, PullDone, PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
-    ServerMessage, SettleConfirmed, SettleDelivery, Skip, TouchDelivery,
+    ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip, TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -61,6 +61,19 @@ impl Conversation {
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);
+            }
+            let reasons = settling.reasons_of(settle.batch);
+            if version >= SettleReported::SINCE
+                && (settling.worker.is_some() || !reasons.is_empty())
+            {
+                let reported = SettleReported {
+                    settle,
+                    lease: settling.lease,
+                    length_ms: settling.length_ms,
+                    worker: settling.worker.clone(),
+                    reasons,
+                };
+                return Some(reported.into());
             }
             let Some(lease) = settling.lease.filter(|_| version >= LEASES_SINCE) else {
                 return Some(settle.into());
@@ -240,6 +253,12 @@ impl Conversation {
             ServerMessage::FilterFailed(failed) => {
                 if let Some(consumer) = self.consumers.get_mut(&Key(failed.consumer)) {
                     consumer.filter_failed(failed.errors);
+                }
+                Ok(())
+            }
+            ServerMessage::Suspect(suspect) => {
+                if let Some(consumer) = self.consumers.get_mut(&Key(suspect.consumer)) {
+                    consumer.suspect = Some(suspect);
                 }
                 Ok(())
             }

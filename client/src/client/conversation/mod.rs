@@ -248,6 +248,13 @@ impl Conversation {
         }
     }
 
+    /// Adds the reason to the nack that a consumer has just given.
+    pub(super) fn add_reason(&mut self, key: Key, seq: Seq, reason: &str) {
+        if let Some(consumer) = self.consumers.get_mut(&key) {
+            consumer.settling.add_reason(seq, reason);
+        }
+    }
+
     /// Detaches a consumer, once none of its deliveries is guarded. Its verdicts are still sent until
     /// they are confirmed.
     pub fn leave_consumer(&mut self, key: Key) {

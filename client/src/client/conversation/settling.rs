@@ -58,6 +58,7 @@ impl Settlements {
 #[derive(Debug)]
 struct Batch {
     message: Settle,
+    reasons: BTreeMap<Seq, String>,
     verdicts: u64,
     /// Whether the batch was sent on the current connection.
     sent: bool,
@@ -77,9 +78,13 @@ pub struct Settling {
     pub lease: Option<Lease>,
     /// For a touch by token, the length that it asks for.
     pub(super) length_ms: Option<u64>,
+    /// For a touch by token, the worker that it is for.
+    pub(super) worker: Option<String>,
     held: HeldDeliveries,
     acks: SeqRanges,
     nacks: BTreeMap<u64, SeqRanges>,
+    /// The reasons of those nacks that have one.
+    reasons: BTreeMap<Seq, String>,
     terms: BTreeMap<String, SeqRanges>,
     touches: SeqRanges,
     /// An upper bound on the accumulated ranges, which keeps a batch within one message.
@@ -122,6 +127,11 @@ const BATCH_RANGES_MAX: usize = limits::FRAME_EVENTS_MAX;
 const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// Longer termination reasons are truncated.
 const REASON_BYTES_MAX: usize = 1024;
+
+fn cut_at(text: &str, bytes_max: usize) -> &str {
+    let end = (0..=text.len().min(bytes_max)).rev().find(|&at| text.is_char_boundary(at));
+    &text[..end.unwrap_or(0)]
+}
 
 impl Settling {
     /// Sets the proxy that the verdicts are for.
@@ -194,6 +204,20 @@ impl Settling {
         self.gather(&[seq], Verdict::Nack { delay_ms: Nack::BACK_OFF }, batch);
     }
 
+    /// Adds the reason to the nack that was just given.
+    pub(in crate::client) fn add_reason(&mut self, seq: Seq, reason: &str) {
+        if !reason.is_empty() && self.nacks.values().any(|set| set.contains(seq)) {
+            let reason = cut_at(reason, limits::REASON_BYTES_MAX);
+            self.gathered += 1 + reason.len() / 16;
+            self.reasons.insert(seq, reason.to_owned());
+        }
+    }
+
+    /// The reasons of an unconfirmed batch's nacks.
+    pub(super) fn reasons_of(&self, batch: u64) -> BTreeMap<Seq, String> {
+        self.batches.get(&batch).map(|batch| batch.reasons.clone()).unwrap_or_default()
+    }
+
     fn gather(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         if self.fence.token == 0 && self.fencing == 0 {
             return self.settle_part(seqs, &verdict, batch);
@@ -257,11 +281,7 @@ impl Settling {
             Verdict::Touch => &mut self.touches,
             Verdict::Nack { delay_ms } => self.nacks.entry(*delay_ms).or_default(),
             Verdict::Terminate { reason } => {
-                let end = (0..=reason.len().min(REASON_BYTES_MAX))
-                    .rev()
-                    .find(|&at| reason.is_char_boundary(at))
-                    .unwrap_or(0);
-                self.terms.entry(reason[..end].to_string()).or_default()
+                self.terms.entry(cut_at(reason, REASON_BYTES_MAX).to_string()).or_default()
             }
         }
     }
@@ -271,7 +291,8 @@ impl Settling {
         let nacks = self.nacks.values().map(|set| set.range_count() + 1);
         let terms = self.terms.iter().map(|(why, set)| set.range_count() + 1 + why.len() / 16);
         let sets = self.acks.range_count() + self.touches.range_count();
-        sets + nacks.sum::<usize>() + terms.sum::<usize>()
+        let reasons = self.reasons.values().map(|why| 1 + why.len() / 16);
+        sets + nacks.chain(terms).chain(reasons).sum::<usize>()
     }
 
     /// Turns the accumulated verdicts into a batch.
@@ -298,7 +319,8 @@ impl Settling {
         (self.gathered, self.events) = (0, 0);
         let verdicts = std::mem::take(&mut self.verdicts);
         let not_before = Duration::ZERO;
-        let cut = Batch { message, verdicts, sent: false, not_before, refusals: 0 };
+        let reasons = std::mem::take(&mut self.reasons);
+        let cut = Batch { message, reasons, verdicts, sent: false, not_before, refusals: 0 };
         self.batches.insert(*batch, cut);
     }
 

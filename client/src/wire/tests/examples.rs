@@ -120,6 +120,10 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
         ("pull", pull.into()),
         ("settle", settle.into()),
         ("detach", Detach { consumer: 9 }.into()),
+        ("settle reported", {
+            let reasons = [(5, "no".to_string())].into();
+            SettleReported { reasons, ..SettleReported::new(give_back.clone(), Some(lease)) }.into()
+        }),
         ("settle delivery", SettleDelivery { lease, settle: give_back }.into()),
         ("ping", Ping { nonce: 7 }.into()),
         ("claim", claim.into()),
@@ -217,6 +221,7 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
             let latest = Some(FilterError { seq: 8, kind: "cast".into(), message: "no".into() });
             FilterFailed { consumer: 9, errors: FilterErrors { count: 3, latest } }.into()
         }),
+        ("suspect", Suspect::new(9, 8, Lease { tenure: Tenure(20), delivery: 3 }).into()),
         ("moved", Moved { consumer: 9, first_id: ProxyId(77) }.into()),
         ("member addresses", MemberAddresses::new(vec!["a:1".into(), "b:1".into()]).into()),
         ("expired on arrival", {

@@ -12,8 +12,8 @@ use crate::adapters::http::{ApiError, Caller, limits};
 use crate::client::{Delivery, LeaseTerms, SubscribeOptions};
 use crate::types::{Code, Name, Start};
 
-/// Leased events, each with its token.
-type Leased = Vec<(String, Delivery)>;
+/// Leased events, each with its token and whether it is a suspect.
+type Leased = Vec<(String, Delivery, bool)>;
 
 /// One pull request.
 pub struct Poll<'a> {
@@ -79,8 +79,13 @@ impl Poll<'_> {
             return Ok(None);
         }
         let token = |delivery: &_| consumer.puller.token(delivery).map(|token| token.to_string());
-        let events =
-            deliveries.into_iter().map(|of| (token(&of).unwrap_or_default(), of)).collect();
+        let events = deliveries
+            .into_iter()
+            .map(|of| {
+                let is_suspect = consumer.puller.is_suspect(&of);
+                (token(&of).unwrap_or_default(), of, is_suspect)
+            })
+            .collect();
         let lease = self.terms.length_ms.map_or(known.ack_wait, Duration::from_millis);
         turn.finish(fencing.map(|fencing| (fencing, lease)));
         Ok(Some(events))

@@ -71,7 +71,7 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
         account: call.account(),
         channel: &queue.address.channel,
     };
-    let messages = leased.into_iter().map(|(token, delivery)| view.message(token, &delivery));
+    let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })
 }
 
@@ -154,7 +154,8 @@ async fn settle(
         queue = call.current(&queue.address, Need::Nothing).await?;
     }
     let client = call.caller.account().client().await?;
-    let each = join_all(receipts.iter().map(|receipt| receipt.settle(&client, &queue, action)));
+    let each =
+        join_all(receipts.iter().map(|receipt| receipt.settle(call, &client, &queue, action)));
     match timeout(limits::WAIT_MAX, each).await {
         Ok(results) if !client.is_closed() => Ok(results),
         _ => Err(Kind::Internal.says("No leader has confirmed the change. Send it again.")),
@@ -175,7 +176,13 @@ impl Receipt {
             .says(format!("The input receipt handle \"{handle}\" is not a valid receipt handle."))
     }
 
-    async fn settle(&self, client: &Client, queue: &Queue, action: Action) -> Result<()> {
+    async fn settle(
+        &self,
+        call: &Call,
+        client: &Client,
+        queue: &Queue,
+        action: Action,
+    ) -> Result<()> {
         let token = Some(self.token()?).filter(|token| token.proxy == queue.id);
         let token = [token.ok_or_else(|| self.invalid())?];
         let mut results = match action {
@@ -183,7 +190,7 @@ impl Receipt {
             Action::ChangeVisibility => {
                 let seconds = in_range(VISIBILITY, self.visibility_timeout, 0, VISIBILITY_S_MAX)?;
                 let length = Duration::from_secs(seconds.ok_or_else(|| missing(VISIBILITY))?);
-                client.touch_tokens(&token, length).await
+                client.touch_tokens_for(&call.caller.worker(None), &token, Some(length)).await
             }
         };
         let Some(Err(why)) = results.pop() else { return Ok(()) };

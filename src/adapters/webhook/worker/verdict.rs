@@ -1,5 +1,7 @@
 //! Turns the outcome of a request into a verdict on its event, and into the webhook's status.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -20,8 +22,12 @@ impl Worker {
         self.adjust_pace(&outcome, self.is_retry(outcome.kind, &message));
         let Outcome { kind, status, text, .. } = outcome;
         let (at, seq) = (self.context.state.time(), message.seq);
+        let reason = if kind == Kind::Accepted { String::new() } else { text.clone() };
         let answer = Answer { at, seq, status, text, took_ms: took.as_millis() as u64 };
         match self.verdict(kind, &message, answer) {
+            Some(Verdict::Nack { delay_ms }) => {
+                settler.fail(seq, Duration::from_millis(delay_ms), &reason).await?;
+            }
             Some(verdict) => settler.settle(&[seq], verdict).await?,
             None => {
                 self.unprocessed.push(seq);
@@ -46,7 +52,7 @@ impl Worker {
         let mut record = self.record.lock();
         record.failed(answer, attempts);
         if counts && (1..=attempts).contains(&self.plan.max_deliveries) {
-            // A last nack would make the same dead letter, but without the answer as its reason.
+            // Before protocol version 15, a last nack would not have the answer as its reason.
             record.forget(message.seq);
             return Some(Verdict::Terminate { reason });
         }

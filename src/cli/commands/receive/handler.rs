@@ -134,7 +134,9 @@ impl Handler {
                         settler.ack(&[seq]).await?;
                         continue;
                     }
-                    settler.nack(&[seq], Duration::ZERO).await?;
+                    settler
+                        .fail(seq, Duration::ZERO, &format!("the command failed ({status})"))
+                        .await?;
                     let consequence = match settler.proxy() {
                         Some(_) => "that counts as a failed delivery",
                         None => "without --name it is not redelivered",

@@ -23,23 +23,41 @@ pub fn unconfirmed() -> Failure {
     }
 }
 
+/// What is to become of a delivery.
+enum Settlement<'a> {
+    Verdict(Verdict),
+    /// A nack with its delay and reason.
+    Failure(Duration, &'a str),
+    /// A touch with the lease's length.
+    Lease(Duration),
+}
+
 /// Runs `ack`.
 pub async fn ack(common: &Common, flags: &Token) -> Result<Exit, Failure> {
-    settle(common, flags, (Verdict::Ack, None), "acknowledged").await
+    settle(common, flags, Settlement::Verdict(Verdict::Ack), "acknowledged").await
 }
 
 /// Runs `nack`.
 pub async fn nack(common: &Common, flags: &Nack) -> Result<Exit, Failure> {
     if let Some(reason) = flags.give_up.clone() {
-        return settle(common, &flags.token, (Verdict::Terminate { reason }, None), "given up")
-            .await;
+        return settle(
+            common,
+            &flags.token,
+            Settlement::Verdict(Verdict::Terminate { reason }),
+            "given up",
+        )
+        .await;
     }
     let delay_ms = connect::seconds("--delay", flags.delay)?.as_millis() as u64;
     if delay_ms > limits::NACK_DELAY_MS_MAX {
         let most = limits::NACK_DELAY_MS_MAX / 1000;
         return Err(Failure::usage(format!("--delay is {most} seconds at most")));
     }
-    settle(common, &flags.token, (Verdict::Nack { delay_ms }, None), "given back").await
+    let nack = match &flags.reason {
+        Some(reason) => Settlement::Failure(Duration::from_millis(delay_ms), reason),
+        None => Settlement::Verdict(Verdict::Nack { delay_ms }),
+    };
+    settle(common, &flags.token, nack, "given back").await
 }
 
 /// Runs `touch`.
@@ -49,7 +67,8 @@ pub async fn touch(
     lease: Option<Duration>,
 ) -> Result<Exit, Failure> {
     let done = if lease == Some(Duration::ZERO) { "given back" } else { "has a new lease" };
-    settle(common, flags, (Verdict::Touch, lease), done).await
+    let touch = lease.map_or(Settlement::Verdict(Verdict::Touch), Settlement::Lease);
+    settle(common, flags, touch, done).await
 }
 
 /// Checks that the token belongs to the named consumer.
@@ -85,7 +104,7 @@ async fn check_token_owner(
 async fn settle(
     common: &Common,
     flags: &Token,
-    (verdict, lease): (Verdict, Option<Duration>),
+    settlement: Settlement<'_>,
     done: &str,
 ) -> Result<Exit, Failure> {
     let token: client::DeliveryToken = flags.token.parse().map_err(|e: client::TokenError| {
@@ -94,12 +113,16 @@ async fn settle(
     })?;
     check_token_owner(common, flags, token).await?;
     let client: Client = connect::client(common).await?;
-    let settles = matches!(verdict, Verdict::Ack | Verdict::Terminate { .. });
+    let settles =
+        matches!(settlement, Settlement::Verdict(Verdict::Ack | Verdict::Terminate { .. }));
     let settling = async {
-        let Some(lease) = lease else { return client.settle_token(token, verdict).await };
-        let touched: Result<(), _> =
-            client.touch_tokens(&[token], lease).await.into_iter().collect();
-        touched.map(|()| Settlements { given: 1, confirmed: 1, ..Settlements::default() })
+        let results = match settlement {
+            Settlement::Verdict(verdict) => return client.settle_token(token, verdict).await,
+            Settlement::Failure(delay, reason) => client.fail_tokens(&[token], delay, reason).await,
+            Settlement::Lease(length) => client.touch_tokens(&[token], length).await,
+        };
+        let result: Result<(), _> = results.into_iter().collect();
+        result.map(|()| Settlements { given: 1, confirmed: 1, ..Settlements::default() })
     };
     let outcome = tokio::time::timeout(connect::timeout(common)?, settling).await;
     let totals = outcome.map_err(|_| unconfirmed())??;

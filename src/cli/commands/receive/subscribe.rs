@@ -54,28 +54,25 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         EarlierErrors::lookup(common, channel, flags.name.as_ref()),
     );
     let mut shutdown = Shutdown::catch()?;
-    let attach = async {
-        match flags.ack {
-            SubAck::Manual => client.puller(channel.clone(), options).await.map(Source::Pull),
-            _ => client.subscribe(channel.clone(), options).await.map(Source::Push),
-        }
-    };
-    // Let the attach finish after a signal: events may have been sent, and must be released.
-    let Some(source) = shutdown.allow(DETACH_TIMEOUT, attach).await else { return Ok(Exit::Ok) };
-    let mut source = source?;
-    if let Source::Push(subscriber) = &source {
-        flags.max.into_iter().for_each(|max| subscriber.stop_after(max));
-        if handling.exec.is_some() {
-            // The next job is for a worker that is free.
-            subscriber.withhold_credit();
-        }
-    }
+    let mut run =
+        Run { common, flags, client: &client, idle, options, left: flags.max.unwrap_or(u64::MAX) };
+    let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
     note.print(channel, settler.is_best_effort());
     let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);
 
-    let run = Run { common, flags, client: &client, idle };
-    let received = run.receive(&mut source, &mut handler, &mut shutdown).await;
+    let mut received = run.receive(&mut source, &mut handler, &mut shutdown).await;
+    if received.is_ok() && run.left > 0 && !shutdown.is_requested() && run.buffers_suspect(&source)
+    {
+        notes::say("warning: an event may have killed its worker; going on with --prefetch 1");
+        // Credit cannot be taken back, but a detach returns the buffer without a failed attempt.
+        source.close(common, &[], &mut shutdown).await?;
+        run.options.credit_events = 1;
+        run.options.takes_as_is = true;
+        let Some(again) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
+        source = again;
+        received = run.receive(&mut source, &mut handler, &mut shutdown).await;
+    }
     let closed = source.close(common, &handler.unhandled, &mut shutdown).await;
     filter_notes.finish().await;
     if let Some(own) = settler.own_proxy() {
@@ -91,22 +88,58 @@ async fn remove_private(common: &Common, channel: &Name, proxy: &Name) {
     }
 }
 
-/// The fixed context of the receive loop.
+/// The context of the receive loop.
 struct Run<'a> {
     common: &'a Common,
     flags: &'a Subscribe,
     client: &'a Client,
     idle: Duration,
+    options: SubscribeOptions,
+    /// The events that `--max` still allows.
+    left: u64,
 }
 
 impl Run<'_> {
+    /// `None` after a signal.
+    async fn attach(&self, shutdown: &mut Shutdown) -> Result<Option<Source>, Failure> {
+        let Run { flags, client, .. } = *self;
+        let channel = flags.channel.clone();
+        let options = self.options.clone();
+        let attach = async {
+            match flags.ack {
+                SubAck::Manual => client.puller(channel, options).await.map(Source::Pull),
+                _ => client.subscribe(channel, options).await.map(Source::Push),
+            }
+        };
+        // Let the attach finish after a signal: events may have been sent, and must be released.
+        let source = shutdown.allow(DETACH_TIMEOUT, attach).await.transpose()?;
+        if let Some(Source::Push(subscriber)) = &source {
+            if flags.max.is_some() {
+                subscriber.stop_after(self.left);
+            }
+            if flags.handling.exec.is_some() {
+                // The next job is for a worker that is free.
+                subscriber.withhold_credit();
+            }
+        }
+        Ok(source)
+    }
+
+    /// Whether a command may kill this process while it holds other events.
+    fn buffers_suspect(&self, source: &Source) -> bool {
+        self.flags.handling.exec.is_some()
+            && self.options.name.is_some()
+            && self.options.credit_events > 1
+            && matches!(source, Source::Push(subscriber) if subscriber.has_received_suspect())
+    }
+
     async fn receive(
-        &self,
+        &mut self,
         source: &mut Source,
         handler: &mut Handler,
         shutdown: &mut Shutdown,
     ) -> Result<(), Failure> {
-        let Run { common, flags, client, idle } = *self;
+        let Run { common, flags, client, idle, .. } = *self;
         let mut connection = client.observe();
         let checked = shutdown.allow(Duration::ZERO, handler.check_channel(common, client)).await;
         checked.transpose()?;
@@ -115,9 +148,8 @@ impl Run<'_> {
             Some(_) => 1,
             None => PRINT_BATCH.min(flags.prefetch),
         };
-        let mut left = flags.max.unwrap_or(u64::MAX);
-        while left > 0 {
-            let most = left.min(at_once.into()) as u32;
+        while self.left > 0 {
+            let most = self.left.min(at_once.into()) as u32;
             let batch = tokio::select! { biased;
                 () = shutdown.requested() => break,
                 // Restart the idle timer: time without a connection does not count.
@@ -137,7 +169,10 @@ impl Run<'_> {
                 }
             };
             let batch = batch?;
-            left -= batch.len() as u64;
+            if self.buffers_suspect(source) {
+                break;
+            }
+            self.left -= batch.len() as u64;
             handler.handle(&batch, &settler, shutdown).await?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use crate::core::dispatch::{
 };
 use crate::core::machine::{Command, Machine, is_of_bridge};
 use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection, SeqRanges, Timestamp};
-use crate::wire::{self, Failed, PullLeased, SettleDelivery, TouchDelivery};
+use crate::wire::{self, Failed, PullLeased, SettleDelivery, SettleReported, TouchDelivery};
 
 /// The driver's state of leases.
 #[derive(Debug, Default)]
@@ -103,8 +103,11 @@ impl Driver {
             LeaseRequest::Claim(claim) => self.claim(state, session, claim, now),
             LeaseRequest::Touch(TouchDelivery { delivery, length_ms, .. }) => {
                 let SettleDelivery { lease, settle } = delivery;
-                self.settle(state, session, (settle, Some(lease)), Some(length(length_ms)), now);
+                let mut reported = SettleReported::new(settle, Some(lease));
+                reported.length_ms = Some(length_ms);
+                self.settle(state, session, reported, now);
             }
+            LeaseRequest::Reported(reported) => self.settle(state, session, *reported, now),
             LeaseRequest::Pull(PullLeased { pull, terms, .. }) => {
                 let wire::Pull { request, consumer: handle, events_max, bytes_max, wait_ms } = pull;
                 if terms.commit && !self.dispatcher.is_recording() {
@@ -136,6 +139,12 @@ impl Driver {
         let held = held.into_iter().map(|held| (held.lease, held.sequences)).collect();
         let claim = Claim { by: Protected { identity, pulls }, user, fencing, from, held };
         self.dispatcher.claim(state, (proxy, key), &claim, now);
+        // A pull consumer may stand for many workers, whose renewals will name them.
+        if let Some(label) = self.labels.get(&session).filter(|_| !pulls) {
+            for (_, events) in &claim.held {
+                self.dispatcher.learn_worker(proxy, Some(key), events, label);
+            }
+        }
         self.leases.claims.insert(id, Claimant { proxy, key, pulls });
     }
 

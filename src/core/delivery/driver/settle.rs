@@ -6,7 +6,7 @@ use crate::core::delivery::confirmations::Waiter;
 use crate::core::delivery::request::{SessionId, has_verdict, is_ack};
 use crate::core::dispatch::{Attachment, ConsumerKey, StateView};
 use crate::types::{Code, Lease, ProxyId, Rejection, SeqRanges, Timestamp};
-use crate::wire::{self, SettleConfirmed};
+use crate::wire::{self, SettleConfirmed, SettleReported};
 
 /// The result of passing a settlement's acks and terminations to the dispatcher.
 #[derive(Debug, Default)]
@@ -21,15 +21,16 @@ struct SettleResult {
 
 impl Driver {
     /// Handles a settlement. Acks, terminations, delays and changes of lease records are confirmed when
-    /// they commit; anything else is confirmed at once. `length_ms` is that of a touch by token.
+    /// they commit; anything else is confirmed at once.
     pub(super) fn settle(
         &mut self,
         state: &impl StateView,
         session: SessionId,
-        (mut settle, lease): (wire::Settle, Option<Lease>),
-        length_ms: Option<u32>,
+        reported: SettleReported,
         now: Timestamp,
     ) {
+        let SettleReported { mut settle, lease, length_ms, worker, reasons, .. } = reported;
+        let length_ms = length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
         let proxy = settle.proxy;
         let batch = settle.batch;
         let confirm =
@@ -64,6 +65,13 @@ impl Driver {
                 holders.iter().for_each(touch);
             }
         }
+        if !settle.touches.is_empty()
+            && let Some(name) = worker.as_ref().or_else(|| self.labels.get(&session))
+        {
+            for from in &holders {
+                self.dispatcher.learn_worker(proxy, *from, &settle.touches, name);
+            }
+        }
         let ends = !settle.acks.is_empty() || !settle.terms.is_empty();
         let concluded = match ends {
             true => self.conclude(state, settle, &holders, late),
@@ -72,15 +80,16 @@ impl Driver {
         // A refused batch is sent again whole, so skip its nacks: each must count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
             for nack in &settle.nacks {
+                let events = (&nack.sequences, &reasons);
                 match (nack.delay_ms, from) {
                     (wire::Nack::RELEASE, Some(from)) => {
                         self.dispatcher.postpone(proxy, from, &nack.sequences, now);
                     }
                     (wire::Nack::BACK_OFF, _) => {
                         let delay_ms = wire::Nack::backoff_ms;
-                        self.dispatcher.back_off(proxy, from, &nack.sequences, delay_ms, now);
+                        self.dispatcher.back_off(proxy, from, events, delay_ms, now);
                     }
-                    _ => self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now),
+                    _ => self.dispatcher.nack_with(proxy, from, events, nack.delay_ms, now),
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::demand::{Demand, OpenPull, RequestError, Terms};
 use crate::core::dispatch::owner::Owner;
-use crate::core::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull, UserKey};
+use crate::core::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull, UserKey, WorkerKey};
 use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 
 /// The proxy and channel that a consumer is attached to.
@@ -19,6 +19,7 @@ pub(crate) struct Origin {
 struct Consumer {
     origin: Origin,
     user: UserKey,
+    worker: WorkerKey,
     demand: Demand,
     /// It gets no events, because the leader is about to hand over.
     is_paused: bool,
@@ -46,6 +47,7 @@ impl Consumers {
         let consumer = Consumer {
             origin,
             user,
+            worker: WorkerKey::UNKNOWN,
             demand,
             is_paused: false,
             batch,
@@ -74,10 +76,10 @@ impl Consumers {
         self.demand(key).is_some()
     }
 
-    /// The consumer's user and the terms of its next lease, if an event may go to it now.
-    pub fn demand(&self, key: ConsumerKey) -> Option<(UserKey, Terms)> {
+    /// The consumer's user and worker, and the terms of its next lease, if an event may go to it now.
+    pub fn demand(&self, key: ConsumerKey) -> Option<((UserKey, WorkerKey), Terms)> {
         let consumer = self.all.get(&key).filter(|c| c.demand.wants() && !c.is_paused)?;
-        Some((consumer.user, consumer.demand.terms()))
+        Some(((consumer.user, consumer.worker), consumer.demand.terms()))
     }
 
     pub fn set_paused(&mut self, key: ConsumerKey, is_paused: bool) {
@@ -91,6 +93,15 @@ impl Consumers {
 
     pub fn set_user(&mut self, key: ConsumerKey, user: UserKey) {
         self.all.get_mut(&key).into_iter().for_each(|c| c.user = user);
+    }
+
+    pub fn set_worker(&mut self, key: ConsumerKey, worker: WorkerKey) {
+        self.all.get_mut(&key).into_iter().for_each(|c| c.worker = worker);
+    }
+
+    /// The workers of all consumers.
+    pub fn workers(&self) -> impl Iterator<Item = WorkerKey> {
+        self.all.values().map(|c| c.worker)
     }
 
     /// Whether this is a pull consumer.
@@ -189,6 +200,16 @@ impl Consumers {
         if let Some(open) = consumer.demand.end_round() {
             self.done(key, open, out);
         }
+    }
+
+    /// Ends a partly filled pull before its round is over. Returns whether there was one.
+    pub fn end_pull(&mut self, key: ConsumerKey, out: &mut Vec<Action>) -> bool {
+        let Some(open) = self.all.get_mut(&key).and_then(|c| c.demand.end_round()) else {
+            return false;
+        };
+        self.flush(key, out);
+        self.done(key, open, out);
+        true
     }
 
     /// Ends the pulls whose deadline has passed, except empty ones whose owner still `waits` for

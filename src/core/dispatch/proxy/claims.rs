@@ -13,7 +13,7 @@ use super::queue::Queue;
 use super::records::Protected;
 use super::window::{State, WindowEntry};
 use crate::core::dispatch::channel::index::rank;
-use crate::core::dispatch::{ConsumerKey, Departure, ProxyView, StateView, UserKey};
+use crate::core::dispatch::{ConsumerKey, Departure, ProxyView, StateView, UserKey, WorkerKey};
 use crate::types::{ConsumerIdentity, Lease, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The keys of the holders of inherited leases begin here, far above those of attached consumers.
@@ -252,6 +252,7 @@ impl Queue {
             has_record: false,
             rank: rank(&self.definition.service, &slot),
             user: UserKey::UNKNOWN,
+            worker: WorkerKey::UNKNOWN,
             state,
         })
     }

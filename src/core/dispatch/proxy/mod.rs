@@ -2,6 +2,7 @@
 
 pub mod claims;
 pub mod exclusive;
+pub mod failures;
 pub mod key_order;
 pub mod lease;
 pub mod progress;

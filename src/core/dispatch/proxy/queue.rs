@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::exclusive::HolderState;
+use super::failures::{Failure, Failures, Reasons};
 use super::key_order::KeyOrder;
 use super::progress::{PassedEvents, Progress};
 use super::records::Records;
@@ -49,6 +50,7 @@ pub(crate) struct Queue {
     /// The slots of the window in state `Ready`, in order, except those in `retries`.
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
     pub(crate) retries: Retries,
+    pub(crate) failures: Failures,
     pub(crate) records: Records,
     /// Events before this sequence may have been delivered before a seek.
     pub(crate) seek_end: Seq,
@@ -111,6 +113,7 @@ impl Queue {
             sole_user: None,
             ready: BTreeSet::new(),
             retries: Retries::default(),
+            failures: Failures::default(),
             records: Records::default(),
             seek_end: 0,
             delayed: BTreeSet::new(),
@@ -203,7 +206,7 @@ impl Queue {
             self.window.iter().filter(|s| s.state.is_at(consumer)).map(|s| s.seq).collect();
         for seq in held {
             if departure == Departure::Lost {
-                self.fail(seq, None);
+                self.fail(seq, None, Failure::ConnectionLost);
             } else {
                 self.requeue(seq, None);
             }
@@ -388,6 +391,7 @@ impl Queue {
         range: SeqRange,
         from: Option<ConsumerKey>,
         until: Option<Timestamp>,
+        reasons: &Reasons,
         now: Timestamp,
     ) {
         self.hear_from(from);
@@ -400,7 +404,8 @@ impl Queue {
             }
             match state {
                 State::InFlight { .. } if from.is_none_or(|c| state.is_at(c)) => {
-                    self.fail(seq, until.or_else(|| self.pause_after(seq, now)));
+                    let failure = Failure::reported(reasons.get(&seq).map_or("", String::as_str));
+                    self.fail(seq, until.or_else(|| self.pause_after(seq, now)), failure);
                 }
                 State::Ready if until.is_some() => self.retry(seq, until),
                 State::Delayed { until: now } if until.is_some_and(|t| t > now) => {
@@ -485,7 +490,7 @@ impl Queue {
     }
 
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
-    fn fail(&mut self, seq: Seq, until: Option<Timestamp>) {
+    fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
         let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return };
         slot.failed = slot.failed.saturating_add(1);
@@ -497,10 +502,11 @@ impl Queue {
             (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
             (false, _) => self.unproposed.count(seq),
         }
+        let unrecorded = slot.unrecorded.into();
+        self.note_failure(seq, failure, spent);
         if !spent {
             return self.retry(seq, until);
         }
-        let unrecorded = slot.unrecorded.into();
         // The lease is over, even if the dead letter is lost with this leader.
         self.requeue(seq, None);
         self.record_attempts(seq, unrecorded);
@@ -515,11 +521,18 @@ impl Queue {
         self.requeue(seq, until);
     }
 
-    /// Dead-letters events that reached `max_deliveries`.
+    /// Dead-letters events that reached `max_deliveries`, each with the reason of its last failure.
     pub fn exhaust(&mut self, range: SeqRange) {
         let max = self.definition.service.max_deliveries;
         self.exhausted.insert_range(range);
-        self.dead_letter(range, &format!("max deliveries ({max}) reached"));
+        for seq in range.first..=range.last {
+            let reason = match self.failures.last(seq) {
+                None | Some(Failure::Unexplained) => format!("max deliveries ({max}) reached"),
+                Some(failure) => format!("max deliveries ({max}) reached: {failure}"),
+            };
+            let end = reason.floor_char_boundary(limits::DEAD_LETTER_REASON_BYTES_MAX);
+            self.dead_letter(SeqRange::one(seq), &reason[..end]);
+        }
     }
 
     pub(crate) fn requeue(&mut self, seq: Seq, until: Option<Timestamp>) {
@@ -625,7 +638,12 @@ impl Queue {
         for slot in self.window.iter() {
             match slot.state {
                 State::InFlight { consumer, due, .. } if due <= now => {
-                    expired.push((slot.seq, consumer, due));
+                    let failure = match slot.length_ms {
+                        Some(0) => Failure::Unexplained,
+                        _ if self.records.awaited.contains(&consumer) => Failure::ConnectionLost,
+                        _ => Failure::LeaseExpired,
+                    };
+                    expired.push((slot.seq, consumer, due, failure));
                 }
                 State::InFlight { due, .. } => {
                     earliest = Some(earliest.map_or(due, |e| e.min(due)));
@@ -639,10 +657,10 @@ impl Queue {
         if planted(Bug::LeasesNeverEnd) {
             return;
         }
-        for (seq, consumer, due) in expired {
+        for (seq, consumer, due, failure) in expired {
             match self.falls_silent(consumer, due) {
                 true => self.requeue(seq, None),
-                false => self.fail(seq, self.pause_after(seq, now)),
+                false => self.fail(seq, self.pause_after(seq, now), failure),
             }
         }
     }

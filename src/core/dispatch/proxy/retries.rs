@@ -43,4 +43,11 @@ impl Retries {
         (self.latest, self.had_turn) = (next, true);
         Some(next)
     }
+
+    /// Undoes [`Retries::take`], so that the event keeps its turn.
+    pub fn put_back(&mut self, (rank, seq): Place) {
+        self.ready.insert((rank, seq));
+        self.latest = (rank, seq.saturating_sub(1));
+        self.had_turn = false;
+    }
 }

@@ -7,12 +7,15 @@ use std::cell::Cell;
 
 use super::progress::Scope;
 use super::queue::Queue;
+use super::retries::Retries;
 use super::window::{State, WindowEntry};
 use crate::core::dispatch::channel::index::{EventIndex, Rank};
 use crate::core::dispatch::flow::consumers::Consumers;
 use crate::core::dispatch::flow::demand::Terms;
 use crate::core::dispatch::flow::pacing::Pacing;
-use crate::core::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey};
+use crate::core::dispatch::{
+    Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey,
+};
 use crate::support::planted::{Bug, planted};
 use crate::types::{Lease, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
@@ -190,7 +193,7 @@ impl Queue {
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
             let demand = consumers.demand(consumer);
-            let Some((user, terms)) = demand.filter(|_| self.is_active(consumer)) else {
+            let Some(((user, worker), terms)) = demand.filter(|_| self.is_active(consumer)) else {
                 self.turns.pop();
                 continue;
             };
@@ -204,14 +207,32 @@ impl Queue {
             }
             passed = None;
             let Some(candidate) = self.candidate(context) else { break };
-            let delivery = self.lease(candidate, (consumer, user), terms, context.now);
+            let Next { seq, rank, failed, .. } = candidate.next;
+            let goes_alone = self.is_suspect(seq, failed) && consumers.pulls(consumer);
+            if goes_alone && consumers.end_pull(consumer, out) {
+                self.put_back((rank, seq), failed);
+                continue;
+            }
+            let delivery = self.lease(candidate, (consumer, user, worker), terms, context.now);
             if consumers.give(consumer, delivery, batch_max, out) {
                 self.round.push(consumer);
+            }
+            if goes_alone {
+                consumers.end_pull(consumer, out);
             }
             given += 1;
             self.turns.rotate();
         }
         given
+    }
+
+    /// Makes a candidate from the window the next event again.
+    fn put_back(&mut self, place: (Rank, Seq), failed: u32) {
+        if Retries::is_for(failed, &self.definition.service) {
+            self.retries.put_back(place);
+        } else {
+            self.ready.insert(place);
+        }
     }
 
     /// The first deliverable event in order. Settled, expired and exhausted events on the way are
@@ -422,6 +443,7 @@ impl Queue {
             has_record,
             rank,
             user,
+            worker: WorkerKey::UNKNOWN,
             state,
         });
         self.requeue(seq, Some(until));
@@ -431,7 +453,7 @@ impl Queue {
     fn lease(
         &mut self,
         candidate: Candidate,
-        (consumer, user): (ConsumerKey, UserKey),
+        (consumer, user, worker): (ConsumerKey, UserKey, WorkerKey),
         Terms { length_ms, commit }: Terms,
         now: Timestamp,
     ) -> Delivery {
@@ -457,6 +479,7 @@ impl Queue {
             has_record,
             rank,
             user,
+            worker,
             state,
         };
         self.note_user(user);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ring::Ring;
 use crate::core::dispatch::channel::index::Rank;
-use crate::core::dispatch::{ConsumerKey, UserKey};
+use crate::core::dispatch::{ConsumerKey, UserKey, WorkerKey};
 use crate::types::{Lease, Seq, SeqRange, Tenure, Timestamp};
 
 /// One delivered, unsettled event.
@@ -30,6 +30,8 @@ pub(crate) struct WindowEntry {
     pub rank: Rank,
     /// The user that its latest delivery went to.
     pub user: UserKey,
+    /// The worker that it went to.
+    pub worker: WorkerKey,
     pub state: State,
 }
 
@@ -193,6 +195,7 @@ mod tests {
             unrecorded: 0,
             rank: 0,
             user: UserKey::UNNAMED,
+            worker: WorkerKey::UNKNOWN,
             state: State::Ready,
         }
     }

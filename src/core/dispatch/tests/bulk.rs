@@ -112,6 +112,7 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let state =
         State::InFlight { consumer: ConsumerKey(1), since: Timestamp(0), due: Timestamp(9) };
     queue.window.add(WindowEntry {
+        worker: Default::default(),
         seq: 1,
         tenure: Tenure(1),
         length_ms: None,

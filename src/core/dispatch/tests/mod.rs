@@ -2,6 +2,7 @@
 
 mod bulk;
 mod discards;
+mod failures;
 mod fake;
 mod history;
 mod model;

@@ -1,8 +1,9 @@
-//! Settlements by token beyond a single plain verdict: many acks in one message, and touches with a length.
+//! Settlements by token beyond a single plain verdict: many acks in one message, and verdicts with details.
 
 use super::{Settling, Verdict};
 use crate::client::DeliveryToken;
 use crate::client::conversation::{Conversation, Key};
+use crate::client::settle_tokens::Details;
 use crate::types::{ProxyId, Seq, SeqRanges};
 
 impl Conversation {
@@ -24,15 +25,19 @@ impl Conversation {
         key
     }
 
-    /// Like [`Conversation::settle_elsewhere`]. A touch gives the lease the length `length_ms`.
-    pub(in crate::client) fn settle_with_length(
+    /// Like [`Conversation::settle_elsewhere`], with details.
+    pub(in crate::client) fn settle_with_details(
         &mut self,
         token: DeliveryToken,
         verdict: Verdict,
-        length_ms: Option<u64>,
+        details: Details<'_>,
     ) -> Key {
         let key = self.settle_elsewhere(token, verdict);
-        self.tokens.entry(key).and_modify(|settling| settling.length_ms = length_ms);
+        self.tokens.entry(key).and_modify(|settling| {
+            settling.length_ms = details.length_ms;
+            settling.worker = details.worker.map(str::to_owned);
+            settling.add_reason(token.seq, details.reason);
+        });
         key
     }
 }
