@@ -20,6 +20,7 @@ pub(crate) struct LeaseRecord {
 /// The consumer that has an event, and the terms of its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Holder {
+    /// The consumer, or the id of its pull: see `dispatch/proxy/repeats.rs`.
     pub identity: ConsumerIdentity,
     /// The lease belongs to a token, and needs no claim.
     pub pulled: bool,

@@ -55,6 +55,13 @@ impl ApiSlot {
         }
     }
 
+    /// Waits until the polls of a stopped API have answered with their events, or given them back.
+    pub async fn polls_ended(&self) {
+        if let Some(routes) = self.routes() {
+            routes.api().polls_ended().await;
+        }
+    }
+
     /// Makes the API refuse new requests, and waits until those in progress are answered.
     pub fn drain(&self) -> impl Future<Output = ()> + use<> {
         let routes = self.routes().inspect(|routes| routes.api().stop());

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! start:  rule out a copy ─► accept connections ─► register (addresses, vote) ─► announce ready
-//! stop:   stop accepting ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
+//! stop:   stop accepting ─► end polls ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
 use std::future::Future;
@@ -548,6 +548,8 @@ impl RunningNode {
         self.health.set_stopping();
         tasks.closing.set(true);
         let api_drained = context.ports.api.drain();
+        // Before the handover, which would leave their leases to the next leader.
+        let _ = tokio::time::timeout(API_GRACE, context.ports.api.polls_ended()).await;
         let _ = tokio::time::timeout(FLUSH_MAX, context.ports.access.announcer().flushed()).await;
         // Also without another voter: the leases then outlast the restart.
         let _prepared = self.replica.preparation().run(&context.env).await;

@@ -11,8 +11,8 @@ use crate::types::{
 use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, ClientMessage, Closed, Credit, Deliver, Delivery, Done,
     EventsBlock, Failed, FlowMode, Gap, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Pong,
-    Publish, PublishAck, Pull, PullDone, PullLeased, Serve, ServerMessage, Settle, SettleConfirmed,
-    SettleDelivery, Skip, Welcome,
+    Publish, PublishAck, Pull, PullDone, PullLeased, PullNamed, Serve, ServerMessage, Settle,
+    SettleConfirmed, SettleDelivery, Skip, Welcome,
 };
 
 /// The body of an event that the cluster always refuses.
@@ -287,7 +287,9 @@ impl FakeSession {
                 }
                 vec![]
             }
-            ClientMessage::Pull(pull) | ClientMessage::PullLeased(PullLeased { pull, .. }) => {
+            ClientMessage::Pull(pull)
+            | ClientMessage::PullLeased(PullLeased { pull, .. })
+            | ClientMessage::PullNamed(PullNamed { leased: PullLeased { pull, .. }, .. }) => {
                 if let Some(consumer) = self.consumers.get_mut(&pull.consumer) {
                     consumer.pull = Some((pull, now + Duration::from_millis(pull.wait_ms)));
                     consumer.credit = u64::from(pull.events_max);

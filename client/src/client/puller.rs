@@ -79,6 +79,17 @@ impl Puller {
         attachment.finish_settling().await
     }
 
+    /// Sets the id and the worker of the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
+    /// An older cluster gets neither. Settle the events of a fetch with an id by token.
+    #[doc(hidden)]
+    pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>) {
+        let attachment = &self.settler.attachment;
+        let mut state = attachment.client_guard.shared.lock();
+        if let Some(consumer) = state.conversation.consumer(attachment.key) {
+            consumer.name_pulls(id, worker);
+        }
+    }
+
     /// Fetches up to `max` events, waiting up to `wait` for the first. The result may be empty. If
     /// the future is dropped, the next call returns the events that were sent for it.
     ///

@@ -10,6 +10,7 @@ use super::conversation::{Conversation, Key, Settlements, Verdict};
 use super::shared::Shared;
 use super::{Client, DeliveryToken, LeaseTerms};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges, Tenure, limits};
+use crate::wire::Nack;
 
 /// Verdicts with a message of their own that wait at a time. The client's work per message grows with
 /// their number.
@@ -107,6 +108,30 @@ impl Client {
             .iter()
             .map(|t| t.lease.and_then(|_| results.next()).unwrap_or_else(unnamed))
             .collect()
+    }
+
+    /// Gives deliveries back unprocessed: they go out again at once, and no failed attempt is counted.
+    /// Waits for the commit, and returns a result for each token, in order.
+    ///
+    /// The errors are those of [`Client::settle_token`], and `version_mismatch` before protocol
+    /// version 15.
+    pub async fn release_tokens(&self, tokens: &[DeliveryToken]) -> Vec<Result<(), Rejection>> {
+        if self.server().is_some_and(|server| server.version < Nack::RELEASE_BY_TOKEN_SINCE) {
+            let refusal =
+                Rejection::new(Code::VersionMismatch, "a release needs protocol version 15")
+                    .hint("upgrade every node, or nack the delivery");
+            return vec![Err(refusal); tokens.len()];
+        }
+        let shared = &self.client_guard.shared;
+        let queue = |token: &DeliveryToken| Queued::new(shared, |c| c.release_elsewhere(*token));
+        let mut results = Vec::with_capacity(tokens.len());
+        for tokens in tokens.chunks(SINGLES_MAX) {
+            let queued: Vec<Queued> = tokens.iter().map(queue).collect();
+            for queued in queued {
+                results.push(queued.confirmed().await.map(drop));
+            }
+        }
+        results
     }
 
     /// The refusal for the tokens of `proxy`, if a seek has ended them. Changes nothing.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::block::EventsBlock;
 use super::codec::{Payload, WireError, messages, put_head, take_head};
 use super::failures::SettleReported;
-use super::leases::{Claim, Hangup, PullLeased, TouchDelivery};
+use super::leases::{Claim, Hangup, PullLeased, PullNamed, TouchDelivery};
 use super::notices::WatchMembers;
 use crate::types::{
     LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
@@ -32,6 +32,7 @@ messages! {
         0x22 TouchDelivery head,
         0x23 Hangup head,
         0x24 WatchMembers head,
+        0x25 PullNamed head,
         0x26 SettleReported head,
     }
 }
@@ -253,6 +254,8 @@ impl Nack {
     pub const RELEASE: u64 = u64::MAX;
     /// The protocol version that introduced [`Nack::RELEASE`].
     pub const RELEASE_SINCE: u16 = 13;
+    /// The protocol version from which a [`SettleDelivery`] may have it.
+    pub(crate) const RELEASE_BY_TOKEN_SINCE: u16 = 15;
     /// A special `delay_ms`, from protocol version 15 on: the proxy's `redelivery_delay`, or without one
     /// [`Nack::backoff_ms`].
     #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! The client messages that keep leases and choose their length. All require version
+//! The client messages that keep leases and choose their length. All require at least version
 //! [`RECORDED_LEASES_SINCE`](super::RECORDED_LEASES_SINCE).
 
 use std::time::Duration;
@@ -102,6 +102,30 @@ impl PullLeased {
     /// The message for `pull` under `terms`.
     pub fn new(pull: Pull, terms: LeaseTerms) -> PullLeased {
         PullLeased { pull, terms }
+    }
+}
+
+/// A `PullLeased` with an id or its worker's name, and answered like one. Requires version
+/// [`PullNamed::SINCE`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PullNamed {
+    /// The request for events, and the terms of their leases.
+    pub leased: PullLeased,
+    /// A later pull of this user and proxy with the same id gets the deliveries of this one that are
+    /// still in flight. If this one still waits, it then fails with `fenced`.
+    pub id: Option<u64>,
+    /// Who holds the leases, in words for people.
+    pub worker: Option<String>,
+}
+
+impl PullNamed {
+    /// The protocol version that introduced it.
+    pub const SINCE: u16 = 15;
+
+    /// The message for `leased` with this id and worker.
+    pub fn new(leased: PullLeased, id: Option<u64>, worker: Option<String>) -> PullNamed {
+        PullNamed { leased, id, worker }
     }
 }
 

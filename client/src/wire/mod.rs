@@ -53,7 +53,7 @@ pub use handshake::{
     REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE,
     Welcome, newest_version, speak_at_most,
 };
-pub use leases::{Claim, Hangup, Held, LeaseTerms, PullLeased, TouchDelivery};
+pub use leases::{Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, TouchDelivery};
 pub use notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,

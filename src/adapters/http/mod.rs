@@ -147,6 +147,8 @@ struct Shared {
     body_bytes: Arc<Semaphore>,
     /// Turns true when the node stops. Each request in progress has a receiver.
     stopping: watch::Sender<bool>,
+    /// Each poll has a receiver until it has answered with its events, or given them back.
+    polls: watch::Sender<()>,
     /// State of route modules, by type.
     state: accounts::StateMap,
 }
@@ -180,6 +182,7 @@ impl Api {
             unpacking: OneAtATime::default(),
             body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),
             stopping: watch::Sender::new(false),
+            polls: watch::Sender::new(()),
             state: accounts::StateMap::default(),
             options,
         }))
@@ -210,6 +213,11 @@ impl Api {
     /// Refuses new requests, and ends waiting polls and streams.
     pub fn stop(&self) {
         self.0.stopping.send_replace(true);
+    }
+
+    /// Completes when no poll waits for events, or has any to give back.
+    pub async fn polls_ended(&self) {
+        self.0.polls.closed().await;
     }
 
     /// Completes when no request is in progress.

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::poll::Poll;
+use self::poll::{ID_BYTES_MAX, Poll, pull_id};
 use self::pool::{PollKey, Pool};
 use super::error::ErrorBody;
 use super::event::{CloudEvent, DataFormat, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
@@ -49,7 +49,11 @@ struct PullRequest {
     lease_ms: Option<u64>,
     /// Answer only after the leases are committed, so that no change of leader can end them. Default: false.
     commit_lease: Option<bool>,
-    /// The worker's name. An exclusive proxy needs it to tell its holder from those who stand by.
+    /// A text that is new for each pull, such as a UUID. A repeat with this id, at any node, gets the same
+    /// deliveries while they are in flight, and renews their leases. The leases are committed.
+    #[schema(min_length = 1, max_length = 128)]
+    id: Option<String>,
+    /// The worker's name, which is shown as the holder of its leases. An exclusive proxy needs it.
     consumer: Option<Name>,
     /// Add the exact bytes of each event's body, as for checking its sender's signature. Default: false.
     body_base64: Option<bool>,
@@ -140,6 +144,7 @@ async fn pull(
     let mut terms = LeaseTerms::default().commit(request.commit_lease.unwrap_or(false));
     terms.length_ms = lease_ms(request.lease_ms)?;
     let until = Instant::now() + Duration::from_millis(wait_ms);
+    let id = request.id.as_deref().map(checked_id).transpose()?;
     let worker = request.consumer;
     if request.leave == Some(true) {
         proxies::recent(&caller, &channel, &proxy).await?;
@@ -151,13 +156,20 @@ async fn pull(
         Some(true) => Bodies::Both,
         _ => Bodies::Data,
     };
-    let (leased, known) =
-        Poll { caller: &caller, channel, proxy, worker, max, terms, until }.run().await?;
+    let poll = Poll { caller: &caller, channel, proxy, worker, id, max, terms, until };
+    let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));
     let deliveries = leased.into_iter().map(|one| pulled(one, &known.source, bodies)).collect();
     let instance = known.exclusive.then(|| instance::name(caller.api()));
     Ok(Json(Pulled { deliveries, instance, warnings }))
+}
+
+fn checked_id(text: &str) -> Result<u64, ApiError> {
+    pull_id(text).ok_or_else(|| {
+        ApiError::malformed(format!("id has {} bytes", text.len()))
+            .hint(format!("use 1 to {ID_BYTES_MAX}, such as a new UUID for each pull"))
+    })
 }
 
 /// Checks the field `lease_ms`.

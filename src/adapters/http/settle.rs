@@ -46,6 +46,9 @@ struct SettleRequest {
     /// Can never be processed: moved to the dead-letter channel with `reason`.
     #[serde(default)]
     give_up: Vec<String>,
+    /// Not processed: delivered again at once, and no failed attempt is counted.
+    #[serde(default)]
+    release: Vec<String>,
     #[schema(maximum = 3600000)]
     delay_ms: Option<u64>,
     /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
@@ -66,11 +69,12 @@ enum Action {
     Nack,
     Touch,
     GiveUp,
+    Release,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Settled {
-    /// One for each token: those of `ack`, `nack`, `touch` and `give_up`, in that order.
+    /// One for each token: those of `ack`, `nack`, `touch`, `give_up` and `release`, in that order.
     results: Vec<TokenResult>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
@@ -197,9 +201,9 @@ impl SettleRequest {
         warnings
     }
 
-    fn into_lists(self) -> Result<[List; 4], ApiError> {
-        let SettleRequest { ack, nack, touch, give_up, delay_ms, reason, .. } = self;
-        let count = ack.len() + nack.len() + touch.len() + give_up.len();
+    fn into_lists(self) -> Result<[List; 5], ApiError> {
+        let SettleRequest { ack, nack, touch, give_up, release, delay_ms, reason, .. } = self;
+        let count = ack.len() + nack.len() + touch.len() + give_up.len() + release.len();
         if count > TOKENS_MAX {
             return Err(ApiError::malformed(format!("the request has {count} tokens"))
                 .hint(format!("send at most {TOKENS_MAX} at a time")));
@@ -212,6 +216,7 @@ impl SettleRequest {
             List::new(Action::Nack, Verdict::Nack { delay_ms }, nack),
             List::new(Action::Touch, Verdict::Touch, touch),
             List::new(Action::GiveUp, Verdict::Terminate { reason }, give_up),
+            List::new(Action::Release, Verdict::Nack { delay_ms: 0 }, release),
         ])
     }
 }
@@ -253,6 +258,7 @@ impl List {
     ) {
         let valid: Vec<DeliveryToken> = self.valid().collect();
         let results = match self.verdict {
+            _ if self.action == Action::Release => client.release_tokens(&valid).await,
             Verdict::Touch => client.touch_tokens_for(worker, &valid, lease).await,
             Verdict::Nack { delay_ms } => {
                 client.fail_tokens(&valid, Duration::from_millis(delay_ms), reason).await

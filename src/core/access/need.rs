@@ -70,6 +70,7 @@ impl<'a> Need<'a> {
             | ClientMessage::Credit(_)
             | ClientMessage::Pull(_)
             | ClientMessage::PullLeased(_)
+            | ClientMessage::PullNamed(_)
             | ClientMessage::Hangup(_)
             | ClientMessage::WatchMembers(_)
             | ClientMessage::Detach(_)

@@ -3,6 +3,7 @@
 mod filters;
 mod handover;
 mod leases;
+mod pulls;
 mod settle;
 mod stats;
 mod unwanted;
@@ -27,7 +28,7 @@ use crate::support::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, Tenure, Timestamp, limits,
 };
-use crate::wire::{Backlog, Closed, Failed, Gap, PullDone, ServerMessage, SettleReported};
+use crate::wire::{Backlog, Closed, Gap, PullDone, ServerMessage, SettleReported};
 
 /// An action for the delivery task. Outputs must be carried out in order.
 #[derive(Debug, PartialEq)]
@@ -199,24 +200,6 @@ impl Driver {
                 dead_letters,
             },
         );
-    }
-
-    fn pull(
-        &mut self,
-        state: &impl StateView,
-        (consumer, request): (ConsumerId, u32),
-        (pull, terms): (Pull, Terms),
-        now: Timestamp,
-    ) {
-        let Some(key) = self.bound.get(&consumer) else {
-            // Closed while the pull was on its way.
-            let done = PullDone { request, consumer: consumer.handle, delivered: 0 };
-            return self.send(consumer.session, done);
-        };
-        match self.dispatcher.pull_evaluated(state, *key, pull, now) {
-            Ok(()) => self.dispatcher.set_terms(*key, terms),
-            Err(rejection) => self.send(consumer.session, Failed { request, rejection }),
-        }
     }
 
     fn of_session(&self, session: SessionId) -> impl Iterator<Item = (ConsumerId, ConsumerKey)> {

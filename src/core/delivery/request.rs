@@ -2,7 +2,7 @@
 
 use crate::core::dispatch::{Attachment, Mode};
 use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
-use crate::wire::{Claim, PullLeased, Settle, SettleReported, TouchDelivery};
+use crate::wire::{Claim, PullLeased, PullNamed, Settle, SettleReported, TouchDelivery};
 
 /// A session of this node; never reused while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,13 +42,15 @@ pub enum Request {
     Detach { consumer: ConsumerId },
 }
 
-/// A request of protocol version 14. It keeps its order among the session's other requests.
+/// A request of protocol version 14 or later. It keeps its order among the session's other requests.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum LeaseRequest {
     /// Keeps the leases of a consumer that is about to attach. Not answered.
     Claim(Claim),
     /// Like [`Request::Pull`].
     Pull(PullLeased),
+    /// The same, with an id or a worker.
+    NamedPull(PullNamed),
     /// Like [`Request::Settle`] with a lease.
     Touch(TouchDelivery),
     /// Like [`Request::Settle`], with reasons or a worker's name.

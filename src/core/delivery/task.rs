@@ -20,7 +20,7 @@ use crate::core::machine::{Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
-use crate::wire::DELAYS_SINCE;
+use crate::wire::{DELAYS_SINCE, PullNamed};
 
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
@@ -405,7 +405,11 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
-    fn lease_request(&mut self, session: SessionId, request: LeaseRequest) {
+    fn lease_request(&mut self, session: SessionId, mut request: LeaseRequest) {
+        if let LeaseRequest::NamedPull(named) = &mut request {
+            // An older leader would take a recorded id for a consumer that never claims its leases.
+            named.id = named.id.filter(|_| self.cluster.common_version() >= PullNamed::SINCE);
+        }
         let now = self.cluster.now();
         if self.version_check <= now {
             self.check_versions();

@@ -88,6 +88,6 @@ pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
 pub(crate) use flow::demand::Terms;
 pub(crate) use proxy::failures::{Failure, Reasons};
-pub(crate) use proxy::{claims::Claim, records::Protected};
+pub(crate) use proxy::{claims::Claim, records::Protected, repeats::Repeat};
 pub use view::{FilterView, ProxyView, SlotView, StateView};
 pub(crate) use workers::WorkerKey;

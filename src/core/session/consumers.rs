@@ -382,8 +382,10 @@ pub(super) fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejectio
         let message = format!("a settlement of one delivery that names {events} events");
         return bad(message, "name the one that was delivered".into());
     }
-    let is_special = |nack: &Nack| matches!(nack.delay_ms, Nack::RELEASE | Nack::BACK_OFF);
-    let mut delayed = settle.nacks.iter().filter(|nack| of_one || !is_special(nack));
+    let is_special = |nack: &Nack| {
+        nack.delay_ms == Nack::RELEASE || (nack.delay_ms == Nack::BACK_OFF && !of_one)
+    };
+    let mut delayed = settle.nacks.iter().filter(|nack| !is_special(nack));
     if let Some(nack) = delayed.find(|n| n.delay_ms > limits::NACK_DELAY_MS_MAX) {
         let message = format!("a delay of {} ms is too long", nack.delay_ms);
         return bad(message, format!("use at most {} ms", limits::NACK_DELAY_MS_MAX));

@@ -2,9 +2,10 @@
 
 use super::consumers::check_settle;
 use super::protocol::{Session, Step};
+use crate::core::access::Principal;
 use crate::core::delivery::LeaseRequest;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::{Claim, LeaseTerms, PullLeased, SettleReported, TouchDelivery};
+use crate::wire::{Claim, LeaseTerms, PullLeased, PullNamed, SettleReported, TouchDelivery};
 
 impl Session {
     /// A claim has no answer, so one beyond the limits ends the session. Each consumer claims once.
@@ -26,6 +27,20 @@ impl Session {
         match self.check_pull(&leased.pull).and(leased.terms.check()) {
             Ok(_) => self.step(Step::Ask(LeaseRequest::Pull(leased))),
             Err(rejection) => self.fail(leased.pull.request, rejection),
+        }
+    }
+
+    pub(super) fn pull_named(&mut self, mut named: PullNamed, principal: &Principal) {
+        // So that nobody gets another's deliveries by using the same id.
+        named.id = match principal {
+            Principal::User(user) => named.id.map(|id| user.scoped_client(id)),
+            Principal::Cluster(_) => None,
+            Principal::Root | Principal::Node => named.id,
+        };
+        let PullLeased { pull, terms, .. } = named.leased;
+        match self.check_pull(&pull).and(terms.check()) {
+            Ok(_) => self.step(Step::Ask(LeaseRequest::NamedPull(named))),
+            Err(rejection) => self.fail(pull.request, rejection),
         }
     }
 

@@ -200,6 +200,7 @@ impl Session {
                 self.claim(claim);
             }
             ClientMessage::PullLeased(pull) => self.pull_leased(pull),
+            ClientMessage::PullNamed(pull) => self.pull_named(pull, &principal),
             ClientMessage::TouchDelivery(touch) => self.touch(touch),
             ClientMessage::Hangup(_) => self.has_hung_up = true,
             ClientMessage::WatchMembers(_) => {

@@ -1,6 +1,7 @@
 //! Consuming over HTTP: pull and settle here, listings and streams in `reading`.
 
 mod reading;
+mod repeats;
 
 use std::collections::BTreeSet;
 

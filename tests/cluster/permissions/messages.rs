@@ -6,8 +6,8 @@
 use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
-    LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, Serve, ServerMessage as Answer,
-    SettleDelivery, SettleReported, Skip, TouchDelivery, WatchMembers,
+    LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
+    ServerMessage as Answer, SettleDelivery, SettleReported, Skip, TouchDelivery, WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -112,6 +112,8 @@ pub fn table() -> Vec<Row> {
         "Detach", Subscriber, |_| Detach { consumer: 1 }, Closed, CONSUME;
         "Pull", Proxy, |_| PULL, PullDone, CONSUME;
         "PullLeased", Proxy, |_| PullLeased::new(PULL, LeaseTerms::default()), PullDone, CONSUME;
+        "PullNamed", Proxy,
+            |_| PullNamed::new(PullLeased::new(PULL, LeaseTerms::default()), Some(1), None), PullDone, CONSUME;
         "Settle", Proxy, |ids| ack(ids.proxy), SettleConfirmed, CONSUME;
         "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;

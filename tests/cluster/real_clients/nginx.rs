@@ -1,16 +1,37 @@
 //! A real nginx stands before a node, with the configuration of `docs/HTTP.md`.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt;
 use tokio::net::TcpListener;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::tools;
 use crate::http::client::Http;
-use crate::support::{SOON, cluster};
+use crate::support::{Cluster, SOON, cluster};
 
 const EVENTS: &str = "/v1/channels/default/events";
+
+/// Starts nginx with this content of its `http` block.
+pub fn start(program: &Path, cluster: &Cluster, block: &str) -> Child {
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let temporary = temporary.map(|kind| format!("{kind}_temp_path {kind};")).concat();
+    let main = "daemon off; master_process off; pid nginx.pid; events {}";
+    let config = format!("{main} http {{ access_log off; {temporary} {block} }}");
+    std::fs::write(cluster.path("nginx.conf"), config).unwrap();
+    let mut command = Command::new(program);
+    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(cluster.path(""));
+    command.kill_on_drop(true).spawn().unwrap()
+}
+
+pub async fn until_listening(address: &str) {
+    let deadline = Instant::now() + SOON;
+    while Http::new(address).try_send("GET", "/readyz", "").await.is_err() {
+        assert!(Instant::now() < deadline, "nothing listens at {address}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
 
 #[tokio::test]
 async fn a_page_publishes_and_streams_through_nginx() {
@@ -23,20 +44,9 @@ async fn a_page_publishes_and_streams_through_nginx() {
         .replace("127.0.0.1:7403", &cluster.local.http_addrs()[0])
         .replace("127.0.0.1:8080", &address)
         .replace("/var/log/nginx/", "");
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let temporary = temporary.map(|kind| format!("{kind}_temp_path {kind};")).concat();
-    let main = "daemon off; master_process off; pid nginx.pid; events {}";
-    let config = format!("{main} http {{ access_log off; {temporary} {block} }}");
-    std::fs::write(cluster.path("nginx.conf"), config).unwrap();
-    let mut command = Command::new(program);
-    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(cluster.path(""));
-    let _nginx = command.kill_on_drop(true).spawn().unwrap();
+    let _nginx = start(&program, &cluster, &block);
     let page = Http::new(&address).header("origin", &format!("http://{address}"));
-    let deadline = Instant::now() + SOON;
-    while page.try_send("GET", "/readyz", "").await.is_err() {
-        assert!(Instant::now() < deadline, "nginx does not listen");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_listening(&address).await;
 
     let reader = page.header("accept", "text/event-stream");
     let mut stream = reader.open("GET", EVENTS, "").await.unwrap().into_body();

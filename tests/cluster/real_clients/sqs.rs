@@ -1,5 +1,7 @@
 //! boto3, Celery and sqs-consumer use a cluster with their access keys, while its leader is killed.
 
+mod balancers;
+
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -36,7 +38,11 @@ impl Setup {
 
     /// Starts a program that knows of no other endpoint and no other credentials.
     fn start(&self, program: &Path, words: &[&str]) -> Program {
-        let ([id, secret], node) = (&self.key, &self.followers[0]);
+        self.start_at(&self.followers[0], program, words)
+    }
+
+    fn start_at(&self, node: &str, program: &Path, words: &[&str]) -> Program {
+        let [id, secret] = &self.key;
         let log = self.cluster.path(&format!("{}.log", words[0].trim_start_matches('-')));
         let mut command = Command::new(program);
         command.args(words).current_dir(self.cluster.path("")).env_clear().kill_on_drop(true);

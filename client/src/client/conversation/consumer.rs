@@ -97,6 +97,9 @@ pub struct Consumer {
     withheld: Option<u32>,
     fetch: Option<Fetch>,
     terms: LeaseTerms,
+    /// The id and the worker of its pulls.
+    pull_id: Option<u64>,
+    worker: Option<String>,
     /// Buffered sequences from an earlier connection, which the server may send again.
     stale: BTreeSet<Seq>,
     /// Whether an earlier connection left verdicts unconfirmed, whose events may also be sent
@@ -152,6 +155,8 @@ impl Consumer {
             withheld: None,
             fetch: None,
             terms: LeaseTerms::default(),
+            pull_id: None,
+            worker: None,
             stale: BTreeSet::new(),
             had_unconfirmed: false,
             is_held: true,
@@ -344,6 +349,7 @@ impl Consumer {
         // If the proxy was deleted meanwhile, recreate it with the requested settings.
         self.as_is = false;
         self.moves.disconnected();
+        self.forget_partial_answer();
         if self.attach_state != AttachState::Leaving {
             self.attach_state = AttachState::Absent(Duration::ZERO);
         }

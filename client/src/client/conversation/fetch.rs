@@ -82,6 +82,16 @@ impl Fetch {
         self.got += events;
     }
 
+    /// Begins anew if a pull is unanswered, and returns whether one was.
+    pub(super) fn restart_if_asked(&mut self) -> bool {
+        let is_asked = self.stage == Stage::Asked;
+        if is_asked {
+            self.got = 0;
+            self.stage = Stage::Waiting;
+        }
+        is_asked
+    }
+
     /// Handles `PullDone`.
     pub fn answered(&mut self, now: Duration) {
         let enough = self.got > 0 || self.until <= now + Duration::from_millis(1);

@@ -13,8 +13,9 @@ use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
     Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, Nack, OpenLane, Poll, Polled, Publish,
-    PublishAck, PullDone, PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
-    ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip, TouchDelivery,
+    PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
+    ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip,
+    TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -138,6 +139,9 @@ impl Conversation {
             }
             if let Some(pull) = consumer.pull(request, key.0, now) {
                 let message = match consumer.terms() {
+                    _ if version >= PullNamed::SINCE && consumer.names_pulls() => {
+                        consumer.named(pull).into()
+                    }
                     None => pull.into(),
                     Some(terms) if version >= RECORDED_LEASES_SINCE => {
                         PullLeased::new(pull, terms).into()

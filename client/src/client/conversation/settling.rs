@@ -171,6 +171,11 @@ impl Settling {
         }
     }
 
+    /// Leaves these deliveries out of later claims.
+    pub(super) fn forget_held(&mut self, seqs: &SeqRanges) {
+        self.held.remove(seqs);
+    }
+
     /// The claim of those deliveries, without the consumer's part. `None` without a durable proxy.
     pub(super) fn claim(&self) -> Option<Claim> {
         let (proxy, (held, from)) = (self.proxy?, self.held.claim());

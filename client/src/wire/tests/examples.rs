@@ -129,6 +129,10 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
         ("claim", claim.into()),
         ("pull leased", PullLeased::new(pull, terms).into()),
         (
+            "pull named",
+            PullNamed::new(PullLeased::new(pull, terms), Some(7), Some("w".into())).into(),
+        ),
+        (
             "touch delivery",
             TouchDelivery::new(SettleDelivery { lease, settle: touch }, 1000).into(),
         ),

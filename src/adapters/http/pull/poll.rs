@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::pool::{Consumer, PollKey, Pool, Turn};
 use super::proxies::{self, KnownProxy};
@@ -21,6 +21,8 @@ pub struct Poll<'a> {
     pub channel: Name,
     pub proxy: Name,
     pub worker: Option<Name>,
+    /// From [`pull_id`].
+    pub id: Option<u64>,
     pub max: u32,
     pub terms: LeaseTerms,
     pub until: Instant,
@@ -28,15 +30,45 @@ pub struct Poll<'a> {
 
 /// How often a poll begins anew because its proxy is not what it was.
 const CHANGES_MAX: usize = 3;
+/// How long a stopping node asks for the deliveries of a poll's id.
+const LAST_FETCH_MAX: Duration = Duration::from_millis(1500);
+/// The longest id of a pull, as in SQS.
+pub const ID_BYTES_MAX: usize = 128;
+
+/// The form in which the leader knows an id. All nodes and releases must agree on it. `None` if the
+/// text is empty or too long.
+pub fn pull_id(text: &str) -> Option<u64> {
+    (1..=ID_BYTES_MAX).contains(&text.len()).then(|| xxhash_rust::xxh3::xxh3_64(text.as_bytes()))
+}
 
 impl Poll<'_> {
-    /// Waits for events, and returns them with their proxy. It ends early as [`Caller::ended`] says.
-    pub async fn run(&self) -> Result<(Leased, KnownProxy), ApiError> {
+    /// Waits for events, and returns them with their proxy. It ends early as [`Caller::ended`] says, and
+    /// with `None` if the node stops before there are events.
+    pub async fn run(&self) -> Result<Option<(Leased, KnownProxy)>, ApiError> {
         let _waiting = Waiting::admit(self.caller)?;
-        tokio::select! { biased;
-            reason = self.caller.ended() => Err(reason.into()),
-            pulled = self.pull() => pulled,
+        let _open = self.caller.api().0.polls.subscribe();
+        let reason = tokio::select! { biased;
+            reason = self.caller.ended() => reason,
+            pulled = self.pull() => return pulled.map(Some),
+        };
+        if reason.code != Code::ShuttingDown {
+            return Err(reason.into());
         }
+        if self.id.is_none() {
+            return Ok(None);
+        }
+        let last = Box::pin(timeout(LAST_FETCH_MAX, self.last_fetch())).await;
+        last.unwrap_or_else(|_| Err(reason.into()))
+    }
+
+    /// Asks once more, without waiting. An earlier pull with this id may have taken events, and the client
+    /// would not repeat it after an empty answer. An exclusive proxy takes its events back by itself.
+    async fn last_fetch(&self) -> Result<Option<(Leased, KnownProxy)>, ApiError> {
+        let known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
+        if known.exclusive {
+            return Ok(None);
+        }
+        Ok(self.fetch(&known, Instant::now()).await?.map(|leased| (leased, known)))
     }
 
     async fn pull(&self) -> Result<(Leased, KnownProxy), ApiError> {
@@ -45,7 +77,7 @@ impl Poll<'_> {
             known = self.look_up().await?;
         }
         for _ in 0..CHANGES_MAX {
-            if let Some(deliveries) = self.fetch(&known).await? {
+            if let Some(deliveries) = self.fetch(&known, self.until).await? {
                 return Ok((deliveries, known));
             }
             known = self.look_up().await?;
@@ -60,17 +92,20 @@ impl Poll<'_> {
     }
 
     /// Returns `None` if the proxy is no longer as `known` describes it.
-    async fn fetch(&self, known: &KnownProxy) -> Result<Option<Leased>, ApiError> {
+    async fn fetch(&self, known: &KnownProxy, until: Instant) -> Result<Option<Leased>, ApiError> {
         let mut turn = self.begin(known)?;
         if turn.consumer.is_none() {
             // Boxed, so that attaching does not add to the size of every waiting poll.
             turn.consumer = Box::pin(self.attach(known)).await?;
         }
         let Some(consumer) = &mut turn.consumer else { return Ok(None) };
-        let wait = self.until.saturating_duration_since(Instant::now());
+        consumer.puller.name_pulls(self.id, Some(self.caller.worker(self.worker.as_ref())));
+        let wait = until.saturating_duration_since(Instant::now());
         let deliveries = match consumer.puller.fetch_with(self.max, wait, self.terms).await {
             Ok(deliveries) => deliveries,
             Err(why) if is_gone(why.code) => return Ok(None),
+            // A repeat has replaced this poll.
+            Err(why) if why.code == Code::Fenced => return Ok(Some(Vec::new())),
             Err(why) => return Err(why.into()),
         };
         let fencing = deliveries.last().map(|last| last.fencing).filter(|fencing| *fencing > 0);
@@ -101,7 +136,7 @@ impl Poll<'_> {
         }
         let worker = self.worker.clone().filter(|_| known.exclusive);
         let key = PollKey { channel: channel.clone(), proxy: proxy.clone(), worker };
-        self.caller.account().state::<Pool>().begin(key)
+        self.caller.account().state::<Pool>().begin(key, self.caller.api().0.polls.subscribe())
     }
 
     /// Returns `None` if the name no longer belongs to the proxy `known`.

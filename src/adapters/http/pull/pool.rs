@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::adapters::http::accounts::ConsumerPlace;
@@ -66,11 +67,17 @@ pub struct Turn {
     pub consumer: Option<Consumer>,
     /// Fetched events that are not going to be in an answer.
     pub unsent: Vec<Seq>,
+    /// A stopping node waits until this is dropped.
+    open: watch::Receiver<()>,
 }
 
 impl Pool {
     /// Begins a poll, with an unused consumer if there is one.
-    pub fn begin(self: &Arc<Pool>, key: PollKey) -> Result<Turn, ApiError> {
+    pub fn begin(
+        self: &Arc<Pool>,
+        key: PollKey,
+        open: watch::Receiver<()>,
+    ) -> Result<Turn, ApiError> {
         let mut state = self.0.lock();
         let group = state.groups.entry(key.clone()).or_default();
         if let Some(worker) = key.worker.as_ref().filter(|_| group.polls > 0) {
@@ -81,7 +88,7 @@ impl Pool {
         group.polls += 1;
         let consumer = group.unused.pop().map(|(consumer, _)| consumer);
         state.unused -= usize::from(consumer.is_some());
-        Ok(Turn { pool: self.clone(), key, consumer, unsent: Vec::new() })
+        Ok(Turn { pool: self.clone(), key, consumer, unsent: Vec::new(), open })
     }
 
     /// Keeps the holder of an exclusive proxy attached for leases that were renewed.
@@ -167,10 +174,11 @@ impl Drop for Turn {
     fn drop(&mut self) {
         if let Some(Consumer { puller, _place: place, .. }) = self.consumer.take() {
             let unsent = std::mem::take(&mut self.unsent);
+            let open = self.open.clone();
             tokio::spawn(async move {
                 // If this fails, the leases expire.
                 let _ = timeout(limits::WAIT_MAX, puller.leave(&unsent)).await;
-                drop(place);
+                drop((place, open));
             });
         }
         let mut state = self.pool.0.lock();

@@ -43,6 +43,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::error::{Error, Kind};
+use super::pull::poll::pull_id;
 use super::{Api, Caller, Peer};
 use crate::types::limits::EVENT_HEADER_BYTES_MAX;
 
@@ -51,6 +52,8 @@ pub const NAME: &str = "sqs";
 /// The most bytes that an event has besides its message's body.
 pub const HEADER_BYTES_MAX: usize = EVENT_HEADER_BYTES_MAX + 64;
 
+/// The headers that stay the same when a request is repeated by an SDK of AWS, and by a load balancer.
+const REQUEST_IDS: [&str; 2] = ["amz-sdk-invocation-id", "aqueduct-request-id"];
 const TARGET: &str = "x-amz-target";
 const TARGET_PREFIX: &str = "AmazonSQS.";
 
@@ -76,6 +79,8 @@ struct Call {
     origin: String,
     /// The region that the client has signed for. It appears in ARNs, and has no other effect.
     region: String,
+    /// What the repeats of this request have in common, if its SDK or a load balancer says so.
+    request_id: Option<u64>,
 }
 
 impl Call {
@@ -101,7 +106,8 @@ pub async fn answer(api: &Api, request: Request, peer: &Arc<Peer>, is_plain: boo
             return Err(Kind::InvalidAction.says("SQS takes only the method POST."));
         }
         let (caller, region, body) = admit::admit(api, &parts, body, peer).await?;
-        let call = Call { caller, origin: origin(&parts.headers, is_plain), region };
+        let request_id = REQUEST_IDS.iter().find_map(|name| pull_id(header(&parts.headers, name)?));
+        let call = Call { caller, origin: origin(&parts.headers, is_plain), region, request_id };
         let action = header(&parts.headers, TARGET).and_then(|of| of.strip_prefix(TARGET_PREFIX));
         begin(action.unwrap_or_default(), call, &body.bytes)
     });

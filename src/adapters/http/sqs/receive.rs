@@ -18,7 +18,7 @@ use super::message::{Received, View};
 use super::queue::Queue;
 use super::{Answer, Call, Result};
 use crate::adapters::http::limits;
-use crate::adapters::http::pull::poll::Poll;
+use crate::adapters::http::pull::poll::{ID_BYTES_MAX, Poll, pull_id};
 use crate::client::{Client, DeliveryToken, LeaseTerms, Verdict};
 use crate::core::access::Need;
 use crate::types::{Code, Rejection};
@@ -32,6 +32,7 @@ pub struct Receive {
     max_number_of_messages: Option<i64>,
     visibility_timeout: Option<i64>,
     wait_time_seconds: Option<i64>,
+    receive_request_attempt_id: Option<String>,
     /// The older name of the next parameter.
     attribute_names: Option<Vec<String>>,
     message_system_attribute_names: Option<Vec<String>>,
@@ -53,16 +54,19 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
     let mut terms = LeaseTerms::default().commit(true);
     terms.length_ms = lease_s.map(|s| s * 1000).or((queue.qos.ack_wait_ms == 1).then_some(0));
     let wait = Duration::from_secs(wait_s.unwrap_or_else(|| queue.number(WAIT, WAIT_S_MAX)));
+    // As in SQS, other queues ignore it.
+    let attempt = request.receive_request_attempt_id.as_deref().filter(|_| queue.is_fifo());
     let poll = Poll {
         caller: &call.caller,
         channel: queue.address.channel.clone(),
         proxy: queue.address.proxy.clone(),
         worker: None,
+        id: attempt.map(attempt_id).transpose()?.or(call.request_id),
         max: max.unwrap_or(1) as u32,
         terms,
         until: Instant::now() + wait,
     };
-    let (leased, _) = poll.run().await?;
+    let leased = poll.run().await?.map(|(leased, _)| leased).unwrap_or_default();
     let names = [request.attribute_names, request.message_system_attribute_names];
     let view = View {
         system: &names.into_iter().flatten().flatten().collect::<Vec<_>>(),
@@ -73,6 +77,13 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
     };
     let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })
+}
+
+fn attempt_id(text: &str) -> Result<u64> {
+    pull_id(text).ok_or_else(|| {
+        Kind::InvalidValue
+            .says(format!("ReceiveRequestAttemptId must have 1 to {ID_BYTES_MAX} characters."))
+    })
 }
 
 async fn to_consume(call: &Call, url: Option<&str>) -> Result<Arc<Queue>> {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{AttachedConsumer, Driver, Output};
 use crate::core::delivery::request::{ConsumerId, LeaseRequest, SessionId, SessionKind};
 use crate::core::dispatch::{
-    Action, Attachment, Claim, ConsumerKey, Departure, Protected, Pull, StateView, Terms,
+    Action, Attachment, Claim, ConsumerKey, Departure, Protected, StateView,
 };
 use crate::core::machine::{Command, Machine, is_of_bridge};
-use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection, SeqRanges, Timestamp};
-use crate::wire::{self, Failed, PullLeased, SettleDelivery, SettleReported, TouchDelivery};
+use crate::types::{ConsumerIdentity, ProxyId, SeqRanges, Timestamp};
+use crate::wire::{self, PullNamed, SettleDelivery, SettleReported, TouchDelivery};
 
 /// The driver's state of leases.
 #[derive(Debug, Default)]
@@ -97,8 +97,6 @@ impl Driver {
         request: LeaseRequest,
         now: Timestamp,
     ) {
-        // The session has checked that lengths are within their limit, which fits.
-        let length = |ms: u64| u32::try_from(ms).unwrap_or(u32::MAX);
         match request {
             LeaseRequest::Claim(claim) => self.claim(state, session, claim, now),
             LeaseRequest::Touch(TouchDelivery { delivery, length_ms, .. }) => {
@@ -108,16 +106,10 @@ impl Driver {
                 self.settle(state, session, reported, now);
             }
             LeaseRequest::Reported(reported) => self.settle(state, session, *reported, now),
-            LeaseRequest::Pull(PullLeased { pull, terms, .. }) => {
-                let wire::Pull { request, consumer: handle, events_max, bytes_max, wait_ms } = pull;
-                if terms.commit && !self.dispatcher.is_recording() {
-                    return self.send(session, Failed { request, rejection: not_recording() });
-                }
-                let deadline = now.plus_millis(wait_ms);
-                let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
-                let terms = Terms { length_ms: terms.length_ms.map(length), commit: terms.commit };
-                self.pull(state, (ConsumerId { session, handle }, request), (pull, terms), now);
+            LeaseRequest::Pull(leased) => {
+                self.pull_named(state, session, PullNamed::new(leased, None, None), now);
             }
+            LeaseRequest::NamedPull(named) => self.pull_named(state, session, named, now),
         }
     }
 
@@ -258,6 +250,11 @@ impl Driver {
         }
     }
 
+    /// Whether the answer to a pull of this consumer waits for its records.
+    pub(super) fn has_deferred(&self, proxy: ProxyId, key: ConsumerKey) -> bool {
+        self.leases.deferred.get(&proxy).into_iter().flatten().any(|of| of.consumer == Some(key))
+    }
+
     /// Emits the outputs whose records are committed.
     pub(super) fn release_deferred(&mut self) {
         self.leases.deferred.retain(|proxy, waiting| {
@@ -282,7 +279,7 @@ impl Driver {
             }
             *consumer != Some(key)
         });
-        self.dispatcher.postpone(proxy, key, &unsent, Timestamp(0));
+        self.dispatcher.release(proxy, Some(key), &unsent);
     }
 
     /// The durable proxy that a consumer is attached to.
@@ -292,11 +289,4 @@ impl Driver {
             Attachment::Volatile { .. } => None,
         }
     }
-}
-
-fn not_recording() -> Rejection {
-    let message =
-        "leases cannot be committed yet: not all nodes are known to speak protocol version 14";
-    Rejection::new(Code::VersionMismatch, message)
-        .hint("start and upgrade every node, and remove `protocol_version_max` from its settings")
 }

@@ -82,8 +82,8 @@ impl Driver {
             for nack in &settle.nacks {
                 let events = (&nack.sequences, &reasons);
                 match (nack.delay_ms, from) {
-                    (wire::Nack::RELEASE, Some(from)) => {
-                        self.dispatcher.postpone(proxy, from, &nack.sequences, now);
+                    (wire::Nack::RELEASE, _) => {
+                        self.dispatcher.release(proxy, from, &nack.sequences);
                     }
                     (wire::Nack::BACK_OFF, _) => {
                         let delay_ms = wire::Nack::backoff_ms;

@@ -276,6 +276,26 @@ fn a_committed_pull_is_answered_only_after_its_record() {
 }
 
 #[test]
+fn a_late_original_cannot_release_what_its_repeat_has_taken() {
+    let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
+    let pull = wire::Pull { request: 1, consumer: 7, events_max: 1, bytes_max: 1000, wait_ms: 0 };
+    let named = wire::PullNamed::new(PullLeased::new(pull, lasting(1_000)), Some(5), None);
+    for session in [1, 2] {
+        rig.after(900);
+        rig.join(session, proxy, Mode::Pull);
+        rig.lease_request(session, LeaseRequest::NamedPull(named.clone()));
+        assert_eq!(rig.run().0, [(session, 1, 1)]);
+    }
+    let nacks = vec![wire::Nack { sequences: seqs(&[1]), delay_ms: wire::Nack::RELEASE }];
+    let settle = wire::Settle { nacks, ..nack(proxy) };
+    let release = Request::Settle { session: SessionId(2), settle, lease: None };
+    rig.drive(|driver, state, now| driver.request(state, release, now));
+    rig.join(3, proxy, PUSH);
+    assert_eq!(rig.after(900), []);
+    assert_eq!(rig.after(1_200), [(3, 1, 2)]);
+}
+
+#[test]
 fn quick_work_writes_no_record_and_a_slow_batch_one() {
     let (mut rig, proxy) = Rig::recording(Qos::default(), &["event"; 50]);
     rig.join(1, proxy, PUSH);

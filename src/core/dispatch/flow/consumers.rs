@@ -37,6 +37,8 @@ pub(crate) struct Consumers {
     all: BTreeMap<ConsumerKey, Consumer>,
     /// Deadline, consumer and request number of each waiting pull.
     deadlines: BTreeSet<(Timestamp, ConsumerKey, u64)>,
+    /// The same with the id in place of the deadline, for those that have one.
+    ids: BTreeSet<(u64, ConsumerKey, u64)>,
 }
 
 impl Consumers {
@@ -62,7 +64,7 @@ impl Consumers {
     pub fn remove(&mut self, key: ConsumerKey) -> Option<Origin> {
         let consumer = self.all.remove(&key)?;
         for open in consumer.demand.pulls() {
-            self.deadlines.remove(&(open.pull.deadline, key, open.pull.request));
+            self.forget_pull(key, open);
         }
         Some(consumer.origin)
     }
@@ -88,7 +90,11 @@ impl Consumers {
 
     /// Sets the terms of the consumer's latest pull.
     pub fn set_terms(&mut self, key: ConsumerKey, terms: Terms) {
-        self.all.get_mut(&key).into_iter().for_each(|c| c.demand.set_terms(terms));
+        let Some(consumer) = self.all.get_mut(&key) else { return };
+        consumer.demand.set_terms(terms);
+        if let Some((id, latest)) = terms.id.zip(consumer.demand.pulls().last()) {
+            self.ids.insert((id, key, latest.pull.request));
+        }
     }
 
     pub fn set_user(&mut self, key: ConsumerKey, user: UserKey) {
@@ -240,14 +246,38 @@ impl Consumers {
         }
     }
 
+    /// Ends the pulls that wait at a proxy under this id.
+    pub fn end_pulls(&mut self, proxy: ProxyId, id: u64, out: &mut Vec<Action>) {
+        let same = self.ids.range((id, ConsumerKey(0), 0)..).take_while(|pull| pull.0 == id);
+        for (_, key, request) in same.copied().collect::<Vec<_>>() {
+            let consumer = self.all.get_mut(&key).filter(|c| c.origin.proxy == Some(proxy));
+            if let Some(open) = consumer.and_then(|c| c.demand.cancel(request)) {
+                self.flush(key, out);
+                self.done(key, open, out);
+            }
+        }
+    }
+
+    /// The user and the worker of a pull consumer's next deliveries.
+    pub fn puller(&self, key: ConsumerKey) -> Option<(UserKey, WorkerKey)> {
+        self.all.get(&key).filter(|_| self.pulls(key)).map(|c| (c.user, c.worker))
+    }
+
     /// The earliest deadline.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         self.deadlines.first().map(|(deadline, ..)| *deadline)
     }
 
+    fn forget_pull(&mut self, key: ConsumerKey, open: &OpenPull) {
+        self.deadlines.remove(&(open.pull.deadline, key, open.pull.request));
+        if let Some(id) = open.terms.id {
+            self.ids.remove(&(id, key, open.pull.request));
+        }
+    }
+
     fn done(&mut self, consumer: ConsumerKey, open: OpenPull, out: &mut Vec<Action>) {
         let request = open.pull.request;
-        self.deadlines.remove(&(open.pull.deadline, consumer, request));
+        self.forget_pull(consumer, &open);
         out.push(Action::PullDone { consumer, request, delivered: open.delivered });
     }
 }

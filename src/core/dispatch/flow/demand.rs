@@ -24,6 +24,8 @@ pub(crate) struct Terms {
     pub length_ms: Option<u32>,
     /// The events are sent only after their records are committed.
     pub commit: bool,
+    /// The id under which the pull can be repeated.
+    pub id: Option<u64>,
 }
 
 /// A pull request under way.
@@ -31,7 +33,7 @@ pub(crate) struct Terms {
 pub(crate) struct OpenPull {
     pub pull: Pull,
     pub delivered: u32,
-    terms: Terms,
+    pub terms: Terms,
     bytes_left: i64,
 }
 

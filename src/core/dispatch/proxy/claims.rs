@@ -49,7 +49,11 @@ impl Queue {
             let fencing = self.definition.fencing;
             let holder = record.holder.filter(|holder| fencing == 0 || holder.fencing == fencing);
             let Some(holder) = holder else { continue };
-            let by = Protected { identity: holder.identity, pulls: holder.pulled };
+            self.records.pull_ids.inherit(range, record.lease, &holder);
+            // The record may name a pull, and an exclusive proxy must find its holder's leases.
+            let identity =
+                self.definition.holder.filter(|_| fencing > 0).unwrap_or(holder.identity);
+            let by = Protected { identity, pulls: holder.pulled };
             let unused = ConsumerKey(INHERITED_KEYS + 1 + keys.len() as u64);
             let consumer = *keys.entry((by.identity, by.pulls)).or_insert(unused);
             let wait = if by.pulls { Timestamp(0) } else { self.claim_deadline(now) };
@@ -94,6 +98,7 @@ impl Queue {
         let is_unclaimed = |entry: &&WindowEntry| {
             entry.seq >= claim.from
                 && !entry.state.is_at(consumer)
+                && !self.records.pull_ids.is_repeated(entry)
                 && self.identity_at(entry) == Some(by.identity)
         };
         let unclaimed: Vec<Seq> = self.window.iter().filter(is_unclaimed).map(|e| e.seq).collect();

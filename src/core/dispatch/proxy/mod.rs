@@ -8,6 +8,7 @@ pub mod lease;
 pub mod progress;
 pub mod queue;
 pub mod records;
+pub mod repeats;
 pub mod retries;
 pub mod ring;
 pub mod serve;

@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::queue::Queue;
+use super::repeats::PullIds;
 use super::window::{State, WindowEntry};
 use crate::core::dispatch::ConsumerKey;
 use crate::core::leases::{Holder, LeaseRecord, LeaseTable};
@@ -51,6 +52,7 @@ pub(crate) struct Records {
     /// The consumers that got events since the last poll which must not be sent before their records
     /// are committed.
     pub deferred: BTreeSet<ConsumerKey>,
+    pub pull_ids: PullIds,
     /// The changes for the next batch.
     changed: LeaseTable,
     /// The rest of the current batch, and the part of it that is proposed.
@@ -127,7 +129,9 @@ impl Records {
     fn record_of(&self, entry: &WindowEntry, fencing: u64) -> LeaseRecord {
         let holder = match entry.state {
             State::InFlight { consumer, due, .. } => self.protected.get(&consumer).map(|by| {
-                let (identity, pulled, length_ms) = (by.identity, by.pulls, entry.length_ms);
+                let identity = self.pull_ids.identity(entry).unwrap_or(by.identity);
+                let pulled = by.pulls;
+                let length_ms = entry.length_ms;
                 let until = if pulled || length_ms.is_some() { due } else { Timestamp(0) };
                 Holder { identity, pulled, fencing, until, length_ms }
             }),

@@ -454,7 +454,7 @@ impl Queue {
         &mut self,
         candidate: Candidate,
         (consumer, user, worker): (ConsumerKey, UserKey, WorkerKey),
-        Terms { length_ms, commit }: Terms,
+        Terms { length_ms, commit, id }: Terms,
         now: Timestamp,
     ) -> Delivery {
         let Candidate { next, event } = candidate;
@@ -487,6 +487,7 @@ impl Queue {
             0 => self.window.add(slot),
             _ => self.window.put(slot),
         }
+        self.records.pull_ids.delivered(&slot, id, &self.window);
         self.records.lease_begins(now);
         if has_record || commit {
             self.record(seq);

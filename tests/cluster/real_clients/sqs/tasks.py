@@ -9,6 +9,7 @@ from celery import Celery, Task
 
 app = Celery("tasks", broker=os.environ["BROKER_URL"])
 app.conf.broker_transport_options = {"is_secure": False, "region": "us-east-1"}
+app.conf.broker_transport_options["wait_time_seconds"] = 5
 app.conf.task_acks_late = True
 
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{AttachState, Consumer, Mode};
+use super::{AttachState, Consumer, Fetch, Mode};
 use crate::types::{ConsumerIdentity, limits};
-use crate::wire::{Claim, Delivery, LeaseTerms};
+use crate::wire::{Claim, Delivery, LeaseTerms, Pull, PullLeased, PullNamed};
 
 /// The ranges of deliveries that a pull consumer remembers. Its claim only frees the events of a pull
 /// whose answer was lost, and those are mostly the latest.
@@ -33,6 +33,29 @@ impl Consumer {
         self.terms = terms;
         if let Some(length_ms) = terms.length_ms.filter(|ms| *ms > 0) {
             self.renewals.expect_lease(Duration::from_millis(length_ms));
+        }
+    }
+
+    /// Sets the id and the worker of the pulls that follow.
+    pub(in crate::client) fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>) {
+        self.pull_id = id;
+        self.worker = worker;
+    }
+
+    pub(in crate::client) fn names_pulls(&self) -> bool {
+        self.pull_id.is_some() || self.worker.is_some()
+    }
+
+    pub(in crate::client) fn named(&self, pull: Pull) -> PullNamed {
+        PullNamed::new(PullLeased::new(pull, self.terms), self.pull_id, self.worker.clone())
+    }
+
+    /// Drops what has arrived of an unfinished pull with an id, so that the pull is sent again. No
+    /// claim would free the rest of its events.
+    pub(super) fn forget_partial_answer(&mut self) {
+        if self.pull_id.is_some() && self.fetch.as_mut().is_some_and(Fetch::restart_if_asked) {
+            let seqs = self.received.drain(..).map(|delivery| delivery.seq).collect();
+            self.settling.forget_held(&seqs);
         }
     }
 

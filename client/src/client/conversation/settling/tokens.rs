@@ -25,6 +25,17 @@ impl Conversation {
         key
     }
 
+    /// Releases the delivery that a token names.
+    pub(in crate::client) fn release_elsewhere(&mut self, token: DeliveryToken) -> Key {
+        let key = self.key();
+        let mut settling = Settling { lease: token.lease, ..Settling::default() };
+        settling.attach(Some(token.proxy));
+        settling.delivered(token.seq, token.fencing);
+        settling.release(&[token.seq], &mut self.last_batch);
+        self.tokens.insert(key, settling);
+        key
+    }
+
     /// Like [`Conversation::settle_elsewhere`], with details.
     pub(in crate::client) fn settle_with_details(
         &mut self,
