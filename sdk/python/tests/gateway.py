@@ -30,6 +30,9 @@ class Gateway(ThreadingHTTPServer):
         self.answer_bytes = 0
         self.own_status: Callable[[bytes], int | None] = lambda _: None
         """Gets each request's body. A status makes the gateway answer with a page of its own."""
+        self.own_page = b"<h1>a page of the gateway</h1>"
+        self.loses: Callable[[bytes], bool] = lambda _: False
+        """Gets each answer's body. `True` makes the gateway close the connection instead."""
         self.seconds_per_piece = 0.0
         threading.Thread(target=self.serve_forever, args=[0.01]).start()
 
@@ -49,13 +52,16 @@ class Handler(BaseHTTPRequestHandler):
         gateway.requests.append((self.path, body))
         gateway.clients.add(self.client_address[1])
         status = gateway.own_status(body)
-        content = b"<h1>a page of the gateway</h1>"
+        content = gateway.own_page
         if status is None:
             url = next(gateway.nodes) + self.path
             headers = self.headers.items()
             answer = gateway.http.request(self.command, url, content=body, headers=headers)
             status = answer.status_code
             content = answer.content
+        if gateway.loses(content):
+            self.close_connection = True
+            return
         gateway.answer_bytes += len(content)
         with suppress(ConnectionError):
             self.send_response(status)

@@ -59,9 +59,7 @@ def test_mocks_and_decorators_that_run_a_generator_are_handlers(
     assert done.call_count == 4
 
 
-def test_a_job_gets_no_verdict_if_its_handler_returns_a_generator(
-    client: Client, channel: str
-) -> None:
+def test_a_job_is_released_if_its_handler_returns_a_generator(client: Client, channel: str) -> None:
     async def returns(delivery: Delivery) -> object:
         return generator(delivery)
 
@@ -70,7 +68,7 @@ def test_a_job_gets_no_verdict_if_its_handler_returns_a_generator(
         client.publish(channel, 1)
         with pytest.raises(TypeError, match="generator"):
             client.work(channel, "q", handler)
-    assert client.backlog(channel, "q") == (0, 2, 0)
+    assert client.backlog(channel, "q") == (2, 0, 0)
 
 
 def test_an_exit_in_a_task_of_a_handler_fails_only_that_attempt(

@@ -27,6 +27,8 @@ export interface Pulled extends Listed {
   token: string;
   delivery: number;
   maybe_redelivered: boolean;
+  /** The event may have killed its earlier workers. It is alone in its answer. */
+  suspect?: boolean;
   fencing?: number;
   body_base64: string;
   /** How to read the data from the body. An older node has the data in `event` instead. */

@@ -26,7 +26,7 @@ export interface Answer {
 
 /** A request without a complete answer. */
 export interface Broken {
-  /** That of Node.js, or `SILENT` or `CANCELLED`. */
+  /** That of Node.js, or `SILENT`, `TOO_LONG` or `CANCELLED`. */
   code: string;
   message: string;
   /** Whether any of the request can have left this machine. */
@@ -34,6 +34,8 @@ export interface Broken {
 }
 
 export const EVENT_STREAM = "text/event-stream";
+/** The limit on an answer, and on one message of a stream. */
+export const ANSWER_BYTES_MAX = 256 << 20;
 /** A long body is written in parts, each of which shows progress. */
 const PART_BYTES = 64 * 1024;
 
@@ -70,7 +72,10 @@ export function exchange(address: Address, agent: http.Agent, message: Message, 
         return finish({ status, text: "", stream: response, silenceMs: silence.longestMs });
       }
       const parts: Buffer[] = [];
+      let bytes = 0;
       response.on("data", (part: Buffer) => {
+        bytes += part.length;
+        if (bytes > ANSWER_BYTES_MAX) return fail({ code: "TOO_LONG", message: "the answer is too long" });
         parts.push(part);
         silence.reset();
       });

@@ -11,7 +11,10 @@ import { Slots } from "./slots.js";
 import { every, now } from "./timers.js";
 
 /** What is to become of an event. */
-export type Verdict = { action: "ack" } | { action: "nack"; delay_ms: number } | { action: "give_up"; reason?: string };
+export type Verdict =
+  | { action: "ack" | "release" }
+  | { action: "nack"; delay_ms: number; reason: string }
+  | { action: "give_up"; reason?: string };
 
 interface Settled {
   results: { token: string; error?: Problem & { retryable: boolean } }[];
@@ -42,6 +45,7 @@ export class Leases {
   constructor(
     private readonly nodes: Nodes,
     private readonly path: string,
+    private readonly worker: string,
     private readonly pin: Pin,
     readonly leaseMs: number,
   ) {
@@ -54,12 +58,6 @@ export class Leases {
     this.#held.set(token, seq);
   }
 
-  /** Lets a lease run out. */
-  drop({ token }: Pulled): void {
-    this.#held.delete(token);
-    this.#settling.delete(token);
-  }
-
   /** Tries for the client's timeout to settle an event, and logs a failure. */
   async settle(pulled: Pulled, verdict: Verdict): Promise<void> {
     const key = JSON.stringify(verdict);
@@ -70,7 +68,8 @@ export class Leases {
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
     }
-    this.drop(pulled);
+    this.#held.delete(pulled.token);
+    this.#settling.delete(pulled.token);
   }
 
   /** Lets a renewal that is due get through, before the next handler blocks the event loop. */
@@ -112,7 +111,7 @@ export class Leases {
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
       // A renewal takes effect also if its answer is not awaited.
-      const request = { ...this.#request({ touch, lease_ms: leaseMs }), pin, isImpatient: true };
+      const request = { ...this.#request({ touch, lease_ms: leaseMs, consumer: this.worker }, ["consumer"]), pin, isImpatient: true };
       try {
         const { results } = await call<Settled>(this.nodes, request, { signal: this.#closed.signal });
         for (const { token, error } of results) {
@@ -136,7 +135,7 @@ export class Leases {
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
     const { action, ...options } = JSON.parse(key) as Verdict;
-    const request = this.#request({ [action]: parts.map((part) => part.text), ...options });
+    const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
     const outcome = await this.nodes.attempt<Settled>(request, cancellation);
     if (!("value" in outcome)) return parts.forEach((part) => part.finish(outcome));
     for (const [index, part] of parts.entries()) {
@@ -146,9 +145,9 @@ export class Leases {
     }
   }
 
-  #request(body: object): Request {
+  #request(body: object, newerFields: string[]): Request {
     // A load balancer may pick a node that hangs several times before the lease ends.
     const silenceMs = Math.max(this.#periodMs / 2, 500);
-    return { method: "POST", path: `${this.path}/settle`, body: JSON.stringify(body), expects: "results", silenceMs };
+    return { method: "POST", path: `${this.path}/settle`, body: JSON.stringify(body), expects: "results", silenceMs, newerFields };
   }
 }

@@ -21,11 +21,15 @@ export interface Request extends Message {
   isImpatient?: boolean;
   /** Keeps the request at the node of an exclusive proxy's worker. */
   pin?: Pin;
+  /** The fields of the body that a node of release 0.2.0 does not take. */
+  newerFields?: string[];
 }
 
 const SILENCE_MS = 5_000;
 const SILENCE_MS_MIN = 100;
 const FLOOR_MS_MAX = 60_000;
+/** A node that has refused a field is sent none of the newer fields for this long. */
+const OLDER_MS = 10_000;
 
 /** The nodes of a cluster. Requests go to one of them until it fails. */
 export class Nodes {
@@ -34,6 +38,7 @@ export class Nodes {
   #current: Address;
   /** The least silence that an attempt is allowed. It rises while the cluster or the link is slow. */
   #floorMs = 0;
+  readonly #olderUntil = new Map<Address, number>();
 
   constructor(
     readonly addresses: Address[],
@@ -68,7 +73,7 @@ export class Nodes {
       const target = pin?.target();
       const address = target?.address ?? this.#current;
       const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
-      const outcome = await this.#sendTo<T>(address, target?.agent ?? address.agent, pinned ?? request, cancellation);
+      const outcome = await this.#negotiate<T>(address, target?.agent ?? address.agent, pinned ?? request, cancellation);
       if ("value" in outcome) {
         const { warnings, instance } = outcome.value as { warnings?: Warning[]; instance?: string };
         if (Array.isArray(warnings)) warnings.forEach((warning) => this.log.warn(warning));
@@ -84,6 +89,18 @@ export class Nodes {
       }
       return outcome;
     }
+  }
+
+  /** Sends a request, and to an older node without its newer fields. */
+  async #negotiate<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+    const { newerFields = [] } = request;
+    if (newerFields.length === 0 || now() > (this.#olderUntil.get(address) ?? -Infinity)) {
+      const outcome = await this.#sendTo<T>(address, agent, request, cancellation);
+      if ("value" in outcome || !newerFields.some((name) => outcome.problem.message.includes(`unknown field \`${name}\``))) return outcome;
+      this.#olderUntil.set(address, now() + OLDER_MS);
+    }
+    const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) => (newerFields.includes(name) ? undefined : value));
+    return this.#sendTo<T>(address, agent, { ...request, body }, cancellation);
   }
 
   /** Sends a request, and learns from the time that it took. */

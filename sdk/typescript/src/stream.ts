@@ -6,7 +6,7 @@ import { call, repeat } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import type { Event, Gap } from "./events.js";
-import { EVENT_STREAM } from "./exchange.js";
+import { ANSWER_BYTES_MAX, EVENT_STREAM } from "./exchange.js";
 import { parse } from "./json.js";
 import type { Warning } from "./log.js";
 import type { Nodes } from "./nodes.js";
@@ -106,10 +106,11 @@ async function* readUntil<T>(nodes: Nodes, path: string, eventsPath: string, sig
   }
 }
 
-/** The fields of each complete message, until the connection ends or is silent. A node writes `data` as one line. */
+/** The fields of each complete message, until the connection ends, is silent or sends too much. A node writes `data` as one line. */
 async function* messages(response: IncomingMessage, silenceMs: number, onSilence: () => void): AsyncGenerator<Record<string, string>> {
   const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
   let rest = "";
+  let length = 0;
   let fields: Record<string, string> = {};
   for (;;) {
     // The time that the reader spends on an event is no silence.
@@ -120,7 +121,10 @@ async function* messages(response: IncomingMessage, silenceMs: number, onSilence
     const chunk = await chunks.next().catch(() => undefined);
     silence.end();
     if (!chunk || chunk.done) return;
-    const lines = (rest + chunk.value).split("\n");
+    length += chunk.value.length;
+    if (length > ANSWER_BYTES_MAX) return;
+    const lines = chunk.value.split("\n");
+    lines[0] = rest + lines[0];
     rest = lines.pop()!;
     for (const line of lines) {
       const colon = line.indexOf(": ");
@@ -128,6 +132,7 @@ async function* messages(response: IncomingMessage, silenceMs: number, onSilence
       if (line === "" && "data" in fields) {
         yield fields;
         fields = {};
+        length = 0;
       }
     }
   }

@@ -1,6 +1,8 @@
 // Runs a handler for the events of a proxy.
 
 import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { inspect, types } from "node:util";
 import { checkType, given, typeName } from "./arguments.js";
 import { call, within } from "./calls.js";
 import { readDelivery, type Pulled } from "./cloud-events.js";
@@ -48,6 +50,7 @@ const CONCURRENCY_MAX = 10_000;
 /** The limits of the API. */
 const PULL_MAX = 1_000;
 const DELAY_MS_MAX = 3_600_000;
+const REASON_MAX = 1_024;
 const NO_GENERATOR = "a handler must not be or return a generator, because nothing would run its body";
 
 /** Also true for the generators that a compiler writes for older JavaScript. */
@@ -56,9 +59,31 @@ function isGenerator(value: unknown): boolean {
   return (Symbol.iterator in value || Symbol.asyncIterator in value) && "next" in value && "throw" in value;
 }
 
+/** A worker's name: its machine, its process, and a part that no other worker has. */
+function newName(): string {
+  const host = hostname().match(/[A-Za-z0-9]+/g)?.join("-").slice(0, 64) ?? "worker";
+  return `${host}-${process.pid}-${randomUUID().slice(0, 8)}`;
+}
+
+/** Cuts a text to the API's limit. The Buffer replaces half of a surrogate pair, which is not text. */
+function asReason(text: string): string {
+  return Buffer.from(text.slice(0, REASON_MAX)).toString();
+}
+
+/** The type and the message of an error with those of its cause, or any other value as the console would show it. */
+function describe(thrown: unknown): string {
+  const isError = (value: unknown) => value instanceof Error || types.isNativeError(value);
+  try {
+    if (!isError(thrown)) return asReason(inspect(thrown, { breakLength: Infinity }));
+    return asReason([thrown, thrown.cause].filter(isError).join(", caused by "));
+  } catch {
+    return "an error that cannot be read";
+  }
+}
+
 /** Pulls no more events than it can start at once. */
 export class Worker<T> {
-  readonly #name = `worker-${randomUUID()}`;
+  readonly #name = newName();
   readonly #options: WorkOptions & { concurrency: number };
   readonly #pin: Pin;
   readonly #stop = new AbortController();
@@ -66,6 +91,8 @@ export class Worker<T> {
   #running = 0;
   /** The events that are pulled and not yet settled. */
   #jobs = 0;
+  /** Jobs that never ran. They are released after the last pull, which would otherwise take them again. */
+  readonly #unprocessed: Pulled[] = [];
   #overdue = 0;
   #hasDelays = false;
   /** A failure of the worker itself, which ends it. */
@@ -106,10 +133,10 @@ export class Worker<T> {
       if (!proxy) return;
       const values = new Map(proxy.properties.map((of) => [of.property, of.effective]));
       this.#hasDelays = values.get("redelivery_delay") !== "0";
-      leases = new Leases(this.nodes, this.path, this.#pin, Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX));
+      leases = new Leases(this.nodes, this.path, this.#name, this.#pin, Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX));
       await this.#pullUntilStopped(leases);
     } finally {
-      while (this.#jobs > 0) await this.#change();
+      if (leases) await this.#finishJobs(leases);
       leases?.close();
       await this.#leave();
       this.#pin.close();
@@ -131,10 +158,27 @@ export class Worker<T> {
         continue;
       }
       const deliveries = await this.#pull(max, waitMs, leases.leaseMs);
-      await this.#start(deliveries, leases);
+      deliveries.forEach((pulled) => leases.hold(pulled));
+      await (deliveries[0]?.suspect ? this.#runAlone(deliveries, leases) : this.#start(deliveries, leases));
       if (!untilEmpty) continue;
       if (deliveries.length === 0 && this.#jobs === 0 && (await this.#isEmpty())) return;
       waitMs = deliveries.length === 0 ? EMPTY_WAIT_MS : 0;
+    }
+  }
+
+  /** Runs a job that may have killed its earlier workers, while no other is unsettled. */
+  async #runAlone(deliveries: Pulled[], leases: Leases): Promise<void> {
+    while (this.#jobs > 0 && !this.#stop.signal.aborted) await this.#change();
+    if (this.#stop.signal.aborted) return void this.#unprocessed.push(...deliveries);
+    await this.#start(deliveries, leases);
+    while (this.#jobs > 0) await this.#change();
+  }
+
+  /** Waits for the running jobs, and releases the others. */
+  async #finishJobs(leases: Leases): Promise<void> {
+    while (this.#jobs > 0 || this.#unprocessed.length > 0) {
+      const releases = this.#unprocessed.splice(0).map((pulled) => leases.settle(pulled, { action: "release" }));
+      await (releases.length > 0 ? Promise.all(releases) : this.#change());
     }
   }
 
@@ -149,7 +193,8 @@ export class Worker<T> {
       method: "POST",
       path: `${this.path}/pull`,
       headers: { prefer: "body-once" },
-      body: JSON.stringify(options),
+      body: JSON.stringify({ id: randomUUID(), ...options }),
+      newerFields: ["id"],
       expects: "deliveries",
       waitMs,
       silenceMs: PULL_SILENCE_MS,
@@ -190,7 +235,6 @@ export class Worker<T> {
 
   /** Starts the handlers one by one, with room for renewals between those that block. */
   async #start(deliveries: Pulled[], leases: Leases): Promise<void> {
-    deliveries.forEach((pulled) => leases.hold(pulled));
     this.#running += deliveries.length;
     this.#jobs += deliveries.length;
     // These resolve in one turn, each after the promises of the previous handler. So quick jobs share one ack request.
@@ -213,8 +257,8 @@ export class Worker<T> {
       });
       await leases.settle(pulled, verdict);
     } catch (error) {
-      // The job is not to blame, so it gets no verdict.
-      leases.drop(pulled);
+      // The job is not to blame, so no attempt is counted.
+      this.#unprocessed.push(pulled);
       this.#fault ??= { error };
       this.#stop.abort();
     }
@@ -226,7 +270,7 @@ export class Worker<T> {
     const { jobTimeoutMs } = this.#options;
     const delivery = readDelivery<T>(pulled);
     const ending = await (jobTimeoutMs === undefined ? this.#invoke(delivery) : this.#invokeWithin(jobTimeoutMs, delivery));
-    if (!ending) return this.#backOff(pulled);
+    if (!ending) return this.#backOff(pulled, `the job took more than ${jobTimeoutMs} ms`);
     if ("thrown" in ending) return this.#verdictFor(pulled, ending.thrown);
     if (isGenerator(ending.returned)) throw new TypeError(NO_GENERATOR);
     return { action: "ack" };
@@ -267,20 +311,19 @@ export class Worker<T> {
     const { seq, delivery } = pulled;
     if (thrown instanceof GiveUp) {
       this.nodes.log.write(`event ${seq} is given up: ${JSON.stringify(thrown.message)}`);
-      // The Buffer replaces half of a surrogate pair, which is not text.
-      return { action: "give_up", reason: Buffer.from(thrown.message.slice(0, 1024)).toString() || undefined };
+      return { action: "give_up", reason: asReason(thrown.message) || undefined };
     }
     if (thrown instanceof Retry) {
       const afterMs = Number(thrown.afterMs) || 1;
       if (afterMs > DELAY_MS_MAX) this.nodes.log.write(`event ${seq} comes again in an hour, the longest delay`);
-      return { action: "nack", delay_ms: Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX)) };
+      return { action: "nack", delay_ms: Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX)), reason: "the handler asked for a retry" };
     }
     this.nodes.log.write(`delivery ${delivery} of event ${seq} has failed`, thrown);
-    return this.#backOff(pulled);
+    return this.#backOff(pulled, describe(thrown));
   }
 
-  #backOff({ delivery }: Pulled): Verdict {
+  #backOff({ delivery }: Pulled, reason: string): Verdict {
     // Without a delay of ours, the proxy's `redelivery_delay` applies.
-    return { action: "nack", delay_ms: this.#hasDelays ? 0 : Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX) };
+    return { action: "nack", delay_ms: this.#hasDelays ? 0 : Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX), reason };
   }
 }

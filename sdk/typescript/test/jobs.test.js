@@ -104,15 +104,15 @@ test("untilEmpty waits for delayed events, retries and the leases of others", as
   assert.deepEqual(done.sort(), ["later", "leased", "retried"]);
 });
 
-test("a handler that returns a generator ends the worker, and its job gets no verdict", async () => {
+test("a handler that returns a generator ends the worker, and its job is released", async () => {
   const { client, channel } = await setUp();
-  await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m" }, update: true });
+  await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m", max_deliveries: 1 }, update: true });
   await client.publishBatch(channel, events([1, 2]));
   await assert.rejects(client.work(channel, "p", () => (function* () {})()), /generator/);
-  assert.deepEqual(await client.backlog(channel, "p"), { ready: 1, leased: 1, delayed: 0 });
+  assert.deepEqual(await client.backlog(channel, "p"), { ready: 2, leased: 0, delayed: 0 });
   const compiled = { next() {}, throw() {}, [Symbol.asyncIterator]() {} };
   await assert.rejects(client.work(channel, "p", () => compiled, { untilEmpty: true }), /generator/);
-  assert.deepEqual(await client.backlog(channel, "p"), { ready: 0, leased: 2, delayed: 0 });
+  assert.deepEqual(await client.backlog(channel, "p"), { ready: 2, leased: 0, delayed: 0 });
 });
 
 for (const [how, log] of Object.entries({ throws: () => assert.fail(), rejects: async () => assert.fail() })) {

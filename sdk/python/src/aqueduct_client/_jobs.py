@@ -18,12 +18,26 @@ from ._nodes import log
 from ._threads import Threads
 
 BACKOFF_MAX = 60
-# The API's limit.
+# The API's limits.
 DELAY_MS_MAX = 3_600_000
+REASON_MAX = 1024
 # So many handlers may run on after their time limit. Further ones keep their places.
 OVERDUE_MAX = 100
 LOOP_ENDED = "the handler's event loop has ended"
 ACK = Verdict("ack")
+
+
+def _reason(text: str) -> str:
+    """Cuts a text to the API's limit, and replaces what UTF-8 cannot encode."""
+    return text[:REASON_MAX].encode(errors="replace").decode()
+
+
+def _describe(error: BaseException) -> str:
+    """The type and the text of an exception."""
+    with suppress(Exception):  # its `__str__` may fail
+        if text := str(error):
+            return _reason(f"{type(error).__name__}: {text}")
+    return type(error).__name__
 
 
 def _has_ended(loop: asyncio.AbstractEventLoop, is_exiting: bool) -> bool:
@@ -99,7 +113,8 @@ class Jobs:
             self._on_error(RuntimeError(LOOP_ENDED))
         for job in self._running.copy():
             if job.is_on_loop and _has_ended(self._loop(), is_exiting):
-                self._abandon(job, RuntimeError(LOOP_ENDED), Verdict("nack", delay_ms=1))
+                verdict = Verdict("nack", 1, LOOP_ENDED) if job.began else None
+                self._abandon(job, RuntimeError(LOOP_ENDED), verdict)
             elif self._timeout and job.began and time.monotonic() > job.began + self._timeout:
                 self._time_out(job)
 
@@ -111,7 +126,8 @@ class Jobs:
             self._overdue.add(job)
             self._threads.limit = self._concurrency + len(self._overdue)
         self._cancel(job)
-        self._on_verdict(job.token, self._failed(job))
+        reason = f"the job took more than {self._timeout:g} s"
+        self._on_verdict(job.token, self._failed(job, reason))
         fate = (
             "is cancelled" if job.is_on_loop else "still runs, because a thread cannot be stopped"
         )
@@ -173,7 +189,8 @@ class Jobs:
             verdict = ACK
             try:
                 if error is not None:
-                    verdict = self._failed(job)  # stands if the exception cannot be read
+                    # This stands if the exception cannot be read.
+                    verdict = self._failed(job, type(error).__name__)
                     verdict = self._verdict(job, error)
             finally:
                 self._on_verdict(job.token, verdict)
@@ -199,16 +216,17 @@ class Jobs:
         seq = job.delivery.seq
         if isinstance(error, GiveUp):
             log.warning("event %d is given up: %r", seq, str(error))
-            reason = str(error)[:1024].encode(errors="replace").decode()
-            return Verdict("give_up", reason=reason or None)
+            return Verdict("give_up", reason=_reason(str(error)) or None)
         if isinstance(error, Retry):
             if 1000 * error.after > DELAY_MS_MAX:
                 log.warning("event %d comes again in an hour, the longest delay", seq)
-            return Verdict("nack", round(min(max(1000 * error.after, 1), DELAY_MS_MAX)))
+            cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+            reason = "the handler asked for a retry" if cause is None else _describe(cause)
+            return Verdict("nack", round(min(max(1000 * error.after, 1), DELAY_MS_MAX)), reason)
         log.error("delivery %d of event %d has failed", job.delivery.delivery, seq, exc_info=error)
-        return self._failed(job)
+        return self._failed(job, _describe(error))
 
-    def _failed(self, job: Job) -> Verdict:
+    def _failed(self, job: Job, reason: str) -> Verdict:
         # Without a delay of ours, the proxy's `redelivery_delay` applies.
         backoff = min(2 ** min(job.delivery.delivery - 1, 16), BACKOFF_MAX)
-        return Verdict("nack", 0 if self.has_delays else 1000 * backoff)
+        return Verdict("nack", 0 if self.has_delays else 1000 * backoff, reason)

@@ -16,6 +16,7 @@ from ._threads import Threads
 TOKENS_MAX = 10_000
 # Settlements with different verdicts that are under way at a time.
 REQUESTS_MAX = 16
+NEWER_FIELDS = {"nack": ("reason",), "touch": ("consumer",)}
 
 
 class Verdict(NamedTuple):
@@ -33,6 +34,7 @@ class Leases:
         self,
         session: Session,
         path: str,
+        worker: str,
         lease_ms: int,
         pin: Pin,
         on_settled: Callable[[], None],
@@ -41,6 +43,7 @@ class Leases:
         self._session = session
         self._path = f"{path}/settle"
         self._lease_ms = lease_ms
+        self._renewal = {"lease_ms": lease_ms, "consumer": worker}
         self._pin = pin
         self._on_settled = on_settled
         self._lock = threading.Lock()
@@ -64,13 +67,10 @@ class Leases:
             self._seqs[token] = seq
             self._undecided.add(token)
 
-    def settle(self, token: str, verdict: Verdict | None) -> None:
-        """Sends the verdict in the background. Without one, lets the lease run out."""
+    def settle(self, token: str, verdict: Verdict) -> None:
+        """Sends the verdict in the background."""
         with self._lock:
             self._undecided.discard(token)
-            if verdict is None:
-                del self._seqs[token]
-                return
             is_first = verdict not in self._decided
             self._decided.setdefault(verdict, []).append(token)
         if is_first:
@@ -104,9 +104,7 @@ class Leases:
             with self._lock:
                 tokens = [token for token in self._seqs if token not in self._lost]
             for at in range(0, len(tokens), TOKENS_MAX):
-                errors = self._send(
-                    "touch", tokens[at : at + TOKENS_MAX], {"lease_ms": self._lease_ms}
-                )
+                errors = self._send("touch", tokens[at : at + TOKENS_MAX], self._renewal)
                 for token, error in errors.items():
                     if not self._session.nodes.is_temporary(error):
                         self._lose(token, error)
@@ -125,6 +123,7 @@ class Leases:
         """Returns the errors by token."""
         body = _json.dumps({action: tokens, **options}).encode()
         request = Request("POST", self._path, "results", body, is_urgent=True)
+        request.newer_fields = NEWER_FIELDS.get(action, ())
         # A load balancer may pick a node that hangs several times before the lease ends.
         request.attempt_timeout = min(max(self._lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         if action == "touch":

@@ -5,7 +5,7 @@ import math
 import ssl
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -26,6 +26,8 @@ CLOSE_CHECK = 1.0
 STOP_CHECK = 0.1
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
+# A node that has refused a field is sent none of the newer fields for this long.
+OLDER_FOR = 10.0
 
 
 def route(channel: str) -> str:
@@ -79,6 +81,8 @@ class Request:
     pin: Pin | None = None
     is_unwanted: Callable[[], bool] | None = None
     """Ends the request, unless its answer has begun."""
+    newer_fields: tuple[str, ...] = ()
+    """The fields of the body that a node of release 0.2.0 does not take."""
 
 
 class Session:
@@ -89,6 +93,7 @@ class Session:
         self.runtime = runtime
         self.pool = Pool(nodes, runtime)
         self._outlasts_client = outlasts_client
+        self._older_until: dict[int, float] = {}
 
     async def call(self, request: Request) -> Any:
         """Returns the JSON answer, or the node and the `Exchange` of a stream."""
@@ -160,7 +165,7 @@ class Session:
 
     async def _ask(self, node: int, request: Request, deadline: float, header: str) -> Any:
         try:
-            answer = await self._exchange(node, request, deadline, header)
+            answer = await self._negotiate(node, request, deadline, header)
         except Failure as failure:
             if failure.cause not in (Cause.REFUSED, Cause.FULL):
                 self.nodes.leave(node)
@@ -176,6 +181,21 @@ class Session:
             request.pin.failures = 0
             request.pin.instance = answer.get("instance", request.pin.instance)
         return answer
+
+    async def _negotiate(self, node: int, request: Request, deadline: float, header: str) -> Any:
+        """Sends the request, and to an older node without its newer fields."""
+        if not request.newer_fields or time.monotonic() > self._older_until.get(node, -math.inf):
+            try:
+                return await self._exchange(node, request, deadline, header)
+            except Failure as failure:
+                message = failure.error.message
+                if not any(f"unknown field `{name}`" in message for name in request.newer_fields):
+                    raise
+                self._older_until[node] = time.monotonic() + OLDER_FOR
+        fields = _json.loads(request.body.decode())
+        older = {name: value for name, value in fields.items() if name not in request.newer_fields}
+        request = replace(request, body=_json.dumps(older).encode())
+        return await self._exchange(node, request, deadline, header)
 
     async def _exchange(self, node: int, request: Request, deadline: float, header: str) -> Any:
         self.check(request.is_unwanted)

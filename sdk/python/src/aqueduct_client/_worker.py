@@ -9,6 +9,8 @@ import atexit
 import contextvars
 import math
 import os
+import re
+import socket
 import threading
 import time
 import uuid
@@ -39,6 +41,12 @@ PULL_GRACE = 0.25
 # The limits of the API.
 PULL_MAX = 1000
 LEASE_MS_MAX = 43_200_000
+
+
+def _new_name() -> str:
+    """A worker's name: its machine, its process, and a part that no other worker has."""
+    host = "-".join(re.findall("[A-Za-z0-9]+", socket.gethostname()))[:64] or "worker"
+    return f"{host}-{os.getpid()}-{uuid.uuid4().hex[:8]}"
 
 
 class Flag(Protocol):
@@ -84,7 +92,10 @@ class Worker:
         self._context = contextvars.copy_context()
         self._session = Session(nodes, Blocking(), outlasts_client=True)
         self._pin = Pin()
-        self._name = f"worker-{uuid.uuid4().hex}"
+        self._name = _new_name()
+        # The tokens of jobs that never ran. They are released after the last pull, which would
+        # otherwise take them again.
+        self._unprocessed: list[str] = []
         self._pid = os.getpid()
         self._changed = threading.Event()
         self._ended = threading.Event()
@@ -153,11 +164,16 @@ class Worker:
         wake = self._changed.set
 
         def settle(token: str, verdict: Verdict | None) -> None:
-            leases.settle(token, verdict)
+            if verdict is None:
+                self._unprocessed.append(token)
+            else:
+                leases.settle(token, verdict)
             wake()
 
         with ExitStack() as stack:
-            leases = Leases(self._session, self._path, lease_ms, self._pin, wake, self._fail)
+            leases = Leases(
+                self._session, self._path, self._name, lease_ms, self._pin, wake, self._fail
+            )
             stack.callback(leases.close)
             handler = self._options.handler
             jobs = Jobs(
@@ -177,6 +193,8 @@ class Worker:
                     self._pull(jobs, leases, lease_ms)
             finally:
                 while leases:
+                    while self._unprocessed:
+                        leases.settle(self._unprocessed.pop(), Verdict("release"))
                     self._wait()
                     self._should_stop()
                 self._leave()
@@ -213,6 +231,7 @@ class Worker:
             return self._wait()
         wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
         options = {
+            "id": os.urandom(16).hex(),
             "max": free,
             "wait_ms": round(wait * 1000),
             "lease_ms": lease_ms,
@@ -225,17 +244,32 @@ class Worker:
             "POST", f"{self._path}/pull", "deliveries", body, wait=wait, pin=self._pin
         )
         request.headers = f"{JSON}Prefer: body-once\r\n"
+        request.newer_fields = ("id",)
         answer = self._call(request)
         if answer is None:
             return
         if pulled := [Job(of["token"], read_delivery(of)) for of in answer["deliveries"]]:
             for job in pulled:
                 leases.add(job.token, job.delivery.seq)
-            jobs.start(pulled)
+            if answer["deliveries"][0].get("suspect"):
+                self._run_alone(pulled, jobs, leases)
+            else:
+                jobs.start(pulled)
         elif self._options.until_empty and not leases:
             report = self._call(describe(self._path))
             if report is not None and not any(read_backlog(report)):
                 self.stop()
+
+    def _run_alone(self, pulled: list[Job], jobs: Jobs, leases: Leases) -> None:
+        """Runs a job that may have killed its earlier workers, while no other is unsettled."""
+        while not self._should_stop() and len(leases) > len(pulled):
+            self._wait()
+        if self._is_stopped:
+            self._unprocessed.extend(job.token for job in pulled)
+            return
+        jobs.start(pulled)
+        while not self._should_stop() and leases:
+            self._wait()
 
     def _call(self, request: Request) -> Any:
         """Repeats a request while the cluster is away. Returns `None` after a stop."""

@@ -1,0 +1,104 @@
+// Lost and endless answers, the reasons of failures, suspects, and nodes that know none of these.
+
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "aqueduct-client";
+import { access, api, events, gate, order, setUp, until } from "./cluster.js";
+import { forward, problem, reply, serve } from "./servers.js";
+
+const clientOf = ({ url }) => new Client(url, { token: access.token, log: () => {} });
+const bodies = ({ requests }, end) => requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
+
+test("a lost answer costs no attempt", async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "q", { qos: { ack_wait: "1h", max_deliveries: 1 } });
+  await client.publish(channel, 1);
+  const [, follower] = (await order("urls")).split(",");
+  let lost;
+  const gateway = await serve(context, async (request, response) => {
+    if (lost || !request.url.endsWith("/pull")) return forward(follower, request, response);
+    [lost] = (await api("POST", `${channel}/proxies/q/pull`, request.body)).deliveries;
+    response.destroy();
+  });
+  const stop = new AbortController();
+  void sleep(60_000, undefined, { ref: false }).then(() => stop.abort());
+  await clientOf(gateway).work(channel, "q", () => stop.abort(), { signal: stop.signal });
+  assert.deepEqual(bodies(gateway, "/settle"), [{ ack: [lost.token] }]);
+  assert.ok(bodies(gateway, "/pull")[0].consumer.includes(`-${process.pid}-`));
+});
+
+test("each dead letter has its own error", async () => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "q", { qos: { max_deliveries: 1 } });
+  const errors = [
+    [new RangeError(`no \ud800 mailbox${"x".repeat(2e6)}`), /RangeError: no . mailbox/],
+    [new TypeError("fetch failed", { cause: new Error("refused") }), /fetch failed, caused by Error: refused/],
+    [{ status: 503 }, /status: 503/],
+    [Object.assign(new Error(), { toString: assert.fail }), /cannot be read/],
+  ];
+  await client.publishBatch(channel, events(errors.keys()));
+  await client.work(channel, "q", ({ data }) => Promise.reject(errors[data][0]), { concurrency: 4, untilEmpty: true });
+  const letters = (await api("GET", `${channel}.dead/events?from=all`)).events;
+  assert.equal(letters.length, errors.length);
+  for (const { event, dead_letter } of letters) assert.match(dead_letter.reason, errors[event.data][1]);
+});
+
+for (const isStopped of [false, true]) {
+  test(isStopped ? "a stop releases a suspect that waits" : "a suspect runs alone", async (context) => {
+    const waiting = ["before", "suspect", "after"];
+    const node = await serve(context, ({ url, body }, response) => {
+      if (url.endsWith("/settle")) return reply(response, 200, { results: Object.values(JSON.parse(body))[0].map((token) => ({ token })) });
+      if (!url.endsWith("/pull")) return reply(response, 200, { answered_by: 1, properties: [{ property: "ack_wait", effective: 400 }] });
+      const token = waiting.shift();
+      if (token) reply(response, 200, { deliveries: [{ token, event: { data: token }, body_base64: "", suspect: token === "suspect" }] });
+    });
+    const hasSent = (action, token) => bodies(node, "/settle").some((body) => body[action]?.includes(token));
+    const steps = [];
+    const first = gate();
+    const stop = new AbortController();
+    context.after(() => stop.abort());
+    async function handle({ data }) {
+      steps.push(data);
+      await (data === "before" ? first.opened : sleep(100));
+      steps.push(data);
+      if (data === "after") stop.abort();
+    }
+    const worker = clientOf(node).work("c", "p", handle, { concurrency: 8, signal: stop.signal });
+    await until(() => hasSent("touch", "suspect"));
+    if (isStopped) {
+      stop.abort();
+      await until(() => hasSent("release", "suspect"));
+    }
+    first.open();
+    await worker;
+    assert.deepEqual(steps, isStopped ? ["before", "before"] : ["before", "before", "suspect", "suspect", "after", "after"]);
+  });
+}
+
+test("an older node gets no newer fields", async (context) => {
+  const { client, channel } = await setUp();
+  await client.publish(channel, 1);
+  const [leader] = (await order("urls")).split(",");
+  const gateway = await serve(context, (request, response) => {
+    if (!request.body.includes('"id"')) return forward(leader, request, response);
+    reply(response, 400, { error: { ...problem("bad_request"), message: "unknown field `id`" } });
+  });
+  const got = [];
+  await clientOf(gateway).work(channel, "p", ({ delivery }) => got.push(delivery), { untilEmpty: true });
+  assert.deepEqual(got, [1]);
+  assert.deepEqual(bodies(gateway, "/pull").slice(0, 3).map((body) => "id" in body), [true, false, false]);
+});
+
+test("an endless answer fails its attempt", async (context) => {
+  const part = Buffer.alloc(1 << 20);
+  let parts = 0;
+  const endless = new Readable({ read: () => endless.push(++parts < 400 ? part : null) });
+  const node = await serve(context, (_, response) => {
+    if (node.requests.length === 1) endless.pipe(response);
+    else reply(response, 200, { accepted: [{ seq: 1, duplicate: false }] });
+  });
+  assert.equal((await clientOf(node).publish("c", 1)).seq, 1);
+  assert.ok(parts > 256 && parts < 400, `${parts} MiB were read`);
+});
