@@ -242,6 +242,52 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
             exp_annotations: {summary: "The backlog of orders/billing keeps growing"}
+  - name: AqueductOldestEventLate
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_oldest_due_seconds{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+60x60}
+      - {series: 'aqueduct_oldest_due_seconds{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 800x60}
+    alert_rule_test:
+      - alertname: AqueductOldestEventLate
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "An event of orders/billing has been due for over 15 minutes"}
+  - name: AqueductJobStuck
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_longest_running_seconds{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+60x60}
+      - {series: 'aqueduct_longest_running_seconds{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 500x60}
+    alert_rule_test:
+      - alertname: AqueductJobStuck
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "A job of orders/billing has run for over 10 minutes"}
+  - name: AqueductJobsFailing
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_failed_attempts_total{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+20x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+100x60}
+      - {series: 'aqueduct_failed_attempts_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 0+5x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+100x60}
+    alert_rule_test:
+      - alertname: AqueductJobsFailing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "orders/billing has more than one failed attempt for ten successes"}
+  - name: AqueductChannelNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_channel_limit_usage{job="aqueduct",instance="n1",channel="orders",limit="max_queue_length"}', values: 0.9x60}
+      - {series: 'aqueduct_channel_limit_usage{job="aqueduct-quiet",instance="n1",channel="orders",limit="max_queue_length"}', values: 0.7x60}
+    alert_rule_test:
+      - alertname: AqueductChannelNearLimit
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, limit: max_queue_length}
+            exp_annotations: {summary: "orders uses over 80 % of its limit max_queue_length"}
   - name: AqueductChannelNearlyFull
     interval: 1m
     input_series:

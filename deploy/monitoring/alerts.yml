@@ -117,6 +117,28 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "The backlog of {{ $labels.channel }}/{{ $labels.consumer }} keeps growing"}
+      - alert: AqueductOldestEventLate
+        expr: max by (job, channel, consumer) (aqueduct_oldest_due_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "An event of {{ $labels.channel }}/{{ $labels.consumer }} has been due for over 15 minutes"}
+      - alert: AqueductJobStuck
+        expr: max by (job, channel, consumer) (aqueduct_longest_running_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A job of {{ $labels.channel }}/{{ $labels.consumer }} has run for over 10 minutes"}
+      - alert: AqueductJobsFailing
+        expr: |
+          sum by (job, channel, consumer) (rate(aqueduct_failed_attempts_total[5m]))
+            > 0.1 * max by (job, channel, consumer) (rate(aqueduct_settled_total{outcome="acked"}[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }}/{{ $labels.consumer }} has more than one failed attempt for ten successes"}
+      - alert: AqueductChannelNearLimit
+        expr: max by (job, channel, limit) (aqueduct_channel_limit_usage{limit!="max_queue_bytes"}) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }} uses over 80 % of its limit {{ $labels.limit }}"}
       - alert: AqueductChannelNearlyFull
         expr: max by (job, channel) ((aqueduct_pending_bytes - aqueduct_replay_allowance_bytes or aqueduct_pending_bytes) / aqueduct_max_queue_bytes) > 0.8
         for: 5m

@@ -12,6 +12,7 @@ mod dead;
 mod events;
 mod filter;
 mod hosts;
+mod jobs;
 mod node;
 mod offline;
 mod publish;
@@ -28,8 +29,8 @@ use serde::Serialize;
 
 pub use self::compat::Letters;
 pub(crate) use self::{
-    agent::*, bench::*, dead::*, events::*, filter::*, hosts::*, node::*, receive::*, shell::*,
-    users::*, webhook::*,
+    agent::*, bench::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*, receive::*,
+    shell::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -105,10 +106,14 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Show the outcome of an event for each proxy, or why a proxy is idle or behind
     #[command(after_help = "Examples:
   aqueduct explain orders 4211
+  aqueduct explain orders --id A-17
   aqueduct explain orders --proxy billing
 
 `aqueduct events ls CHANNEL --filter EXPR` finds the sequence of an event.")]
     Explain(Explain),
+    /// List running, retrying and delayed events; retry them, or give them up
+    #[command(subcommand)]
+    Jobs(Jobs),
     /// List, show, replay and drop dead letters
     #[command(subcommand)]
     Dead(Dead),

@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
     admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump,
-    events, explain, filter, hosts, node, proxies, publish, qos, receive, recover, scheduler,
+    events, explain, filter, hosts, jobs, node, proxies, publish, qos, receive, recover, scheduler,
     serve, shell, status, users, webhook,
 };
 use self::support::exit::{Exit, Failure};
@@ -181,6 +181,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Webhook(command) => webhook::run(common, command).boxed_local(),
         Command::Events(command) => events::run(common, command).boxed_local(),
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
+        Command::Jobs(command) => jobs::run(common, command).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),
         Command::Bridge(command) => bridge::run(common, command).boxed_local(),
         Command::Pub(flags) => publish::run(common, flags).boxed_local(),

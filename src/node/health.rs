@@ -2,6 +2,7 @@
 
 mod bridges;
 mod filters;
+mod limits;
 mod proxies;
 mod readiness;
 mod state;

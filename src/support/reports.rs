@@ -1,10 +1,11 @@
 //! What the command line and the HTTP API both derive from the admin service's answers.
 
-use std::collections::BTreeMap;
+mod search;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::search::{explain_by_id, find_letters};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
@@ -12,7 +13,7 @@ use crate::types::{
     Subscription,
 };
 use crate::wire::admin::{
-    Answer, BridgeDetailList, BridgeReport, ChannelFilters, ProxyBacklog, ProxyFilter,
+    Answer, BacklogList, BridgeDetailList, BridgeReport, ChannelFilters, ProxyFilter,
 };
 
 /// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
@@ -49,8 +50,8 @@ pub async fn backlogs_of(
     admin: &AdminClient<Network>,
     channel: &Name,
     only: Option<&Name>,
-) -> Result<BTreeMap<Name, ProxyBacklog>, AdminError> {
-    Ok(if_supported(admin.backlogs(channel, only.cloned()).await)?.unwrap_or_default().backlogs)
+) -> Result<BacklogList, AdminError> {
+    Ok(if_supported(admin.backlogs(channel, only.cloned()).await)?.unwrap_or_default())
 }
 
 /// The state of a proxy or lane, given whether it and its admin are suspended.

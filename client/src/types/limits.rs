@@ -141,7 +141,11 @@ pub const BEST_EFFORT_EVENTS_MAX: u64 = 262_144;
 pub const BEST_EFFORT_MEMORY_BYTES: u64 = 512 << 20;
 /// Appended to a channel's name to name its dead-letter channel.
 pub const DEAD_LETTER_SUFFIX: &str = ".dead";
-/// Dead letters kept per dead-letter channel until they are replayed or dropped. One more evicts
+/// Jobs that one request lists, retries or gives up. A longer page is cut, and a larger change refused.
+pub const JOBS_PER_REQUEST_MAX: u64 = 1_000;
+/// The largest value of the QoS property `max_dead_letters`.
+pub const DEAD_LETTERS_CEILING: u64 = 1_000_000;
+/// The default of `max_dead_letters`: the dead letters that a channel keeps. One more evicts
 /// the oldest, because refusing it would block the proxy that it comes from. An evicted event
 /// counts as `pushed_out`, and is `discarded` for proxies that have not settled it.
 pub const DEAD_LETTERS_MAX: u64 = 100_000;

@@ -21,6 +21,7 @@ mod event;
 mod event_type;
 mod host;
 mod id;
+mod job;
 mod lease;
 pub mod limits;
 mod member_cluster;
@@ -60,6 +61,7 @@ pub use id::{
     BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
     PayloadKey, ProxyId, Seq, Tenure, Timestamp,
 };
+pub use job::{JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition};
 pub use lease::Lease;
 pub use member_cluster::{
     ChannelPattern, ChannelPatternError, ChannelSet, MemberCluster, TokenDigest,

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::support::values::item;
 use crate::types::{Name, Seq, SeqRange};
+use crate::wire::admin::DeadLetterFilter;
 
 /// Dead letters are events that a durable consumer gave up, explicitly or after --max-deliveries.
 #[derive(Debug, Subcommand)]
@@ -21,6 +22,8 @@ pub enum Dead {
         /// First sequence to list.
         #[arg(long, value_name = "SEQ", default_value_t = 1)]
         from: Seq,
+        #[command(flatten)]
+        matching: DeadLetterMatch,
     },
     /// Show a dead letter with its event
     Show {
@@ -37,6 +40,7 @@ pub enum Dead {
 
 Examples:
   aqueduct dead replay orders 17 20..25
+  aqueduct dead replay orders --proxy billing --reason timeout
   aqueduct dead replay orders --all --to-all"
     )]
     Replay {
@@ -64,15 +68,33 @@ pub struct DeadLetterSelection {
     /// The original channel, or its dead-letter channel CHANNEL.dead.
     pub channel: Name,
     /// Sequences as shown by `dead ls`: single (17) or inclusive ranges (20..25).
-    #[arg(required_unless_present = "all", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
+    #[arg(required_unless_present_any = ["all", "proxy", "reason"], conflicts_with_all = ["proxy", "reason"], value_name = "SEQ", value_delimiter = ',', value_parser = range)]
     pub letters: Vec<SeqRange>,
     /// Select all dead letters that exist now.
     #[arg(long, conflicts_with = "letters")]
     pub all: bool,
+    #[command(flatten)]
+    pub matching: DeadLetterMatch,
+}
+
+#[derive(Debug, Args)]
+pub struct DeadLetterMatch {
+    /// Select the dead letters of this proxy.
+    #[arg(long, value_name = "NAME")]
+    pub proxy: Option<Name>,
+    /// Select the dead letters whose reason contains this text.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+}
+
+impl DeadLetterMatch {
+    pub(crate) fn filter(&self) -> DeadLetterFilter {
+        DeadLetterFilter::new(self.proxy.clone(), self.reason.clone())
+    }
 }
 
 /// Parses `SEQ` or the inclusive range `FIRST..LAST`.
-fn range(text: &str) -> Result<SeqRange, String> {
+pub(super) fn range(text: &str) -> Result<SeqRange, String> {
     let text = item(text)?;
     let (first, last) = text.split_once("..").unwrap_or((text, text));
     let range = first.parse().ok().zip(last.parse().ok());

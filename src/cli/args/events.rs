@@ -83,6 +83,9 @@ pub struct Explain {
     pub channel: Name,
     /// Sequence of the event. Without it, explain why each proxy is idle or behind.
     pub seq: Option<Seq>,
+    /// Find the event by its CloudEvents id, among the retained events and the dead letters.
+    #[arg(long, conflicts_with = "seq", allow_hyphen_values = true)]
+    pub id: Option<String>,
     /// Explain for this proxy only.
     #[arg(long, value_name = "NAME")]
     pub proxy: Option<Name>,

@@ -11,18 +11,19 @@ use crate::cli::args::{Common, Dead, DeadLetterSelection};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{confirm, connect, output};
+use crate::support::reports::find_letters;
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
-    Answer, DeadLetterDetail, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
-    DeadLetterResult, DeadLettersDone,
+    Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterList, DeadLetterOutcome,
+    DeadLetterReport, DeadLetterResult, DeadLettersDone, DeadLettersFound,
 };
 
 /// Runs a `dead` command.
 pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
     let admin = connect::admin(common)?;
     match command {
-        Dead::Ls { channel, limit, from } => {
-            let answer = list(&admin, channel, *from, *limit).await?;
+        Dead::Ls { channel, limit, from, matching } => {
+            let answer = list(&admin, channel, &matching.filter(), *from, *limit).await?;
             output::result(common.output, &answer, table);
         }
         Dead::Show { channel, seq } => {
@@ -45,12 +46,16 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
 }
 
 async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<(), Failure> {
-    let ledger = admin.dead_letters(&selection.channel, 0, 1).await?.value.ledger;
-    if ledger.kept == 0 {
+    let filter = selection.matching.filter();
+    let found = find_letters(admin, &selection.channel, &filter, 0, 1).await?.value;
+    let ledger = found.list.ledger;
+    if found.matched == 0 {
         return Ok(());
     }
     let named: SeqRanges = selection.letters.iter().copied().collect();
-    let which = if selection.all {
+    let which = if !filter.is_empty() {
+        output::count(found.matched)
+    } else if selection.all {
         "all".to_string()
     } else {
         format!("up to {}", output::count(named.count().min(ledger.kept)))
@@ -65,27 +70,28 @@ async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<
 async fn list(
     admin: &Admin,
     channel: &Name,
+    filter: &DeadLetterFilter,
     from: Seq,
     limit: u64,
-) -> Result<Answer<DeadLetterList>, Failure> {
+) -> Result<Answer<DeadLettersFound>, Failure> {
     let page = |left: u64| left.min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as u32;
-    let mut answer = admin.dead_letters(channel, from, page(limit)).await?;
+    let mut answer = find_letters(admin, channel, filter, from, page(limit)).await?;
     loop {
-        let letters = &mut answer.value.letters;
+        let letters = &mut answer.value.list.letters;
         let left = limit.saturating_sub(letters.len() as u64);
         let Some(last) = letters.last().map(|letter| letter.seq).filter(|_| left > 0) else {
             return Ok(answer);
         };
-        let more = admin.dead_letters(channel, last.saturating_add(1), page(left)).await?;
-        if more.value.letters.is_empty() {
+        let more = find_letters(admin, channel, filter, last.saturating_add(1), page(left)).await?;
+        if more.value.list.letters.is_empty() {
             return Ok(answer);
         }
-        letters.extend(more.value.letters);
+        letters.extend(more.value.list.letters);
     }
 }
 
-fn table(answer: &Answer<DeadLetterList>) -> String {
-    let DeadLetterList { ledger, letters } = &answer.value;
+fn table(answer: &Answer<DeadLettersFound>) -> String {
+    let DeadLetterList { ledger, letters } = &answer.value.list;
     if ledger.kept == 0 {
         return format!("no dead letters in {}{}", ledger.dead_channel, removed_text(answer));
     }
@@ -113,12 +119,16 @@ fn table(answer: &Answer<DeadLetterList>) -> String {
     }
     let (shown, kept) = (output::count(letters.len() as u64), output::count(ledger.kept));
     let dead = &ledger.dead_channel;
-    format!("{table}\n{shown} of {kept} dead letters in {dead}{}", removed_text(answer))
+    let matched = match answer.value.matched {
+        all if all == ledger.kept => String::new(),
+        some => format!(" ({} selected)", output::count(some)),
+    };
+    format!("{table}\n{shown} of {kept} dead letters in {dead}{matched}{}", removed_text(answer))
 }
 
 /// The nonzero counts of dead letters that were replayed, dropped, pushed out or lost.
-fn removed_text(answer: &Answer<DeadLetterList>) -> String {
-    let ledger = &answer.value.ledger;
+fn removed_text(answer: &Answer<DeadLettersFound>) -> String {
+    let ledger = &answer.value.list.ledger;
     let counts = [
         (ledger.replayed, "replayed"),
         (ledger.dropped, "dropped"),
@@ -194,11 +204,17 @@ async fn apply(
     action: Action,
 ) -> Result<Exit, Failure> {
     let channel = &selection.channel;
-    let done = match selection.all {
-        true => apply_to_all(admin, channel, action).await?,
-        false => apply_to_named(admin, channel, &selection.letters, action).await?,
+    let filter = selection.matching.filter();
+    let done = if selection.all || !filter.is_empty() {
+        apply_to_all(admin, channel, &filter, action).await?
+    } else {
+        apply_to_named(admin, channel, &selection.letters, action).await?
     };
-    let readable = done_text(&done);
+    let readable = if done.outcomes.is_empty() && !filter.is_empty() {
+        format!("no dead letter in {} matches", done.dead_channel)
+    } else {
+        done_text(&done)
+    };
     output::result(common.output, &done, |_| readable);
     Ok(if done.refused + done.unknown > 0 { Exit::Refused } else { Exit::Ok })
 }
@@ -211,7 +227,7 @@ async fn apply_to_named(
     action: Action,
 ) -> Result<DeadLettersDone, Failure> {
     let named: SeqRanges = letters.iter().copied().collect();
-    if named.count() > limits::DEAD_LETTERS_MAX {
+    if named.count() > limits::DEAD_LETTERS_CEILING {
         let message = format!("{} dead letters are more than a channel can hold", named.count());
         return Err(Failure::usage(message).hint("use --all to select every dead letter"));
     }
@@ -236,12 +252,13 @@ async fn apply_to_named(
 async fn apply_to_all(
     admin: &Admin,
     channel: &Name,
+    filter: &DeadLetterFilter,
     action: Action,
 ) -> Result<DeadLettersDone, Failure> {
     let page = limits::DEAD_LETTERS_PER_COMMAND_MAX as u32;
-    let first = admin.dead_letters(channel, 0, page).await?.value;
-    let mut done = Some(DeadLettersDone::new(first.ledger.dead_channel));
-    let (mut letters, mut left) = (first.letters, first.ledger.kept);
+    let first = find_letters(admin, channel, filter, 0, page).await?.value;
+    let mut done = Some(DeadLettersDone::new(first.list.ledger.dead_channel));
+    let (mut letters, mut left) = (first.list.letters, first.matched);
     while left > 0
         && let Some(last) = letters.last().map(|letter| letter.seq)
     {
@@ -257,7 +274,11 @@ async fn apply_to_all(
         if full {
             break;
         }
-        letters = admin.dead_letters(channel, last.saturating_add(1), page).await?.value.letters;
+        letters = find_letters(admin, channel, filter, last.saturating_add(1), page)
+            .await?
+            .value
+            .list
+            .letters;
     }
     Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }

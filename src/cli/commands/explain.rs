@@ -4,12 +4,18 @@ use super::webhook::report::answer;
 use crate::cli::args::{Common, Explain};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
+use crate::support::reports::explain_by_id;
+use crate::types::ProxyCondition;
 use crate::wire::admin::ExplainReport;
 
 /// Runs `explain`.
 pub async fn run(common: &Common, flags: &Explain) -> Result<Exit, Failure> {
-    let Explain { channel, seq, proxy } = flags;
-    let answer = connect::admin(common)?.explain(channel, *seq, proxy.as_ref()).await?;
+    let Explain { channel, seq, id, proxy } = flags;
+    let admin = connect::admin(common)?;
+    let answer = match id {
+        Some(id) => explain_by_id(&admin, channel, id, proxy.as_ref()).await?,
+        None => admin.explain(channel, *seq, proxy.as_ref()).await?,
+    };
     output::result(common.output, &answer, |answer| to_text(&answer.value));
     Ok(Exit::Ok)
 }
@@ -19,7 +25,11 @@ fn to_text(report: &ExplainReport) -> String {
     let mut text = output::escape(&report.summary).into_owned();
     for proxy in &report.proxies {
         let reason = output::escape(&proxy.reason);
-        text.push_str(&format!("\n\n{}: {}\n  {reason}", proxy.name, proxy.state));
+        let state = match proxy.details.activity.unwrap_or_default().condition {
+            ProxyCondition::Ok => proxy.state.as_str(),
+            condition => condition.as_str(),
+        };
+        text.push_str(&format!("\n\n{}: {state}\n  {reason}", proxy.name));
         if let Some(last) = proxy.details.webhook.as_ref().and_then(|of| of.last_answer.as_ref()) {
             text.push_str(&format!("\n  Last answer: {}", output::escape(&answer(last))));
         }

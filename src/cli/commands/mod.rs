@@ -19,6 +19,7 @@ pub mod explain;
 pub mod filter;
 pub(crate) mod health;
 pub mod hosts;
+pub(crate) mod jobs;
 pub mod node;
 pub mod proxies;
 pub mod publish;

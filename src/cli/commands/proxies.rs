@@ -2,8 +2,6 @@
 
 mod show;
 
-use std::collections::BTreeMap;
-
 use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
@@ -20,10 +18,10 @@ use crate::cli::support::{connect, expression, output, values};
 use crate::support::reports::{
     FilterFields, backlogs_of, filters_of, filters_of_proxy, state_text,
 };
-use crate::types::{Level, Name, QosKey, Side};
+use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side};
 use crate::wire::admin::{
-    ChannelFilters, ChannelReport, LaneReport, ProxyBacklog, ProxyReport, ProxySpec, Target,
-    WebhookReport,
+    BacklogList, ChannelFilters, ChannelReport, LaneReport, ProxyBacklog, ProxyReport, ProxySpec,
+    Target, WebhookReport,
 };
 
 /// Runs a `proxy` command.
@@ -155,6 +153,8 @@ enum ProxyLine {
         webhook: Option<Box<WebhookReport>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         backlog: Option<ProxyBacklog>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        activity: Option<Box<ProxyActivity>>,
     },
     /// Plain subscribers; they acknowledge nothing, so there is no ledger.
     Shared { durable: bool, why: &'static str, name: Option<Name>, clients: u64 },
@@ -196,8 +196,10 @@ async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
         let (why, state) = (own(proxy), state(&report, proxy));
         let filters = FilterFields::of_proxy(&filters, &proxy.name);
         let webhook = webhook::report::find(&webhooks, &proxy.name).cloned().map(Box::new);
-        let (backlog, proxy) = (backlogs.get(&proxy.name).copied(), Box::new(proxy.clone()));
-        ProxyLine::Durable { durable: true, why, state, proxy, filters, webhook, backlog }
+        let (backlog, proxy) =
+            (backlogs.backlogs.get(&proxy.name).copied(), Box::new(proxy.clone()));
+        let activity = backlogs.activities.get(&proxy.name).copied().map(Box::new);
+        ProxyLine::Durable { durable: true, why, state, proxy, filters, webhook, backlog, activity }
     };
     let proxies = report.proxies.iter().map(durable).chain([shared]).collect();
     let (lanes, clients) = (report.suppliers.shared_lanes, report.suppliers.clients);
@@ -249,11 +251,7 @@ fn lane_state(channel: &ChannelReport, lane: &LaneReport) -> &'static str {
     state_text(lane.suspended, admin_suspended(channel, Side::Supplier, &lane.admin))
 }
 
-fn consumers(
-    channel: &ChannelReport,
-    filters: &ChannelFilters,
-    backlogs: &BTreeMap<Name, ProxyBacklog>,
-) -> String {
+fn consumers(channel: &ChannelReport, filters: &ChannelFilters, backlogs: &BacklogList) -> String {
     let mut table = output::table(&[
         "consumer proxy",
         "kind",
@@ -295,10 +293,17 @@ fn consumers(
         none(),
     ]);
     // The other columns tell the ready and the leased events.
-    let delayed = |proxy: &ProxyReport| backlogs.get(&proxy.name).map(|backlog| backlog.delayed);
+    let delayed =
+        |proxy: &ProxyReport| backlogs.backlogs.get(&proxy.name).map(|backlog| backlog.delayed);
     let delayed = channel.proxies.iter().map(|proxy| delayed(proxy).filter(|events| *events > 0));
     let delayed: Vec<_> = delayed.map(|events| events.map(output::count)).collect();
     table.add_optional_column("delayed", &delayed.iter().map(Option::as_deref).collect::<Vec<_>>());
+    let trouble = |proxy: &ProxyReport| {
+        let condition = backlogs.activities.get(&proxy.name)?.condition;
+        (condition != ProxyCondition::Ok).then_some(condition.as_str())
+    };
+    table
+        .add_optional_column("condition", &channel.proxies.iter().map(trouble).collect::<Vec<_>>());
     table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
     table.to_string()
 }

@@ -51,11 +51,21 @@ impl<'a> Visibility<'a> {
                 webhooks.for_each(|webhook| self.reduce_webhook(webhook));
             }
             _ if self.reads_events => {}
-            Response::Filters(Ok(answer)) => {
+            Response::Filters(Ok(answer)) | Response::ProxyFilters(Ok(answer)) => {
                 answer.value.proxies.iter_mut().for_each(|proxy| hide(&mut proxy.errors));
                 hide(&mut answer.value.subscriber_errors);
             }
             Response::Purge(Ok(answer)) => hide(&mut answer.value.filter_errors),
+            Response::Jobs(Ok(answer)) => {
+                for job in &mut answer.value.jobs {
+                    job.worker = None;
+                    job.last_error = None;
+                }
+            }
+            Response::FindLetters(Ok(answer)) => {
+                let letters = &mut answer.value.list.letters;
+                letters.iter_mut().for_each(|letter| letter.reason = HIDDEN.into());
+            }
             Response::DeadLetters(Ok(answer)) => {
                 answer.value.letters.iter_mut().for_each(|letter| letter.reason = HIDDEN.into());
             }

@@ -18,6 +18,7 @@ const SHOWN: &[&str] = &[
     "side",
     "target",
     "proxy",
+    "seqs",
     "node",
     "to",
     "id",

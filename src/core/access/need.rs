@@ -2,7 +2,7 @@
 
 use crate::core::machine::is_of_bridge;
 use crate::types::{MemberCluster, Name, ProxyId, QosKey, Right, Seq};
-use crate::wire::admin::{AdminServiceRequest as Request, ProxySpec};
+use crate::wire::admin::{AdminServiceRequest as Request, DeadLetterFilter, ProxySpec};
 use crate::wire::{AttachTarget, ClientMessage, LaneTarget, SettleDelivery};
 use aqueduct_client::unstable::QosEntry;
 
@@ -146,6 +146,11 @@ fn of_creation<'a>(channel: &'a Name, proxy: &ProxySpec) -> Need<'a> {
 /// An unnamed consumer removes its private proxy when it ends.
 fn of_removal<'a>(channel: &'a Name, proxy: &Name) -> Need<'a> {
     if proxy.is_own() { consume_or_manage(channel) } else { manage(channel) }
+}
+
+/// A search in reasons reveals them.
+fn of_letters<'a>(channel: &'a Name, filter: &DeadLetterFilter) -> Need<'a> {
+    if filter.reason.is_some() { consume(channel) } else { consume_or_manage(channel) }
 }
 
 /// The explanation of one event quotes its values.

@@ -119,6 +119,10 @@ impl Driver {
         self.tenure
     }
 
+    pub(super) fn dispatcher_mut(&mut self) -> &mut Dispatcher {
+        &mut self.dispatcher
+    }
+
     /// The number the next proposal gets.
     pub fn next_token(&self) -> u64 {
         self.next_token

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::consumers::{ConsumerSource, Page};
 use super::driver::SessionUser;
+use super::jobs::DispatcherCall;
 use super::outbox::Outbox;
 use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
@@ -17,7 +18,7 @@ use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq
 use crate::wire::admin::{LegLedger, ProxyBacklog};
 
 /// The proxies whose backlogs the delivery task counts between two other inputs.
-const BACKLOGS_AT_ONCE: usize = 64;
+pub(super) const BACKLOGS_AT_ONCE: usize = 64;
 
 /// A handle on the delivery task; cheap to clone.
 #[derive(Clone)]
@@ -49,6 +50,7 @@ pub(super) enum QueuedInput {
     LegLedgers(Vec<ProxyId>, oneshot::Sender<BTreeMap<ProxyId, LegLedger>>),
     FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
+    Call(DispatcherCall),
     Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
     InFlight(ProxyId, oneshot::Sender<Page<u64, ProxyId>>),
 }

@@ -39,6 +39,7 @@ mod copy;
 mod driver;
 mod filter_job;
 mod handle;
+mod jobs;
 mod outbox;
 mod replicated;
 mod request;

@@ -349,6 +349,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     let _ = answer.send(driver.in_flight_page(first, PAGE_ITEMS));
                 }
             }
+            QueuedInput::Call(call) => {
+                if let Some(driver) = &mut self.driver {
+                    let now = self.cluster.now();
+                    self.cluster.read_pair(|state| call(driver.dispatcher_mut(), &state, now));
+                }
+            }
             QueuedInput::Purged(proxy) => {
                 if let Some(driver) = &mut self.driver {
                     self.cluster.read_pair(|machines| driver.purged(&machines, proxy));

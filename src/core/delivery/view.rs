@@ -230,6 +230,10 @@ impl StateView for MachinePair<'_> {
         is_persistent.then(|| proxy.leases())
     }
 
+    fn attempted(&self, proxy: ProxyId) -> Vec<Seq> {
+        self.of_proxy(proxy).proxy(proxy).map(Proxy::attempted).unwrap_or_default()
+    }
+
     fn seek_end(&self, proxy: ProxyId) -> Seq {
         self.of_proxy(proxy).proxy(proxy).map_or(0, Proxy::seek_end)
     }

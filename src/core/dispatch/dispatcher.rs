@@ -10,6 +10,7 @@ use super::content::FilterWork;
 use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
+use super::jobs::activity::RecentWork;
 use super::leases::LeaseActions;
 use super::owner::Owner;
 use super::proxy::failures::FailureCounts;
@@ -55,6 +56,7 @@ pub struct Dispatcher {
     pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
     pub(super) channel_timers: ChannelTimers,
     pub(super) filter_work: FilterWork,
+    pub(super) recent_work: RecentWork,
     /// Whether leases are recorded.
     pub(super) is_recording: bool,
     pub(super) lease_actions: LeaseActions,
@@ -83,6 +85,7 @@ impl Dispatcher {
             indexes: BTreeMap::new(),
             channel_timers: ChannelTimers::default(),
             filter_work: FilterWork::default(),
+            recent_work: RecentWork::default(),
             is_recording: false,
             lease_actions: LeaseActions::default(),
             stale: BTreeSet::new(),
@@ -93,6 +96,10 @@ impl Dispatcher {
     /// A dispatcher that follows a leader which handed over in order.
     pub fn taking_over(tenure: Tenure) -> Dispatcher {
         Dispatcher { handed_over: true, ..Dispatcher::new(tenure) }
+    }
+
+    pub(crate) fn tenure(&self) -> Tenure {
+        self.tenure
     }
 
     /// Attaches a consumer. `identity` stays the same across its connections. Refused if the target
@@ -623,6 +630,9 @@ impl Dispatcher {
         let context = DispatchContext { view, index, now };
         let given = queue.serve(&context, turn, &mut self.consumers, out);
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
+        if given > 0 || queue.unproposed.has_acks() {
+            self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
+        }
         queue.record_lasting(now);
         let records = queue.records.propose(now);
         self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));

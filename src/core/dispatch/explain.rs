@@ -3,8 +3,8 @@
 use super::owner::Owner;
 use super::proxy::queue::Queue;
 use super::proxy::window::State;
-use super::{ConsumerKey, Dispatcher, ProxyView, StateView};
-use crate::types::{ProxyId, Seq, Timestamp};
+use super::{ConsumerKey, Dispatcher, StateView};
+use crate::types::{JobReport, ProxyActivity, ProxyId, Seq, Timestamp};
 
 /// What an event, or a whole proxy, waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,13 +21,13 @@ pub enum Wait {
     Delay(Timestamp),
     /// The proxy or its admin is suspended.
     Resume,
-    /// No consumer is attached.
+    /// No consumer is attached or has an event.
     Consumer,
     /// The holder of the exclusive proxy is not attached, or is being replaced.
     Holder,
     /// The proxy has as many unsettled deliveries as its `max_in_flight`.
     InFlightLimit(u32),
-    /// Consumers are attached, but none has credit or a waiting pull.
+    /// There are consumers, but none has credit or a waiting pull.
     Demand,
     /// The proxy's `rate_limit`, in events per second.
     RateLimit(u64),
@@ -74,9 +74,27 @@ pub struct Explanation<C = String> {
     pub unstarted: u64,
     /// The number of sequences that the filter has still to evaluate.
     pub unevaluated: u64,
+    pub activity: ProxyActivity,
+    /// The event as a job, if it is one.
+    pub job: Option<JobReport>,
+    /// The time of the proxy's latest failure under this leader, and its reason.
+    pub failed_at: Option<Timestamp>,
+    pub last_error: Option<String>,
 }
 
 impl<C> Explanation<C> {
+    /// Removes the names of workers and the reasons of failures.
+    pub fn hide_users_text(&mut self) {
+        self.last_error = None;
+        if let Some(job) = &mut self.job {
+            job.worker = None;
+            job.last_error = None;
+        }
+        if let Some((_, EventState::InFlight { consumer, .. })) = &mut self.event {
+            *consumer = None;
+        }
+    }
+
     /// The same with consumers identified by `name`. Those without a name have detached.
     pub fn named<D>(self, name: impl Fn(&C) -> Option<D>) -> Explanation<D> {
         let state = |state| match state {
@@ -98,6 +116,10 @@ impl<C> Explanation<C> {
             waiting_for_key: self.waiting_for_key,
             unstarted: self.unstarted,
             unevaluated: self.unevaluated,
+            activity: self.activity,
+            job: self.job,
+            failed_at: self.failed_at,
+            last_error: self.last_error,
         }
     }
 }
@@ -112,8 +134,9 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Option<Explanation<ConsumerKey>> {
         let definition = view.proxy(proxy)?;
-        let ProxyView { channel, service, .. } = definition;
+        let channel = definition.channel;
         self.refresh_if_stale(view, channel, now);
+        let activity = self.activity(view, proxy, now)?;
         let index = self.indexes.get_mut(&channel)?;
         if let Some(queue) = self.queues.get_mut(&proxy).filter(|queue| queue.filter.is_some()) {
             queue.take_filter_results(view, index);
@@ -128,24 +151,39 @@ impl Dispatcher {
             let is_wanted = view.slot(channel, seq).is_none_or(|slot| queue.wants(index, &slot));
             (seq, queue.state_of(view, (seq, is_wanted), blocked, now))
         });
-        let count = |is: fn(&State) -> bool| queue.window.iter().filter(|s| is(&s.state)).count();
-        let unstarted = view.unsettled_among(proxy, index.unstarted()).count();
         let unevaluated = view.next_unsettled(proxy, queue.watermark());
+        let mut inherited = self.inherited_retries(view, proxy);
+        inherited.retain(|seq| view.delay(proxy, *seq).is_some_and(|delay| delay.until > now));
+        let delayed = queue.window.iter().filter(|of| matches!(of.state, State::Delayed { .. }));
+        let failures = self.failed_attempts(proxy);
         Some(Explanation {
+            activity,
+            job: seq.and_then(|seq| self.job(view, proxy, seq, now)),
+            failed_at: failures.map(|failures| failures.latest_at),
+            last_error: failures.map(|failures| failures.latest.to_string()),
             event,
             blocked,
             consumers: queue.attached().collect(),
             pending: view.pending(proxy),
-            in_flight: count(|state| matches!(state, State::InFlight { .. })) as u64,
-            delayed: count(|state| matches!(state, State::Delayed { .. })) as u64,
+            in_flight: activity.running,
+            delayed: (delayed.count() + inherited.len()) as u64,
             waiting_for_key: queue.key_order.waiting() as u64,
-            unstarted: if service.start_time_supported { unstarted } else { 0 },
+            unstarted: activity.delayed,
             unevaluated: unevaluated.zip(view.next_seq(channel)).map_or(0, |(from, to)| to - from),
         })
     }
 }
 
 impl Queue {
+    /// A worker that pulls need not be attached while it works.
+    fn wait_for_worker(&self) -> Wait {
+        if self.attached.is_empty() && self.in_flight() == 0 {
+            Wait::Consumer
+        } else {
+            Wait::Demand
+        }
+    }
+
     /// The first obstacle to a new delivery.
     fn blocked(&self, has_demand: bool) -> Option<Wait> {
         let service = &self.definition.service;
@@ -155,7 +193,7 @@ impl Queue {
             self.definition.rests.then_some(Wait::Resume),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
-            self.attached.is_empty().then_some(Wait::Consumer),
+            self.attached.is_empty().then(|| self.wait_for_worker()),
             (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
             (!has_demand).then_some(Wait::Demand),
             self.rate.next_due().map(|_| Wait::RateLimit(service.rate)),
@@ -194,10 +232,8 @@ impl Queue {
         let filter = self.filter.as_ref().filter(|filter| seq >= filter.watermark);
         let blocked = match blocked {
             // Neither stops an event that is evaluated, or that is already in the window.
-            Some(Wait::Unreadable(_)) => self.attached.is_empty().then_some(Wait::Consumer),
-            Some(Wait::InFlightLimit(_)) if entry.is_some() => {
-                Some(if self.attached.is_empty() { Wait::Consumer } else { Wait::Demand })
-            }
+            Some(Wait::Unreadable(_)) => self.attached.is_empty().then(|| self.wait_for_worker()),
+            Some(Wait::InFlightLimit(_)) if entry.is_some() => Some(self.wait_for_worker()),
             other => other,
         };
         let obstacles = [

@@ -20,6 +20,7 @@ pub(crate) struct LeaseActions {
 impl Dispatcher {
     /// Takes over the leases that earlier leaders have recorded. Call it once, before any other input.
     pub(crate) fn inherit(&mut self, view: &impl StateView, now: Timestamp) {
+        self.recent_work.began = now;
         for proxy in view.channels().into_iter().flat_map(|channel| view.proxies(channel)) {
             let has_records = view.leases(proxy).is_some_and(|records| !records.is_empty());
             if has_records && let Ok(queue) = self.queue(view, proxy) {

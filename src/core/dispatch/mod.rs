@@ -70,6 +70,7 @@ mod dispatcher;
 mod explain;
 mod fanout;
 mod flow;
+mod jobs;
 mod leases;
 mod owner;
 mod proxy;

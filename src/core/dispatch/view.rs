@@ -133,6 +133,11 @@ pub trait StateView {
     /// The latest delay on record of an unsettled event, over or not.
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay>;
 
+    /// The unsettled events with an attempt, a delay or an ended lease on record, ascending.
+    fn attempted(&self, _proxy: ProxyId) -> Vec<Seq> {
+        Vec::new()
+    }
+
     /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
     fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
         None

@@ -409,6 +409,11 @@ pub enum Command {
     /// From here on, older commands have the effects of protocol version 15, which older builds would
     /// not follow: history that a proxy replays takes no room from suppliers.
     BeginProtocol15,
+    /// Ends the redelivery delays of events, and keeps their counts of failures.
+    EndDelays {
+        proxy: ProxyId,
+        sequences: SeqRanges,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -474,6 +479,7 @@ impl Command {
             }
             Command::ConfirmImportUpdate { .. }
             | Command::BeginProtocol15
+            | Command::EndDelays { .. }
             | Command::RotateCluster { .. }
             | Command::PermitRelay { .. } => 15,
             Command::BeginTenure { .. }

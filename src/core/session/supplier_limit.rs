@@ -27,6 +27,17 @@ pub(super) struct ConnectedSuppliers {
 }
 
 impl ConnectedSuppliers {
+    /// The number of clients with an open lane, by channel.
+    pub fn by_channel(&self) -> BTreeMap<ChannelId, u64> {
+        let clients: BTreeSet<_> =
+            self.open.values().map(|key| (key.channel, key.client)).collect();
+        let mut counts = BTreeMap::new();
+        for (channel, _) in clients {
+            *counts.entry(channel).or_default() += 1;
+        }
+        counts
+    }
+
     /// Refuses a client that would exceed a limit. Taking over an open lane is always allowed.
     pub fn check(
         &self,

@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::supplier_limit::{ConnectedSuppliers, SupplierKey};
 use crate::core::delivery::SessionId;
-use crate::types::LaneId;
+use crate::types::{ChannelId, LaneId};
 
 /// The open lanes of all sessions, and a count of publishes. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -88,6 +88,11 @@ impl Suppliers {
             known.remove(lane);
         }
         self.counted().leave(session, &own);
+    }
+
+    /// How many suppliers count towards each channel's `max_suppliers`.
+    pub(crate) fn by_channel(&self) -> BTreeMap<ChannelId, u64> {
+        self.counted().by_channel()
     }
 
     /// The suppliers that count towards `max_suppliers`.

@@ -8,7 +8,7 @@ use crate::core::machine::{Channel, Machine, Proxy};
 use crate::node::config::SeriesLimit;
 use crate::operations::admin::unevaluated;
 use crate::support::metrics::Sample;
-use crate::types::{Outcome, ProxyId};
+use crate::types::{Outcome, ProxyActivity, ProxyId};
 use crate::wire::admin::ProxyBacklog;
 
 pub(super) type Backlogs = BTreeMap<ProxyId, ProxyBacklog>;
@@ -76,6 +76,24 @@ impl<'a> Selection<'a> {
         }
         if let Some(events) = not_evaluated {
             filters::unevaluated_metric(labels, events, sample);
+        }
+    }
+
+    /// Adds the series about the proxies' jobs.
+    pub fn activity_metrics(&self, all: &BTreeMap<ProxyId, ProxyActivity>, sample: &mut Sample) {
+        let seconds = |ms: u64| ms as f64 / 1000.0;
+        for proxy in self.facts.all_proxies().filter(|proxy| self.has(proxy)) {
+            let found = all.get(&proxy.id()).zip(self.facts.channel(proxy.channel()));
+            let Some((activity, channel)) = found else { continue };
+            let labels =
+                [("channel", channel.name().as_str()), ("consumer", proxy.name().as_str())];
+            let help = "Attempts that failed under this leader.";
+            sample.counter_of("failed_attempts", help, &labels, activity.failed_attempts as f64);
+            let help = "Time for which the oldest pending event has been due.";
+            sample.gauge_of("oldest_due_seconds", help, &labels, seconds(activity.oldest_due_ms));
+            let help = "Time for which the longest running job has run.";
+            let longest = seconds(activity.longest_running_ms);
+            sample.gauge_of("longest_running_seconds", help, &labels, longest);
         }
     }
 

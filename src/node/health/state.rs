@@ -3,17 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use super::limits::{self, Clients};
 use super::proxies::{Backlogs, Selection};
 use super::{bridges, filters};
 use crate::adapters::webhook;
 use crate::core::delivery::{MachinePair, StateCopy};
-use crate::core::machine::Channel;
+use crate::core::machine::{Channel, Proxy};
 use crate::node::config::SeriesLimit;
 use crate::node::router::Services;
 use crate::node::{hosts, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
-use crate::types::{ChannelId, FilterErrors, ProxyId};
+use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId};
 use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostList};
 
 /// The state of a node in service, as one scrape sees it.
@@ -26,6 +27,9 @@ pub(super) struct State {
     webhooks: webhook::Handle,
     /// Of the proxies that may have pending events. Only the leader knows them.
     backlogs: Option<Backlogs>,
+    /// Of all proxies, on the leader.
+    activities: BTreeMap<ProxyId, ProxyActivity>,
+    clients: Clients,
 }
 
 impl State {
@@ -38,7 +42,13 @@ impl State {
             true => services.sessions.delivery.backlogs(&behind(&copy.machines())).await,
             false => None,
         };
+        let delivery = &services.sessions.delivery;
+        let proxies: Vec<_> = copy.machines().replicated().all_proxies().map(Proxy::id).collect();
+        let activities = delivery.activities(&proxies).await.unwrap_or_default();
+        let subscribers = delivery.stats(Vec::new()).await.subscribers;
         State {
+            activities,
+            clients: Clients { subscribers, suppliers: services.sessions.suppliers.by_channel() },
             copy,
             backlogs,
             hosts: admin.hosts().unwrap_or_default(),
@@ -58,6 +68,11 @@ impl State {
         let proxies = Selection::new(machines.replicated(), self.backlogs.as_ref(), limit, sample);
         proxies.webhook_metrics(&self.webhooks, sample);
         channel_metrics(&machines, &proxies, sample);
+        proxies.activity_metrics(&self.activities, sample);
+        for channel in machines.all_channels().filter(|of| !of.is_system() && !of.is_dead_letters())
+        {
+            limits::metrics(machines.of(channel.id()), channel, &self.clients, sample);
+        }
     }
 }
 

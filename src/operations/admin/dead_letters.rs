@@ -14,8 +14,8 @@ use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, limits};
 use crate::wire::admin::{
-    DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
-    DeadLetterResult, DeadLettersDone,
+    DeadLetterDetail, DeadLetterFilter, DeadLetterLedger, DeadLetterList, DeadLetterOutcome,
+    DeadLetterReport, DeadLetterResult, DeadLettersDone, DeadLettersFound,
 };
 
 impl<N: Net> AdminContext<N> {
@@ -26,19 +26,32 @@ impl<N: Net> AdminContext<N> {
         from: Seq,
         limit: u32,
     ) -> Result<DeadLetterList, Rejection> {
-        let limit = u64::from(limit).min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as usize;
         let now_us = self.now_us();
-        self.replica().read(|machine| {
-            let Some(channel) = find(machine, name)? else {
-                let ledger = empty_ledger(dead_name(name));
-                return Ok(DeadLetterList { ledger, letters: Vec::new() });
-            };
-            let letters = channel.dead_letters_from(from).take(limit);
-            let letters = letters.filter_map(|(seq, letter)| {
-                Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
-            });
-            Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
+        let all = DeadLetterFilter::default();
+        self.replica().read(|machine| list(machine, name, &all, from, limit, now_us))
+    }
+
+    /// Lists the dead letters that match. It reads a copy of the state, because it visits all letters.
+    pub(crate) async fn find_letters(
+        &self,
+        name: Name,
+        filter: DeadLetterFilter,
+        from: Seq,
+        limit: u32,
+    ) -> Result<DeadLettersFound, Rejection> {
+        // A script's unset variable must not select all letters for a drop.
+        if filter.reason.as_ref().is_some_and(|reason| reason.trim().is_empty()) {
+            return Err(Rejection::new(Code::BadRequest, "the reason to look for is empty")
+                .hint("give a part of the reason, or leave it out"));
+        }
+        let now_us = self.now_us();
+        self.read_copy(move |machines| {
+            let machine = machines.replicated();
+            let all = find(machine, &name)?.into_iter().flat_map(|dead| dead.dead_letters_from(0));
+            let matched = all.filter(|(_, letter)| matches(&filter, letter)).count() as u64;
+            Ok(DeadLettersFound::new(matched, list(machine, &name, &filter, from, limit, now_us)?))
         })
+        .await
     }
 
     /// Returns a dead letter with its event.
@@ -139,6 +152,32 @@ impl<N: Net> AdminContext<N> {
     fn now_us(&self) -> u64 {
         self.env().wall().as_micros() as u64
     }
+}
+
+fn list(
+    machine: &Machine,
+    name: &Name,
+    filter: &DeadLetterFilter,
+    from: Seq,
+    limit: u32,
+    now_us: u64,
+) -> Result<DeadLetterList, Rejection> {
+    let Some(channel) = find(machine, name)? else {
+        return Ok(DeadLetterList { ledger: empty_ledger(dead_name(name)), letters: Vec::new() });
+    };
+    let letters = channel
+        .dead_letters_from(from)
+        .filter(|(_, letter)| matches(filter, letter))
+        .take(u64::from(limit).min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as usize)
+        .filter_map(|(seq, letter)| {
+            Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
+        });
+    Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
+}
+
+fn matches(filter: &DeadLetterFilter, letter: &DeadLetter) -> bool {
+    filter.proxy.as_ref().is_none_or(|proxy| *proxy == letter.proxy_name)
+        && filter.reason.as_deref().is_none_or(|part| letter.reason.contains(part))
 }
 
 /// The name of the dead-letter channel, given either that name or the original channel's.

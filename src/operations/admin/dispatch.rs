@@ -78,7 +78,7 @@ impl<N: Net> Call<'_, N> {
             Filters { channel } => call.read(admin.filters(&channel)).await,
             BridgeFilters {} => call.read(async { Ok(admin.bridge_filters()) }).await,
             Explain { channel, seq, proxy } =>
-                call.read(admin.explain(&channel, seq, proxy.as_ref())).await,
+                call.read(admin.explain(call.principal, &channel, seq, proxy.as_ref())).await,
             Events { channel, query } => call.read(admin.events(&channel, &query)).await,
             Event { channel, seq } => call.read(admin.event(&channel, seq)).await,
             Purge { channel, proxy, filter, cursor } =>
@@ -127,6 +127,13 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.change_labels(&channel, labels).await),
             Backlogs { channel, proxy } =>
                 call.read(admin.backlogs(&channel, proxy.as_ref())).await,
+            Jobs { channel, proxy, query } => call.read(admin.jobs(&channel, &proxy, query)).await,
+            RetryJobs { channel, proxy, seqs } =>
+                call.changed(admin.retry_jobs(&channel, &proxy, seqs).await),
+            GiveUpJobs { channel, proxy, seqs, reason } =>
+                call.changed(admin.give_up_jobs(call.principal, &channel, &proxy, seqs, reason).await),
+            FindLetters { channel, filter, from, limit } =>
+                call.read(admin.find_letters(channel, filter, from, limit)).await,
             FindProxies { search } =>
                 call.read(async { Ok(admin.find_proxies(call.principal, search).await) }).await,
             AddAccessKey { name, key } => call.changed(admin.add_access_key(name, key).await),

@@ -39,6 +39,7 @@ mod founders;
 mod handler;
 mod hosts;
 mod imports;
+mod jobs;
 mod labels;
 mod membership;
 mod occupant;

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod differences;
+mod troubled;
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -41,9 +42,11 @@ impl<N: Net> AdminContext<N> {
             let mut overview = admin.times();
             add_channels(&mut overview, &machines, &principal, &query);
             add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
-            overview
+            (overview, troubled::candidates(&machines, &principal))
         };
-        self.read_copy(read).await
+        let (mut overview, candidates) = self.read_copy(read).await;
+        self.add_troubled(&mut overview, &candidates).await;
+        overview
     }
 
     /// An overview with nothing but the cluster's identity, the clocks and the timing.

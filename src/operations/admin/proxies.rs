@@ -2,12 +2,12 @@
 
 use super::context::AdminContext;
 use super::qos::find_channel;
-use super::rejections::find_proxy;
+use super::rejections::{find_proxy, no_longer_leader};
 use super::report::PAGE_ITEMS;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, Name, ProxyId, Rejection};
+use crate::types::{Name, ProxyId, Rejection};
 use crate::wire::admin::{BacklogList, ProxiesFound, ProxySearch};
 
 impl<N: Net> AdminContext<N> {
@@ -24,13 +24,13 @@ impl<N: Net> AdminContext<N> {
                 None => channel.proxies().map(|(name, id)| (name.clone(), id)).unzip(),
             })
         })?;
-        let counted = self.delivery().backlogs(&ids).await.ok_or_else(|| {
-            Rejection::new(Code::NoLeader, "this node is no longer the leader").hint("try again")
-        })?;
+        let backlogs = self.delivery().backlogs(&ids).await.ok_or_else(no_longer_leader)?;
+        let activities = self.delivery().activities(&ids).await.ok_or_else(no_longer_leader)?;
         let mut list = BacklogList::default();
-        let found =
-            names.into_iter().zip(ids).filter_map(|(name, id)| Some((name, *counted.get(&id)?)));
-        list.backlogs.extend(found);
+        for (name, id) in names.into_iter().zip(ids) {
+            list.backlogs.extend(backlogs.get(&id).map(|backlog| (name.clone(), *backlog)));
+            list.activities.extend(activities.get(&id).map(|activity| (name, *activity)));
+        }
         Ok(list)
     }
 

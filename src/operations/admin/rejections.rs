@@ -39,3 +39,7 @@ pub(super) fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejec
 pub(super) fn unexpected_reply(reply: &Reply) -> Rejection {
     Rejection::new(Code::BadRequest, format!("unexpected reply to the command: {reply:?}"))
 }
+
+pub(super) fn no_longer_leader() -> Rejection {
+    Rejection::new(Code::NoLeader, "this node is no longer the leader").hint("try again")
+}

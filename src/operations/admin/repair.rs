@@ -101,7 +101,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reads a proxy from the machine that has its channel's events.
-    fn read_proxy<T>(
+    pub(super) fn read_proxy<T>(
         &self,
         channel: &Name,
         proxy: &Name,

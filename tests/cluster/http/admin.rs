@@ -1,6 +1,7 @@
 //! Administration over HTTP.
 
 mod generated;
+mod jobs;
 mod overview;
 mod parameters;
 mod script;

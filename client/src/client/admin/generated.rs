@@ -4,7 +4,8 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{
-    BridgeSpec, BridgeUpdate, Name, NodeId, ProxyUpdate, Seq, Side, Start, TokenDigest,
+    BridgeSpec, BridgeUpdate, JobPage, JobQuery, Name, NodeId, ProxyUpdate, Seq, Side, Start,
+    TokenDigest,
 };
 use crate::wire::admin::*;
 

@@ -173,4 +173,8 @@ table! {
         "minimum time from the acceptance of an event to its delivery, by the cluster's clock";
     DELETION_PROTECTION = 41, since 15, "deletion_protection" "DeletionProtection", Domain::Flag, default 0, CHANNEL,
         "whether the removal of the channel, and the removal and purge of its proxies, are refused";
+    MAX_DEAD_LETTERS = 42, since 15, "max_dead_letters" "MaxDeadLetters", number(1, limits::DEAD_LETTERS_CEILING as i64, "events"), default limits::DEAD_LETTERS_MAX as i64, CHANNEL,
+        "maximum number of the channel's dead letters; above it, a new one pushes the oldest out";
+    MAX_DEAD_LETTER_BYTES = 43, since 15, "max_dead_letter_bytes" "MaxDeadLetterBytes", number(1, BYTES_MAX, "bytes"), default limits::DEAD_LETTER_BYTES_MAX as i64, CHANNEL,
+        "maximum total size of the channel's dead letters; above it, a new one pushes the oldest out";
 }

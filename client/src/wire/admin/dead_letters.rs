@@ -31,6 +31,46 @@ pub struct DeadLetterList {
     pub letters: Vec<DeadLetterReport>,
 }
 
+/// Selects dead letters. The default selects all.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DeadLetterFilter {
+    /// Only those of this proxy.
+    pub proxy: Option<Name>,
+    /// Only those whose reason contains this text. It needs the right `consume`.
+    pub reason: Option<String>,
+}
+
+impl DeadLetterFilter {
+    /// Creates the filter.
+    pub fn new(proxy: Option<Name>, reason: Option<String>) -> DeadLetterFilter {
+        DeadLetterFilter { proxy, reason }
+    }
+
+    /// Whether it has no condition.
+    pub fn is_empty(&self) -> bool {
+        self.proxy.is_none() && self.reason.is_none()
+    }
+}
+
+/// One page of the dead letters that match a filter.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeadLettersFound {
+    /// How many match, on all pages.
+    pub matched: u64,
+    #[serde(flatten)]
+    pub list: DeadLetterList,
+}
+
+impl DeadLettersFound {
+    /// Creates the page.
+    pub fn new(matched: u64, list: DeadLetterList) -> DeadLettersFound {
+        DeadLettersFound { matched, list }
+    }
+}
+
 /// The metadata of a dead letter, without its event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

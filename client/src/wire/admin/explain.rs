@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::WebhookReport;
-use crate::types::{Name, Outcome, Seq};
+use crate::types::{Name, Outcome, ProxyActivity, Seq};
 
 /// The result of `explain`.
 ///
@@ -159,6 +159,18 @@ pub struct ExplainDetails {
     /// The webhook of the proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook: Option<Box<WebhookReport>>,
+    /// The reason of the event's last failure, or of the proxy's. It needs the right `consume`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<String>,
+    /// The condition of the proxy, and the totals of its jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub activity: Option<ProxyActivity>,
+    /// The sequence of the latest replay of the event's dead letter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed_as: Option<Seq>,
+    /// The state of that replay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay_state: Option<EventState>,
 }
 
 /// The type patterns or the part of a filter that an event does not match.

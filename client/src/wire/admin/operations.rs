@@ -520,4 +520,26 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn report_balancer(&name: Name, &pool: Name, stops: bool) -> () = ReportBalancer {
         kind: Read, on: Leader, since: Some((15, "the report of a balancer")), needs: Monitor
     }
+
+    /// Lists one page of a proxy's running, retrying and delayed events.
+    pub fn jobs(&channel: Name, &proxy: Name, query: JobQuery) -> Answer<JobPage> = Jobs {
+        kind: Read, on: Leader, since: JOBS, needs: View(channel)
+    }
+
+    /// Ends the leases of jobs, or their waits for a retry. No failure is counted.
+    pub fn retry_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>) -> Answer<JobsChanged> = RetryJobs {
+        kind: Change, on: Leader, since: JOBS, needs: manage(channel)
+    }
+
+    /// Makes pending events dead letters, whose reason has the caller, `reason` and their last error.
+    pub fn give_up_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>, reason: Option<String>)
+        -> Answer<JobsChanged> = GiveUpJobs {
+        kind: Change, on: Leader, since: JOBS, needs: manage(channel)
+    }
+
+    /// Like `dead_letters`, for those that match.
+    pub fn find_letters(&channel: Name, &filter: DeadLetterFilter, from: Seq, limit: u32)
+        -> Answer<DeadLettersFound> = FindLetters {
+        kind: Read, on: Leader, since: Some((15, "a selection of dead letters")), needs: of_letters(channel, filter)
+    }
 }}}

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ComparedValues, NodeDifference, NodeReport};
-use crate::types::{ClusterId, Name, NodeId, Seq};
+use crate::types::{ClusterId, Name, NodeId, ProxyActivity, Seq};
 
 /// The first protocol version with `overview` and `nodes`.
 pub const OVERVIEW_SINCE: u16 = 13;
@@ -11,6 +11,8 @@ pub const OVERVIEW_SINCE: u16 = 13;
 pub const OVERVIEW_CHANNELS_MAX: u64 = 1_000;
 /// The most failing webhooks that one [`Overview`] lists.
 pub const OVERVIEW_WEBHOOKS_MAX: usize = 20;
+/// The most troubled proxies that one [`Overview`] lists.
+pub const OVERVIEW_PROXIES_MAX: usize = 20;
 
 /// Selects one page of channels. The default is the first 50 by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +74,9 @@ pub struct Overview {
     /// The first 20 webhooks that are failing or blocked, whatever the search. Only the leader knows them.
     #[serde(default)]
     pub failing_webhooks: Vec<FailingWebhook>,
+    /// Likewise, the first 20 proxies that are stuck, failing or abandoned.
+    #[serde(default)]
+    pub troubled_proxies: Vec<TroubledProxy>,
     /// Set while the answering node has stretched its timing.
     #[serde(default)]
     pub stretched_timing: Option<StretchedTiming>,
@@ -107,6 +112,24 @@ impl StretchedTiming {
     }
 }
 
+/// A proxy that is stuck, failing or abandoned.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct TroubledProxy {
+    pub channel: Name,
+    pub proxy: Name,
+    #[serde(flatten)]
+    pub activity: ProxyActivity,
+}
+
+impl TroubledProxy {
+    /// Creates the entry.
+    pub fn new(channel: Name, proxy: Name, activity: ProxyActivity) -> TroubledProxy {
+        TroubledProxy { channel, proxy, activity }
+    }
+}
+
 /// A webhook in an [`Overview`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -138,6 +161,9 @@ pub struct ChannelTotals {
     /// How many webhooks are failing or blocked.
     #[serde(default)]
     pub failing_webhooks: u64,
+    /// How many proxies are stuck, failing or abandoned.
+    #[serde(default)]
+    pub troubled_proxies: u64,
     #[serde(flatten)]
     pub counts: ChannelCounts,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::Name;
+use crate::types::{Name, ProxyActivity};
 
 /// A proxy's pending events by state. The three numbers add up to `pending`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub struct ProxyBacklog {
 pub struct BacklogList {
     /// The backlogs by the name of their proxy.
     pub backlogs: BTreeMap<Name, ProxyBacklog>,
+    /// Their conditions and jobs. Empty if a node before release 0.3.0 answers.
+    #[serde(default)]
+    pub activities: BTreeMap<Name, ProxyActivity>,
 }
 
 /// Which proxies `find_proxies` lists. The default finds the first page of all.

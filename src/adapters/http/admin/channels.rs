@@ -8,11 +8,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
-use super::{Reply, has_code, listing, made, ok, repeated, split, warned, with};
+use super::{Reply, has_code, listing, made, not_found_if, ok, repeated, split, warned, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
-use crate::adapters::http::{Api, Caller};
-use crate::support::reports::{if_supported, other_qos};
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::support::reports::{explain_by_id, if_supported, other_qos};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
@@ -160,6 +160,8 @@ async fn list_lanes(caller: Caller, Path(channel): Path<Name>) -> Reply {
 struct ExplainQuery {
     /// The event. Without it, the answer says why each proxy is idle or behind.
     seq: Option<u64>,
+    /// The CloudEvents id of the event, in place of `seq`. All retained events are searched.
+    id: Option<String>,
     /// Only this proxy.
     proxy: Option<Name>,
 }
@@ -172,6 +174,15 @@ async fn explain(
     Path(channel): Path<Name>,
     Query(query, warnings): Query<ExplainQuery>,
 ) -> Reply {
-    let report = caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?;
+    let admin = caller.admin();
+    let proxy = query.proxy.as_ref();
+    let report = match (&query.id, query.seq) {
+        (None, seq) => admin.explain(&channel, seq, proxy).await?,
+        (Some(id), None) => {
+            let found = explain_by_id(&admin, &channel, id, proxy).await;
+            found.map_err(|error| not_found_if(Code::BadRequest, error))?
+        }
+        (Some(_), Some(_)) => return Err(ApiError::malformed("give either `seq` or `id`")),
+    };
     listing(&caller, warned(report, warnings)).await
 }

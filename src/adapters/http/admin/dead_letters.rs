@@ -13,11 +13,14 @@ use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
+use crate::support::reports::find_letters;
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
 use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges};
-use crate::wire::admin::{Answer, DeadLetterList, DeadLetterReport, DeadLettersDone};
+use crate::wire::admin::{
+    Answer, DeadLetterFilter, DeadLetterList, DeadLetterReport, DeadLettersDone, DeadLettersFound,
+};
 
 /// The length of a list, unless the request says so.
 const PAGE: u64 = 100;
@@ -38,6 +41,10 @@ struct PageQuery {
     /// The most dead letters to list: 100 by default. A page has at most 1,000.
     #[param(minimum = 1)]
     max: Option<u64>,
+    /// Only the dead letters of this proxy.
+    proxy: Option<Name>,
+    /// Only those whose reason contains this text. It needs the right `consume`.
+    reason: Option<String>,
 }
 
 /// Dead letters, oldest first.
@@ -45,6 +52,8 @@ struct PageQuery {
 struct DeadLetterPage {
     #[serde(flatten)]
     list: DeadLetterList,
+    /// How many dead letters match, on all pages.
+    matched: u64,
     /// The `from` of the next page, if this one is full.
     next: Option<u64>,
 }
@@ -62,9 +71,11 @@ async fn list_dead_letters(
     if max == 0 {
         return Err(ApiError::malformed("max must be at least 1"));
     }
-    let (head, list) = split(caller.admin().dead_letters(&channel, from, max as u32).await?);
+    let filter = DeadLetterFilter::new(query.proxy, query.reason);
+    let found = find_letters(&caller.admin(), &channel, &filter, from, max as u32).await?;
+    let (head, DeadLettersFound { list, matched, .. }) = split(found);
     let next = list.letters.get(max as usize - 1).map(|last| last.seq + 1);
-    ok(&with(&head, warnings.about(DeadLetterPage { list, next })))
+    ok(&with(&head, warnings.about(DeadLetterPage { list, matched, next })))
 }
 
 /// A dead letter with its event.
@@ -102,7 +113,7 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     ))
 }
 
-/// Either `seqs` or `all`.
+/// Either `seqs`, or any of `all`, `proxy` and `reason`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"seqs": [1, 2]})))]
@@ -112,6 +123,10 @@ struct ReplayRequest {
     seqs: Option<Vec<u64>>,
     /// Every dead letter that exists when the request arrives.
     all: Option<bool>,
+    /// Only the dead letters of this proxy.
+    proxy: Option<Name>,
+    /// Only those whose reason contains this text. It needs the right `consume`.
+    reason: Option<String>,
     /// Offer the events to all proxies, not only to the one that failed with each.
     to_all: Option<bool>,
 }
@@ -128,10 +143,11 @@ async fn replay_dead_letters(
     Json(body): Json<ReplayRequest>,
 ) -> Reply {
     let action = Action::Replay { to_all: body.to_all.unwrap_or(false) };
-    action.apply(&caller.admin(), &channel, body.seqs, body.all).await
+    let filter = DeadLetterFilter::new(body.proxy, body.reason);
+    action.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
 }
 
-/// Either `seqs` or `all`.
+/// Either `seqs`, or any of `all`, `proxy` and `reason`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"seqs": [1, 2]})))]
@@ -141,6 +157,10 @@ struct DropRequest {
     seqs: Option<Vec<u64>>,
     /// Every dead letter that exists when the request arrives.
     all: Option<bool>,
+    /// Only the dead letters of this proxy.
+    proxy: Option<Name>,
+    /// Only those whose reason contains this text. It needs the right `consume`.
+    reason: Option<String>,
 }
 
 /// Delete dead letters
@@ -152,7 +172,8 @@ async fn drop_dead_letters(
     Path(channel): Path<Name>,
     Json(body): Json<DropRequest>,
 ) -> Reply {
-    Action::Drop.apply(&caller.admin(), &channel, body.seqs, body.all).await
+    let filter = DeadLetterFilter::new(body.proxy, body.reason);
+    Action::Drop.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
 }
 
 #[derive(Clone, Copy)]
@@ -170,9 +191,11 @@ impl Action {
         channel: &Name,
         seqs: Option<Vec<Seq>>,
         all: Option<bool>,
+        filter: &DeadLetterFilter,
     ) -> Reply {
-        let hint = r#"send {"seqs":[1,2]} or {"all":true}"#;
-        match (seqs, all.unwrap_or(false)) {
+        let hint =
+            r#"send {"seqs":[1,2]}, {"all":true}, or `proxy` and `reason` in place of `all`"#;
+        match (seqs, all.unwrap_or(false) || !filter.is_empty()) {
             (Some(seqs), false) if seqs.len() as u64 > PAGE_MAX => {
                 let message = format!("a request names at most {PAGE_MAX} dead letters");
                 Err(ApiError::malformed(message).hint(hint))
@@ -180,7 +203,7 @@ impl Action {
             (Some(seqs), false) => {
                 ok(&self.apply_to(admin, channel, seqs.into_iter().collect()).await?)
             }
-            (None, true) => ok(&self.apply_to_all(admin, channel).await?),
+            (None, true) => ok(&self.apply_to_all(admin, channel, filter).await?),
             _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
         }
     }
@@ -193,10 +216,10 @@ impl Action {
     }
 
     /// Takes as many dead letters as exist now, so that it ends although replayed ones fail again.
-    async fn apply_to_all(self, admin: &Admin, channel: &Name) -> Done {
-        let (head, list) = split(admin.dead_letters(channel, 0, 1).await?);
-        let mut done = DeadLettersDone::new(list.ledger.dead_channel);
-        match self.apply_to_pages(admin, channel, list.ledger.kept, &mut done).await {
+    async fn apply_to_all(self, admin: &Admin, channel: &Name, filter: &DeadLetterFilter) -> Done {
+        let (head, found) = split(find_letters(admin, channel, filter, 0, 1).await?);
+        let mut done = DeadLettersDone::new(found.list.ledger.dead_channel);
+        match self.apply_to_pages(admin, channel, filter, found.matched, &mut done).await {
             Ok(()) => Ok(with(&head, done)),
             Err(error) => match done.replayed + done.dropped {
                 0 => Err(error),
@@ -211,12 +234,16 @@ impl Action {
         self,
         admin: &Admin,
         channel: &Name,
+        filter: &DeadLetterFilter,
         mut left: u64,
         done: &mut DeadLettersDone,
     ) -> Result<(), AdminError> {
         let mut from = 0;
         while left > 0 {
-            let page = admin.dead_letters(channel, from, left.min(PAGE_MAX) as u32).await?.value;
+            let page = find_letters(admin, channel, filter, from, left.min(PAGE_MAX) as u32)
+                .await?
+                .value
+                .list;
             let Some(last) = page.letters.last() else { break };
             (from, left) = (last.seq + 1, left.saturating_sub(page.letters.len() as u64));
             let letters = page.letters.iter().map(|letter| letter.seq).collect();

@@ -13,6 +13,7 @@ mod dead_letters;
 mod filters;
 mod hosts;
 mod input;
+mod jobs;
 mod member_clusters;
 mod overview;
 mod proxies;
@@ -46,6 +47,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         overview::routes,
         channels::routes,
         proxies::routes,
+        jobs::routes,
         admins::routes,
         qos::routes,
         filters::routes,

@@ -17,7 +17,9 @@ use crate::client::AdminError;
 use crate::support::reports::{
     FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, state_text,
 };
-use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, Subscription, TypePattern};
+use crate::types::{
+    Code, Level, Name, PropertyValues, ProxyActivity, Rejection, Side, Subscription, TypePattern,
+};
 use crate::wire::admin::{
     Answer, ChannelReport, ProxyBacklog, ProxyCreated, ProxyMoved, ProxyReport, ProxySpec, Purged,
     Target, WebhookReport,
@@ -45,6 +47,9 @@ struct ProxyView {
     /// Absent while the leader is older than protocol version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     backlog: Option<ProxyBacklog>,
+    /// Absent while the leader is older than release 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    activity: Option<ProxyActivity>,
 }
 
 /// The durable proxies of a channel.
@@ -72,7 +77,8 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
             admin_types: group.map(|group| group.types.clone()).unwrap_or_default(),
             filters: filters.get(&proxy.name).copied().map(FilterFields::of).unwrap_or_default(),
             webhook: webhooks.get(&proxy.name).copied().cloned(),
-            backlog: backlogs.get(&proxy.name).copied(),
+            backlog: backlogs.backlogs.get(&proxy.name).copied(),
+            activity: backlogs.activities.get(&proxy.name).copied(),
             proxy,
         }
     });

@@ -28,6 +28,7 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     RemoveWebhook remove_webhook, Webhooks list_webhooks, Dedup get_dedup, \
     Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
     System get_status, ProxyFilters create_proxy, Labels get_labels, ChangeLabels change_labels, \
+    Jobs list_jobs, RetryJobs retry_jobs, GiveUpJobs give_up_jobs, FindLetters list_dead_letters, \
     Backlogs list_proxies, AddAccessKey add_access_key, AccessKeys list_access_keys, \
     RemoveAccessKey remove_access_key, UpdateBridge change_bridge, CheckBridge add_bridge, \
     BridgeDetails list_bridges, RotateCluster rotate_cluster, PermitRelay change_cluster, \

@@ -49,7 +49,8 @@ pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let filters = FilterFields::of_proxy(&filters_of(&admin_client, &of.channel).await?, &of.name);
     let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
     let webhook = webhooks::find(&of_channel, &of.name).cloned();
-    let backlog = backlogs_of(&admin_client, &of.channel, Some(&of.name)).await?.remove(&of.name);
+    let backlog =
+        backlogs_of(&admin_client, &of.channel, Some(&of.name)).await?.backlogs.remove(&of.name);
     let shown = ProxyDetail {
         channel: name,
         best_effort,

@@ -122,6 +122,7 @@ fn feature(command: &Command) -> &'static str {
         Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
         Command::UpdateBridge { .. } => "changes of bridges",
         Command::RotateCluster { .. } => "new tokens for member clusters",
+        Command::EndDelays { .. } => "the early end of a delay",
         Command::PermitRelay { .. } => "the right to relay",
         Command::ChangeLabels { .. } => "labels",
         Command::AddAccessKey(_) => "access keys",

@@ -124,6 +124,11 @@ impl PendingSettlements {
         std::mem::take(&mut self.attempts)
     }
 
+    /// Whether acknowledgements wait.
+    pub fn has_acks(&self) -> bool {
+        !self.acked.is_empty()
+    }
+
     /// Whether delays wait.
     pub fn has_delays(&self) -> bool {
         !self.delays.is_empty()

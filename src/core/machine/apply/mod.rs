@@ -182,6 +182,7 @@ impl Machine {
             Command::ChangeLabels { channel, changes } => self.change_labels(*channel, changes),
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
+            Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),

@@ -14,7 +14,7 @@ use crate::types::{
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
-const OF_SUPPLIERS: [QosKey; 16] = [
+const OF_SUPPLIERS: [QosKey; 18] = [
     QosKey::HISTORY_EVENTS,
     QosKey::HISTORY_BYTES,
     QosKey::HISTORY_AGE,
@@ -31,6 +31,8 @@ const OF_SUPPLIERS: [QosKey; 16] = [
     QosKey::SUPPLIER_SCHEDULING_AGING,
     QosKey::EVENT_RELIABILITY,
     QosKey::START_DELAY,
+    QosKey::MAX_DEAD_LETTERS,
+    QosKey::MAX_DEAD_LETTER_BYTES,
 ];
 
 impl Machine {
@@ -211,8 +213,8 @@ impl Machine {
         })
     }
 
-    /// Refuses publishing and history properties on a dead-letter channel, whose events stay until
-    /// they are replayed or dropped.
+    /// Refuses publishing and history properties on a dead-letter channel, whose limits are
+    /// properties of the original channel.
     fn check_dead_letters(&self, id: ChannelId, changes: &[QosSetting]) -> Result<(), Rejection> {
         let channel = self.channel(id).filter(|channel| channel.is_dead_letters());
         let changed = changes.iter().map(|(key, _)| *key).find(|key| OF_SUPPLIERS.contains(key));
@@ -221,8 +223,9 @@ impl Machine {
             "{property} of channel '{}': it does not apply to dead letters",
             channel.name()
         );
-        Err(Rejection::new(Code::InvalidQos, message)
-            .hint("they are kept until they are replayed or dropped"))
+        Err(Rejection::new(Code::InvalidQos, message).hint(
+            "set max_dead_letters or max_dead_letter_bytes on the channel that they come from",
+        ))
     }
 
     /// An admin, mutable. A default admin is stored from this call on.

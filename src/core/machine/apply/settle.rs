@@ -11,7 +11,7 @@ use crate::core::machine::{
 use crate::support::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, Delay, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
-    limits,
+    Timestamp, limits,
 };
 
 /// Acks with at least this many ranges are settled in bulk if possible.
@@ -77,6 +77,7 @@ impl Machine {
             return None;
         }
         let name = self.channel(origin)?.name().dead_letter();
+        let limit = self.channel(origin)?.dead_letter_limit();
         let id = match self.names.get(&name) {
             Some(id) => *id,
             None => self.add_channel(name, DeadLetter::qos()),
@@ -89,7 +90,7 @@ impl Machine {
         }
         channel.trim(now);
         let last = channel.next_seq() - 1;
-        let excess = channel.excess_dead_letters();
+        let excess = channel.excess_dead_letters(limit);
         if !excess.is_empty() {
             channel.letters.counts.pushed_out += excess.count();
             self.take_dead_letters(id, &excess, Outcome::Discarded);
@@ -120,6 +121,16 @@ impl Machine {
             if is_offered && !proxy.settled.is_settled(seq) {
                 let known = proxy.delays.entry(seq).or_default();
                 *known = delay.max(*known);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
+        let (proxy, _) = self.proxy_and_channel(id)?;
+        for range in sequences.iter().filter(|range| !range.is_empty()) {
+            for (_, delay) in proxy.delays.range_mut(range.first..=range.last) {
+                delay.until = Timestamp(0);
             }
         }
         Ok(Reply::Done)

@@ -108,11 +108,20 @@ impl DeadLetters {
         }
     }
 
+    /// The limits for the dead letters of a channel with this QoS.
+    pub fn limit(qos: &Qos) -> Tally {
+        let value = |key: QosKey, default| qos.value(key).map_or(default, i64::unsigned_abs);
+        Tally {
+            events: value(QosKey::MAX_DEAD_LETTERS, DEAD_LETTERS_MAX),
+            bytes: value(QosKey::MAX_DEAD_LETTER_BYTES, DEAD_LETTER_BYTES_MAX),
+        }
+    }
+
     /// How many of the oldest dead letters exceed the limits. `sizes` lists all, oldest first. The
     /// newest is always kept.
-    pub fn excess(&self, mut kept: Tally, sizes: impl Iterator<Item = u32>) -> usize {
+    pub fn excess(&self, mut kept: Tally, limit: Tally, sizes: impl Iterator<Item = u32>) -> usize {
         let too_many = |size: &u32| {
-            let over = kept.events > DEAD_LETTERS_MAX || kept.bytes > DEAD_LETTER_BYTES_MAX;
+            let over = kept.events > limit.events || kept.bytes > limit.bytes;
             kept.remove(*size);
             over && kept.events > 0
         };

@@ -203,7 +203,7 @@ impl Channel {
     }
 
     /// The pending events that count towards the limits at which publishes are refused.
-    pub(super) fn queued(&self) -> Tally {
+    pub(crate) fn queued(&self) -> Tally {
         Tally {
             events: self.pending().events.saturating_sub(self.allowance().events),
             bytes: self.pending().bytes.saturating_sub(self.allowance().bytes),
@@ -468,10 +468,15 @@ impl Channel {
         self.event_type(slot.kind).cloned().unwrap_or_default()
     }
 
+    /// How many of this channel's dead letters are kept.
+    pub(crate) fn dead_letter_limit(&self) -> Tally {
+        DeadLetters::limit(&self.qos)
+    }
+
     /// The oldest dead letters, as far as there are more than may be kept.
-    pub(super) fn excess_dead_letters(&self) -> SeqRanges {
+    pub(super) fn excess_dead_letters(&self, limit: Tally) -> SeqRanges {
         let sizes = self.slots.iter_from(0).map(|(_, slot)| slot.size);
-        let excess = self.letters.excess(self.retained(), sizes);
+        let excess = self.letters.excess(self.retained(), limit, sizes);
         self.letters.iter_from(0).take(excess).map(|(seq, _)| seq).collect()
     }
 

@@ -240,6 +240,16 @@ impl Proxy {
         self.delays.iter().filter(move |(_, delay)| delay.until > now).map(|(seq, _)| *seq)
     }
 
+    /// Its pending events with an attempt, a delay or an ended lease on record, ascending.
+    pub(crate) fn attempted(&self) -> Vec<Seq> {
+        let ended = self.leases.iter().filter(|(_, record)| record.holder.is_none());
+        let mut seqs: Vec<Seq> = ended.flat_map(|(range, _)| range.first..=range.last).collect();
+        seqs.extend(self.attempts.keys().chain(self.delays.keys()));
+        seqs.sort();
+        seqs.dedup();
+        seqs
+    }
+
     /// Events before this sequence may have been delivered before a seek.
     pub(crate) fn seek_end(&self) -> Seq {
         self.seeks.end

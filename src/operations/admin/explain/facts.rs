@@ -115,7 +115,12 @@ impl ProxyFacts {
     }
 }
 
-fn standing(machine: &Machine, channel: &Channel, proxy: &Proxy, seq: Option<Seq>) -> Standing {
+pub(super) fn standing(
+    machine: &Machine,
+    channel: &Channel,
+    proxy: &Proxy,
+    seq: Option<Seq>,
+) -> Standing {
     match seq.filter(|seq| (proxy.start_seq()..channel.next_seq()).contains(seq)) {
         None => Standing::NotOffered,
         Some(seq) if machine.is_pending(proxy.id(), seq) => Standing::Pending,

@@ -7,6 +7,7 @@
 mod facts;
 mod overview;
 mod pending;
+mod replay;
 mod selection;
 mod settled;
 #[cfg(test)]
@@ -21,21 +22,39 @@ use super::context::AdminContext;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
 use super::scan::off_runtime;
+use crate::core::access::{Need, Principal};
 use crate::core::delivery::{Cluster, MachinePair};
 use crate::core::dispatch::Explanation;
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, Timestamp};
+use crate::types::{Code, EventBytes, Name, Rejection, Right, Seq, Timestamp};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 impl<N: Net> AdminContext<N> {
     /// Explains the event `seq`, or else the proxies themselves, for all proxies or only for one.
     pub(crate) async fn explain(
         &self,
+        principal: &Principal,
         name: &Name,
         seq: Option<Seq>,
         only: Option<&Name>,
+    ) -> Result<ExplainReport, Rejection> {
+        let reads_events = principal.meets(Need::AnyOf(&[Right::Consume], name));
+        let mut report = self.explanation(name, seq, only, reads_events).await?;
+        if let Some(seq) = seq {
+            self.follow_replays(&mut report, seq).await?;
+        }
+        Ok(report)
+    }
+
+    /// The report, which names workers and errors only for a caller that `reads_events`.
+    async fn explanation(
+        &self,
+        name: &Name,
+        seq: Option<Seq>,
+        only: Option<&Name>,
+        reads_events: bool,
     ) -> Result<ExplainReport, Rejection> {
         if seq == Some(0) {
             return Err(Rejection::new(Code::BadRequest, "there is no event 0")
@@ -46,7 +65,10 @@ impl<N: Net> AdminContext<N> {
             Ok::<_, Rejection>(proxies.into_iter().map(Proxy::id).collect())
         })?;
         // Soft state comes first: an event that is settled in between is then explained as settled.
-        let live = self.delivery().explain(ids, seq).await;
+        let mut live = self.delivery().explain(ids, seq).await;
+        if !reads_events {
+            live.values_mut().for_each(Explanation::hide_users_text);
+        }
         let now = self.replica().now();
         let (channel, origin, proxies) = self.read_state(|machines| {
             let (machine, channel, proxies) = find(machines, name, only)?;
@@ -147,10 +169,23 @@ impl Case<'_> {
         explanation
     }
 
+    /// A `jobs` command for this proxy, in backticks. `rest` is empty or begins with a space.
+    fn jobs_command(&self, verb: &str, rest: &str) -> String {
+        format!("`aqueduct jobs {verb} {} {}{rest}`", self.channel.name, self.proxy.name)
+    }
+
     /// The explanation when the soft state is missing.
     fn changed_meanwhile(&self) -> ProxyExplanation {
         let reason = "The proxy or the leader changed during the request. Ask again.";
         self.say(EventState::Unknown, "changed", reason.into())
+    }
+}
+
+/// Adds the reason of the last failure, if it is known and may be shown.
+fn add_error(explanation: &mut ProxyExplanation, error: Option<&String>) {
+    if let Some(error) = error {
+        explanation.reason += &format!(" The last error was \"{error}\".");
+        explanation.details.last_error = Some(error.clone());
     }
 }
 

@@ -1,30 +1,62 @@
 //! The sentences about a whole proxy, and the summary of a report.
 
 use super::facts::ChannelFacts;
-use super::{Case, count, duration, time};
+use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{Explanation, Wait};
-use crate::types::Seq;
+use crate::types::{ProxyCondition, Seq};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
 impl Case<'_> {
     /// Says why the proxy is idle or behind.
     pub(super) fn overview(&self) -> ProxyExplanation {
         let Some(live) = self.live else { return self.changed_meanwhile() };
+        let delivered = live.in_flight + live.delayed;
+        let has_more =
+            delivered == 0 || delivered + live.unstarted + live.waiting_for_key < live.pending;
         let mut explanation = match (&live.event, live.blocked) {
             (_, Some(Wait::Resume)) => self.waits("The proxy", Wait::Resume),
             (None, _) => self.idle(live),
             // An obstacle to new deliveries matters only if there is something to deliver.
-            (Some(_), Some(wait)) if live.in_flight < live.pending => self.waits("The proxy", wait),
+            (Some(_), Some(wait)) if has_more => self.waits("The proxy", wait),
             (Some((_, state)), _) => self.pending_state("The oldest", state),
         };
         let oldest = live.event.as_ref().map(|(seq, _)| *seq);
         if let Some(oldest) = oldest {
             explanation.reason = format!("{} {}", self.backlog(live, oldest), explanation.reason);
         }
+        self.add_condition(&mut explanation, live);
         explanation.reason.push_str(&self.filtered_so_far());
         (explanation.details.pending, explanation.details.oldest_pending) =
             (Some(live.pending), oldest);
         explanation
+    }
+
+    /// Puts the proxy's condition first, and its failures last.
+    fn add_condition(&self, explanation: &mut ProxyExplanation, live: &Explanation) {
+        let activity = live.activity;
+        explanation.details.activity = Some(activity);
+        let condition = match activity.condition {
+            ProxyCondition::Stuck => {
+                format!(
+                    "A job is stuck: it has run for {}. ",
+                    duration(activity.longest_running_ms)
+                )
+            }
+            ProxyCondition::Failing => "Jobs are failing. ".into(),
+            ProxyCondition::Abandoned => "No worker has come for over a minute. ".into(),
+            _ => String::new(),
+        };
+        explanation.reason.insert_str(0, &condition);
+        if let Some(at) = live.failed_at {
+            let attempts = count(activity.failed_attempts, "attempt");
+            let ago = duration(self.channel.now.millis_since(at));
+            explanation.reason +=
+                &format!(" {attempts} failed under this leader, the last {ago} ago.");
+        }
+        add_error(explanation, live.last_error.as_ref());
+        if activity.running + activity.retrying > 0 {
+            explanation.reason += &format!(" {} lists the jobs.", self.jobs_command("ls", ""));
+        }
     }
 
     fn idle(&self, live: &Explanation) -> ProxyExplanation {
@@ -32,7 +64,12 @@ impl Case<'_> {
             0 => "no consumer".into(),
             attached => count(attached as u64, "consumer"),
         };
-        let reason = format!("The proxy is idle, because no event is pending. It has {consumers}.");
+        let reason = if live.activity.condition == ProxyCondition::Failing {
+            let (channel, proxy) = (&self.channel.name, &self.proxy.name);
+            format!("No event is pending: see `aqueduct dead ls {channel} --proxy {proxy}`.")
+        } else {
+            format!("The proxy is idle, because no event is pending. It has {consumers}.")
+        };
         self.say(EventState::Waiting, "no_events", reason)
     }
 
@@ -40,7 +77,7 @@ impl Case<'_> {
     fn backlog(&self, live: &Explanation, oldest: Seq) -> String {
         let parts = [
             (live.in_flight, "in flight"),
-            (live.delayed, "delayed"),
+            (live.delayed, "waiting for a retry"),
             (live.waiting_for_key, "waiting for an earlier event with the same key"),
             (live.unstarted, "waiting for their start time"),
             (live.unevaluated.min(live.pending), "not evaluated"),

@@ -1,11 +1,11 @@
 //! The sentences about a pending event, and about what an event or a proxy waits for.
 
 use super::selection::{self, Selection};
-use super::{Case, count, duration, time};
+use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::is_of_bridge;
-use crate::types::{OnFilterError, Timestamp};
+use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
 impl Case<'_> {
@@ -18,8 +18,38 @@ impl Case<'_> {
             (Pending::Excluded | Pending::Waiting(_), Selection::Excluded(found)) => {
                 self.about_to_be_excluded(found)
             }
-            _ => self.pending_state("The event", state),
+            _ => self.with_attempts(self.pending_state("The event", state)),
         }
+    }
+
+    fn job(&self) -> Option<&JobReport> {
+        self.live?.job.as_ref()
+    }
+
+    /// Adds the failures of an event that was delivered, and what an operator can do with it.
+    fn with_attempts(&self, mut explanation: ProxyExplanation) -> ProxyExplanation {
+        let Some(job) = self.job().filter(|job| job.attempts > 0) else { return explanation };
+        explanation.details.deliveries = Some(job.attempts);
+        if job.failed_attempts > 0 {
+            let worker = job.worker.as_ref().filter(|_| job.state == JobState::Retrying);
+            let worker = worker.map(|name| format!(", and was last at {name}")).unwrap_or_default();
+            let times = count(job.failed_attempts.into(), "time");
+            explanation.reason += &format!(" It has failed {times}{worker}.");
+        }
+        add_error(&mut explanation, job.last_error.as_ref());
+        if job.suspect {
+            explanation.reason += " Its workers fell silent, so it may be what kills them.";
+        }
+        let seq = format!(" {}", job.seq);
+        if job.state == JobState::Running || job.next_try_us.is_some() {
+            let retry = self.jobs_command("retry", &seq);
+            explanation.reason += &format!(" {retry} delivers it again now.");
+        }
+        if !self.channel.keeps_no_dead_letters {
+            let give_up = self.jobs_command("give-up", &seq);
+            explanation.reason += &format!(" {give_up} makes it a dead letter.");
+        }
+        explanation
     }
 
     /// Describes the state of the pending event that `subject` names.
@@ -28,7 +58,13 @@ impl Case<'_> {
             |cause, rest| self.say(EventState::Waiting, cause, format!("{subject} {rest}"));
         match state {
             Pending::InFlight { consumer, since, lease_ends, delivery } => {
-                self.in_flight(subject, consumer.as_deref(), (*since, *lease_ends), *delivery)
+                let worker = self.job().and_then(|job| job.worker.as_deref());
+                self.in_flight(
+                    subject,
+                    worker.or(consumer.as_deref()),
+                    (*since, *lease_ends),
+                    *delivery,
+                )
             }
             Pending::Settling => {
                 waiting("settling", "is being settled. Ask again for its outcome.")
@@ -59,7 +95,7 @@ impl Case<'_> {
         delivery: u32,
     ) -> ProxyExplanation {
         let now = self.channel.now;
-        let (at, ms) = (consumer.unwrap_or("a detached consumer"), now.millis_since(since));
+        let (at, ms) = (consumer.unwrap_or("a worker"), now.millis_since(since));
         let reason = format!(
             "{subject} has been in flight at {at} for {}, as delivery {delivery}. Its lease ends in \
              {} unless it is settled or extended.",
@@ -95,6 +131,8 @@ impl Case<'_> {
             format!("{}, in {}", time(at), duration(at.millis_since(self.channel.now)))
         };
         let explain = |seq| format!("`aqueduct explain {channel} {seq} --proxy {proxy}`");
+        let activity = self.live.map(|live| live.activity).unwrap_or_default();
+        let is_failing = activity.condition == ProxyCondition::Failing;
         match wait {
             Wait::Evaluation => ("evaluation", "the filter, which has not reached it yet.".into()),
             Wait::Unreadable(seq) => (
@@ -149,6 +187,10 @@ impl Case<'_> {
                  consumer takes over shortly."
                     .into(),
             ),
+            Wait::InFlightLimit(max) if activity.retrying > activity.running => (
+                "in_flight_limit",
+                format!("retries, which count towards its max_in_flight of {max}."),
+            ),
             Wait::InFlightLimit(max) => (
                 "in_flight_limit",
                 format!(
@@ -157,6 +199,14 @@ impl Case<'_> {
                     count(max.into(), "event")
                 ),
             ),
+            Wait::Demand if activity.running > 0 => (
+                "no_demand",
+                format!(
+                    "a consumer to ask for more events. The workers are busy with {}.",
+                    count(activity.running, "job")
+                ),
+            ),
+            Wait::Demand if is_failing => ("no_demand", "a consumer to ask for more events.".into()),
             Wait::Demand => (
                 "no_demand",
                 "a consumer to ask for more events. The attached consumers are busy or are not \

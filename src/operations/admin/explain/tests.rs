@@ -83,6 +83,10 @@ impl Facts {
             waiting_for_key: 0,
             unstarted: 0,
             unevaluated: 0,
+            activity: Default::default(),
+            job: None,
+            failed_at: None,
+            last_error: None,
         };
         Facts { channel, proxy, live }
     }
@@ -351,7 +355,7 @@ fn a_proxy_says_why_it_is_idle_or_behind() {
             ),
             (
                 |f| (f.live.blocked, f.live.delayed) = (Some(Wait::Consumer), 1),
-                "waiting/no_consumer: The proxy has 3 pending events (1 delayed); the oldest is 7, \
+                "waiting/no_consumer: The proxy has 3 pending events (1 waiting for a retry); the oldest is 7, \
              accepted 1m ago. The proxy waits for a consumer",
             ),
             (

@@ -517,6 +517,7 @@ impl Model {
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::SetDeadLetterChannel { .. }
             | Command::BeginProtocol15
+            | Command::EndDelays { .. }
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),

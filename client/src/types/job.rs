@@ -1,0 +1,141 @@
+//! Jobs: the pending events of a proxy that are running, wait for a retry, or wait for their start time.
+
+use serde::{Deserialize, Serialize};
+
+use super::Seq;
+
+/// The state of a job.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum JobState {
+    /// A worker has it.
+    #[default]
+    Running,
+    /// It was delivered, and waits for its next attempt.
+    Retrying,
+    /// It waits for its start time.
+    Delayed,
+}
+
+impl JobState {
+    /// The stable name used in JSON and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            JobState::Running => "running",
+            JobState::Retrying => "retrying",
+            JobState::Delayed => "delayed",
+        }
+    }
+}
+
+/// One job. `worker` and `last_error` are users' text: escape them for a terminal or a page. They
+/// need the right `consume`, and a new leader learns them from the next renewal or failure.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JobReport {
+    /// The event's sequence in the channel.
+    pub seq: Seq,
+    pub state: JobState,
+    /// The worker that has it, or had it last.
+    pub worker: Option<String>,
+    /// Milliseconds since the event was accepted.
+    pub age_ms: u64,
+    /// Milliseconds since its worker got it, or since the leader changed.
+    pub running_ms: Option<u64>,
+    /// When its lease ends, in microseconds since the Unix epoch.
+    pub lease_ends_us: Option<u64>,
+    /// The deliveries so far, including one that is running.
+    pub attempts: u32,
+    /// Those of them that have failed.
+    pub failed_attempts: u32,
+    /// The reason of the last failure.
+    pub last_error: Option<String>,
+    /// Its attempts have ended in silence, so it may be what kills its workers. It is pulled alone.
+    pub suspect: bool,
+    /// When its wait ends, in microseconds since the Unix epoch. A retry without it is due.
+    pub next_try_us: Option<u64>,
+}
+
+/// Selects one page of a proxy's jobs. The default is the first 100.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JobQuery {
+    /// Only jobs in this state.
+    pub state: Option<JobState>,
+    /// The first sequence.
+    pub from: Seq,
+    /// The size of the page, from 1 to [`JOBS_PER_REQUEST_MAX`](super::limits::JOBS_PER_REQUEST_MAX).
+    pub max: u64,
+}
+
+impl Default for JobQuery {
+    fn default() -> JobQuery {
+        JobQuery { state: None, from: 0, max: 100 }
+    }
+}
+
+/// One page of a proxy's jobs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JobPage {
+    pub activity: ProxyActivity,
+    /// The jobs, by sequence. There may be few or none although more follow.
+    pub jobs: Vec<JobReport>,
+    /// The `from` of the next page, unless this is the last.
+    pub next: Option<Seq>,
+}
+
+/// Whether a proxy's work gets done. Of several conditions, the first one listed applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ProxyCondition {
+    /// A worker has had a job for over a minute, and for longer than the proxy's `ack_wait`.
+    Stuck,
+    /// A job has failed three times, all due jobs have failed, or nothing has succeeded since a
+    /// failure in the last minute.
+    Failing,
+    /// Events have waited for a minute, in which no worker has asked for them.
+    Abandoned,
+    /// None of these.
+    #[default]
+    Ok,
+}
+
+impl ProxyCondition {
+    /// The stable name used in JSON, tables and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ProxyCondition::Stuck => "stuck",
+            ProxyCondition::Failing => "failing",
+            ProxyCondition::Abandoned => "abandoned",
+            ProxyCondition::Ok => "ok",
+        }
+    }
+}
+
+/// The condition of a proxy, and the totals of its jobs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ProxyActivity {
+    pub condition: ProxyCondition,
+    /// The jobs that workers have.
+    pub running: u64,
+    /// The jobs that wait for their next attempt.
+    pub retrying: u64,
+    /// The jobs that wait for their start time.
+    pub delayed: u64,
+    /// The attempts that have failed. It begins at 0 under a new leader, and after a seek.
+    pub failed_attempts: u64,
+    /// Milliseconds since the oldest pending event was accepted or reached its start time; 0 if none has.
+    pub oldest_due_ms: u64,
+    /// Milliseconds for which the longest running job has run; 0 if none runs.
+    pub longest_running_ms: u64,
+}

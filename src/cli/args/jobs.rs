@@ -1,0 +1,65 @@
+//! Arguments of `jobs`.
+
+use clap::{Args, Subcommand};
+
+use super::ProxyName;
+use super::dead::range;
+use crate::types::{JobState, Seq, SeqRange};
+
+/// A job is a pending event that is running, waits for a retry, or waits for its start time.
+#[derive(Debug, Subcommand)]
+pub enum Jobs {
+    /// List the jobs of a proxy, oldest first, with their workers and last errors
+    #[command(after_help = "Example:
+  aqueduct jobs ls orders billing --state retrying")]
+    #[command(visible_alias = "list")]
+    Ls {
+        #[command(flatten)]
+        of: ProxyName,
+        /// Only jobs in this state: running, retrying or delayed.
+        #[arg(long, value_parser = state)]
+        state: Option<JobState>,
+        /// First sequence to list.
+        #[arg(long, value_name = "SEQ", default_value_t = 1)]
+        from: Seq,
+        /// Maximum number of jobs to list.
+        #[arg(long, alias = "limit", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+        max: u64,
+    },
+    /// Deliver jobs again now: end their leases, or their waits for a retry
+    #[command(after_help = "No failure is counted. A worker that had the job cannot renew its \
+        lease, but is not stopped, and its acknowledgement still counts.
+
+Example:
+  aqueduct jobs retry orders billing 17 20..25")]
+    Retry(JobSelection),
+    /// Make pending events dead letters
+    #[command(after_help = "`aqueduct dead replay` brings them back.
+
+Example:
+  aqueduct jobs give-up orders billing 17 --reason 'the customer is gone'")]
+    GiveUp {
+        #[command(flatten)]
+        jobs: JobSelection,
+        /// A note for the dead letters.
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+}
+
+/// The jobs that a command applies to.
+#[derive(Debug, Args)]
+pub struct JobSelection {
+    #[command(flatten)]
+    pub of: ProxyName,
+    /// Up to 1,000 sequences as shown by `jobs ls`: single (17) or inclusive ranges (20..25).
+    #[arg(required = true, value_name = "SEQ", value_delimiter = ',', value_parser = range)]
+    pub seqs: Vec<SeqRange>,
+}
+
+fn state(text: &str) -> Result<JobState, String> {
+    [JobState::Running, JobState::Retrying, JobState::Delayed]
+        .into_iter()
+        .find(|state| state.as_str().eq_ignore_ascii_case(text.trim()))
+        .ok_or_else(|| "use running, retrying or delayed".into())
+}

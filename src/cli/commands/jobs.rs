@@ -1,0 +1,112 @@
+//! `jobs`: lists a proxy's jobs, retries them and gives them up.
+
+use std::time::Duration;
+
+use crate::cli::args::{Common, JobSelection, Jobs, ProxyName};
+use crate::cli::support::connect::Admin;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{connect, output};
+use crate::types::{JobPage, JobQuery, JobState, Seq, SeqRanges, limits};
+use crate::wire::admin::{Answer, JobsChanged};
+
+/// Runs a `jobs` command.
+pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
+    let admin = connect::admin(common)?;
+    let (answer, verb) = match command {
+        Jobs::Ls { of, state, from, max } => {
+            let mut query = JobQuery::default();
+            query.state = *state;
+            query.from = *from;
+            query.max = *max;
+            let answer = list(&admin, of, query).await?;
+            output::result(common.output, &answer, |answer| page_text(of, &answer.value));
+            return Ok(Exit::Ok);
+        }
+        Jobs::Retry(jobs) => {
+            (admin.retry_jobs(&jobs.of.channel, &jobs.of.name, seqs(jobs)?).await?, "retried")
+        }
+        Jobs::GiveUp { jobs, reason } => {
+            let ProxyName { channel, name } = &jobs.of;
+            (admin.give_up_jobs(channel, name, seqs(jobs)?, reason.clone()).await?, "given up")
+        }
+    };
+    output::result(common.output, &answer, |answer| changed_text(&answer.value, verb));
+    Ok(if answer.value.refused.is_empty() { Exit::Ok } else { Exit::Refused })
+}
+
+/// Fetches up to `query.max` jobs, page by page.
+async fn list(
+    admin: &Admin,
+    of: &ProxyName,
+    mut query: JobQuery,
+) -> Result<Answer<JobPage>, Failure> {
+    let max = query.max;
+    let mut answer = admin.jobs(&of.channel, &of.name, query).await?;
+    while let Some(next) = answer.value.next.filter(|_| (answer.value.jobs.len() as u64) < max) {
+        query.from = next;
+        query.max = max - answer.value.jobs.len() as u64;
+        let page = admin.jobs(&of.channel, &of.name, query).await?.value;
+        answer.value.jobs.extend(page.jobs);
+        answer.value.next = page.next;
+    }
+    Ok(answer)
+}
+
+fn seqs(jobs: &JobSelection) -> Result<Vec<Seq>, Failure> {
+    let named: SeqRanges = jobs.seqs.iter().copied().collect();
+    if named.count() > limits::JOBS_PER_REQUEST_MAX {
+        return Err(Failure::usage(format!("the command names {} jobs", named.count()))
+            .hint(format!("name at most {} at once", limits::JOBS_PER_REQUEST_MAX)));
+    }
+    Ok(named.iter().flat_map(|range| range.first..=range.last).collect())
+}
+
+fn page_text(of: &ProxyName, page: &JobPage) -> String {
+    let headings =
+        ["seq", "state", "worker", "age", "running for", "attempts", "next try", "last error"];
+    let mut table = output::table(&headings);
+    for job in &page.jobs {
+        let no_wait = if job.state == JobState::Running { "-" } else { "now" };
+        table.add_row([
+            job.seq.to_string(),
+            format!("{}{}", job.state.as_str(), if job.suspect { " (suspect)" } else { "" }),
+            job.worker.as_deref().unwrap_or("-").into(),
+            seconds(job.age_ms),
+            job.running_ms.map_or("-".into(), seconds),
+            job.attempts.to_string(),
+            job.next_try_us.map_or(no_wait.into(), |us| output::time(us / 1000)),
+            job.last_error.as_deref().unwrap_or("-").into(),
+        ]);
+    }
+    let activity = &page.activity;
+    let mut text = if page.jobs.is_empty() { String::new() } else { format!("{table}\n") };
+    text += &format!(
+        "{} of {} is {}: {} running, {} retrying, {} delayed",
+        of.name,
+        of.channel,
+        activity.condition.as_str(),
+        output::count(activity.running),
+        output::count(activity.retrying),
+        output::count(activity.delayed),
+    );
+    if activity.oldest_due_ms > 0 {
+        text += &format!("; the oldest event has been due for {}", seconds(activity.oldest_due_ms));
+    }
+    if let Some(next) = page.next {
+        text += &format!("\n--from {next} continues the list");
+    }
+    text
+}
+
+fn seconds(ms: u64) -> String {
+    humantime::format_duration(Duration::from_secs(ms / 1000)).to_string()
+}
+
+fn changed_text(changed: &JobsChanged, verb: &str) -> String {
+    let done = changed.done.iter().map(|seq| format!("{seq}: {verb}"));
+    let refused = changed
+        .refused
+        .iter()
+        .map(|job| format!("{}: refused: {}; {}", job.seq, job.error.message, job.error.hint));
+    done.chain(refused).collect::<Vec<_>>().join("\n")
+}

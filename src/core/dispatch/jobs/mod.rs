@@ -1,0 +1,5 @@
+//! What an operator sees of a proxy's jobs, and does to them.
+
+pub mod activity;
+mod change;
+mod list;

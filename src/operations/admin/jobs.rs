@@ -1,0 +1,168 @@
+//! Admin operations that list a proxy's jobs, retry them and give them up.
+
+use std::time::Duration;
+
+use super::context::{AdminContext, after_change};
+use super::rejections::no_longer_leader;
+use crate::core::access::Principal;
+use crate::core::dispatch::Dispatcher;
+use crate::core::machine::{Command, Machine, Proxy, RecordedOutcome};
+use crate::transport::Net;
+use crate::types::{
+    Code, JobPage, JobQuery, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, limits,
+};
+use crate::wire::admin::JobsChanged;
+
+/// How often a change is checked for being committed.
+const COMMIT_CHECK: Duration = Duration::from_millis(5);
+
+impl<N: Net> AdminContext<N> {
+    /// Lists one page of a proxy's jobs.
+    pub(crate) async fn jobs(
+        &self,
+        channel: &Name,
+        name: &Name,
+        query: JobQuery,
+    ) -> Result<JobPage, Rejection> {
+        let id = self.read_proxy(channel, name, |_, _, proxy| Ok(proxy.id()))?;
+        let page = self
+            .delivery()
+            .with_dispatcher(move |dispatcher, state, now| dispatcher.jobs(state, id, query, now));
+        page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
+            let message = format!("proxy '{name}' was removed or moved during the request");
+            Rejection::new(Code::UnknownProxy, message).hint("try again")
+        })
+    }
+
+    /// Ends the leases of jobs, or their waits for a retry. Answers when the next leader would agree.
+    pub(crate) async fn retry_jobs(
+        &self,
+        channel: &Name,
+        name: &Name,
+        seqs: Vec<Seq>,
+    ) -> Result<JobsChanged, Rejection> {
+        let seqs = distinct(seqs)?;
+        self.linearize().await?;
+        let (id, sequences) = self.read_proxy(channel, name, |_, channel, proxy| {
+            let is_replicated = !channel.admission().best_effort;
+            let delayed = seqs.iter().filter(|seq| is_replicated && proxy.delay(**seq).is_some());
+            Ok((proxy.id(), delayed.copied().collect::<SeqRanges>()))
+        })?;
+        if !sequences.is_empty() {
+            self.propose(Command::EndDelays { proxy: id, sequences }).await?;
+        }
+        let retried = self.delivery().with_dispatcher(move |dispatcher, state, now| {
+            let mut changed = JobsChanged::default();
+            for seq in seqs {
+                changed.add(seq, dispatcher.retry_job(state, id, seq, now));
+            }
+            (changed, dispatcher.tenure(), dispatcher.latest_batch(id))
+        });
+        let (changed, tenure, batch) = retried.await.ok_or_else(leader_changed)?;
+        if let Some(batch) = batch {
+            // A queue that became idle meanwhile numbers its batches anew.
+            let is_committed = move |dispatcher: &Dispatcher| {
+                dispatcher.is_committed(id, batch) || dispatcher.latest_batch(id).is_none()
+            };
+            self.await_commit(tenure, is_committed).await?;
+        }
+        Ok(changed)
+    }
+
+    /// Makes pending events dead letters, and answers when that is committed.
+    pub(crate) async fn give_up_jobs(
+        &self,
+        principal: &Principal,
+        channel: &Name,
+        name: &Name,
+        seqs: Vec<Seq>,
+        reason: Option<String>,
+    ) -> Result<JobsChanged, Rejection> {
+        let seqs = distinct(seqs)?;
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let mut reason = format!("given up by {}{reason}", principal.name());
+        reason.truncate(reason.floor_char_boundary(limits::DEAD_LETTER_REASON_BYTES_MAX));
+        self.linearize().await?;
+        let id = self.read_proxy(channel, name, |_, found, proxy| {
+            if found.is_ordinary() {
+                return Ok(proxy.id());
+            }
+            let message = format!("channel '{channel}' keeps no dead letters");
+            let hint =
+                format!("`aqueduct proxy purge {channel} {name} --filter EXPR` drops events");
+            Err(Rejection::new(Code::NotAllowed, message).hint(hint))
+        })?;
+        let begun = self.delivery().with_dispatcher(move |dispatcher, state, now| {
+            let mut changed = JobsChanged::default();
+            for seq in seqs {
+                changed.add(seq, dispatcher.give_up_job(state, id, seq, &reason, now));
+            }
+            (changed, dispatcher.tenure())
+        });
+        let (mut changed, tenure) = begun.await.ok_or_else(no_longer_leader)?;
+        let begun = changed.done.clone();
+        let is_committed = move |dispatcher: &Dispatcher| {
+            !begun.iter().any(|seq| dispatcher.is_settling(id, *seq))
+        };
+        self.await_commit(tenure, is_committed).await?;
+        let checked = self.read_proxy(channel, name, |machine, _, proxy| {
+            for seq in std::mem::take(&mut changed.done) {
+                changed.add(seq, check_given_up(machine, proxy, seq));
+            }
+            Ok(changed)
+        });
+        checked.map_err(after_change)
+    }
+
+    /// Waits until the dispatcher of `tenure` says that a change is committed. The request's deadline
+    /// bounds the wait.
+    async fn await_commit(
+        &self,
+        tenure: Tenure,
+        is_committed: impl Fn(&Dispatcher) -> bool + Clone + Send + 'static,
+    ) -> Result<(), Rejection> {
+        loop {
+            tokio::time::sleep(COMMIT_CHECK).await;
+            let is_committed = is_committed.clone();
+            let asked = self.delivery().with_dispatcher(move |dispatcher, _, _| {
+                (dispatcher.tenure() == tenure).then(|| is_committed(dispatcher))
+            });
+            if asked.await.flatten().ok_or_else(leader_changed)? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn distinct(mut seqs: Vec<Seq>) -> Result<Vec<Seq>, Rejection> {
+    let max = limits::JOBS_PER_REQUEST_MAX;
+    if !(1..=max).contains(&(seqs.len() as u64)) {
+        let message = format!("the request names {} jobs", seqs.len());
+        return Err(
+            Rejection::new(Code::BadRequest, message).hint(format!("name 1 to {max} at once"))
+        );
+    }
+    seqs.sort_unstable();
+    seqs.dedup();
+    Ok(seqs)
+}
+
+/// An acknowledgement may have come first, and a new holder of an exclusive proxy voids a settlement.
+fn check_given_up(machine: &Machine, proxy: &Proxy, seq: Seq) -> Result<(), Rejection> {
+    if machine.is_pending(proxy.id(), seq) {
+        let message = format!("event {seq} is still pending: the proxy changed meanwhile");
+        return Err(Rejection::new(Code::NotAllowed, message).hint("try again"));
+    }
+    match machine.recorded_outcome(proxy, seq) {
+        RecordedOutcome::Known(Outcome::DeadLettered) | RecordedOutcome::Unknown => Ok(()),
+        _ => {
+            let message = format!("event {seq} was settled before it could be given up");
+            Err(Rejection::new(Code::AlreadySettled, message).hint("`explain` says how"))
+        }
+    }
+}
+
+fn leader_changed() -> Rejection {
+    Rejection::new(Code::TenureLost, "the leader changed during the request")
+        .hint("list the jobs to see whether it took effect")
+}

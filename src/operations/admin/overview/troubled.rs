@@ -1,0 +1,42 @@
+//! Finds the proxies that are stuck, failing or abandoned.
+
+use crate::core::access::{Need, Principal};
+use crate::core::delivery::MachinePair;
+use crate::operations::admin::context::AdminContext;
+use crate::transport::Net;
+use crate::types::{Outcome, ProxyCondition, ProxyId};
+use crate::wire::admin::{OVERVIEW_PROXIES_MAX, Overview, TroubledProxy};
+
+/// The proxies that `principal` may see, and that have pending events or have made dead letters.
+pub(super) fn candidates(machines: &MachinePair, principal: &Principal) -> Vec<ProxyId> {
+    let mut ids = Vec::new();
+    for channel in machines.all_channels().filter(|of| principal.meets(Need::View(of.name()))) {
+        let machine = machines.of(channel.id());
+        for proxy in machine.proxies(channel.id()) {
+            if machine.pending(proxy) > 0 || proxy.counts().get(Outcome::DeadLettered) > 0 {
+                ids.push(proxy.id());
+            }
+        }
+    }
+    ids
+}
+
+impl<N: Net> AdminContext<N> {
+    pub(super) async fn add_troubled(&self, overview: &mut Overview, candidates: &[ProxyId]) {
+        let activities = self.delivery().activities(candidates).await.unwrap_or_default();
+        let mut troubled = Vec::from_iter(activities);
+        troubled.retain(|(_, activity)| activity.condition != ProxyCondition::Ok);
+        overview.totals.troubled_proxies = troubled.len() as u64;
+        // Forgotten proxies must not hide the others.
+        troubled.sort_by_key(|(_, activity)| activity.condition == ProxyCondition::Abandoned);
+        troubled.truncate(OVERVIEW_PROXIES_MAX);
+        overview.troubled_proxies = self.replica().read(|machine| {
+            let named = troubled.into_iter().filter_map(|(id, activity)| {
+                let proxy = machine.proxy(id)?;
+                let channel = machine.channel(proxy.channel())?;
+                Some(TroubledProxy::new(channel.name().clone(), proxy.name().clone(), activity))
+            });
+            named.collect()
+        });
+    }
+}

@@ -1,0 +1,166 @@
+//! Finding a job that goes wrong, and clearing it: `jobs`, `explain`, dead letters and metrics.
+
+use serde_json::{Value, json};
+
+use super::script::run;
+use crate::http::client::Http;
+use crate::support::{CLIENT_TOKEN, Cluster, both, secured_cluster};
+
+const PROXY: &str = "/channels/default/proxies/w";
+
+fn http_of(cluster: &Cluster) -> Http {
+    Http::new(&cluster.local.nodes[0].ready.http_addr).token(CLIENT_TOKEN)
+}
+
+async fn must(cluster: &Cluster, line: &str) -> Value {
+    cluster.lines(&line.split(' ').collect::<Vec<_>>()).await.pop().unwrap_or_default()
+}
+
+/// Runs a script in which `W/` is the proxy and `C/` its channel.
+async fn script(http: &Http, text: &str) -> Value {
+    run(http, &text.replace(" W/", &format!(" {PROXY}/")).replace(" C/", " /channels/default/"))
+        .await
+}
+
+/// Pulls the event `seq` for an hour, and returns its token.
+async fn pull(http: &Http, seq: u64) -> Value {
+    let body = json!({"max": 1, "wait_ms": 20_000, "lease_ms": 3_600_000, "consumer": "painter"});
+    let answer = http.json("POST", &format!("/v1{PROXY}/pull"), body).await.json(200);
+    assert_eq!(answer["deliveries"][0]["seq"], seq, "{answer}");
+    answer["deliveries"][0]["token"].clone()
+}
+
+async fn settle(http: &Http, body: Value) -> bool {
+    let answer = http.json("POST", &format!("/v1{PROXY}/settle"), body).await.json(200);
+    answer["results"][0]["ok"] == true
+}
+
+async fn fail(http: &Http, token: Value) {
+    let body = json!({"nack": [token], "delay_ms": 3_600_000, "reason": "no \u{1b}[2Jmailbox"});
+    assert!(settle(http, body).await);
+}
+
+/// Event 1 runs under the returned token, 2 has failed, and 3 waits for its start time.
+async fn with_jobs(nodes: usize) -> (Cluster, Http, Value) {
+    let cluster = secured_cluster(nodes, "").await;
+    must(&cluster, "proxy create default w").await;
+    for event in ["hangs", "fails --id it's", "later --start-time +1h"] {
+        must(&cluster, &format!("pub default {event}")).await;
+    }
+    let http = http_of(&cluster);
+    let token = pull(&http, 1).await;
+    fail(&http, pull(&http, 2).await).await;
+    (cluster, http, token)
+}
+
+#[tokio::test]
+async fn jobs_are_listed_by_state_and_page_and_explained() {
+    let (cluster, http, token) = with_jobs(1).await;
+    script(&http, r#"
+        GET W/jobs -> 200 {"next":null,"activity":{"running":1,"retrying":1,"delayed":1,"failed_attempts":1}}
+        GET W/jobs?state=running -> 200 {"jobs":[{"seq":1,"worker":"~painter","attempts":1}]}
+        GET W/jobs?state=retrying -> 200 {"jobs":[{"seq":2,"last_error":"~mailbox","failed_attempts":1}]}
+        GET W/jobs?max=2 -> 200 {"jobs":[{"seq":1},{"seq":2}],"next":3}
+        GET W/jobs?from=3&max=1 -> 200 {"jobs":[{"state":"delayed","attempts":0}],"next":null}
+        GET W/jobs?state=asleep -> 400 {"error":{"message":"~retrying"}}
+        GET C/explain?seq=1 -> 200 {"proxies":[{"consumer":"~painter"}]}
+        GET C/explain?id=it's -> 200 {"seq":2,"proxies":[{"cause":"delay","last_error":"~mailbox"}]}
+        GET C/explain?id=other -> 404
+        GET C/explain -> 200 {"proxies":[{"cause":"in_flight"}]}
+        POST W/jobs/retry {"seqs":[3,9]} -> 200 {"done":[],"refused":[{"seq":3},{"seq":9}]}
+        POST W/jobs/retry {"seqs":[]} -> 400
+    "#).await;
+    fail(&http, token).await;
+    script(
+        &http,
+        r#"
+        GET C/explain -> 200 {"proxies":[{"cause":"delay","activity":{"condition":"failing"}}]}
+        GET C/proxies -> 200 {"proxies":[{"activity":{"condition":"failing"}}]}
+        GET /overview -> 200 {"troubled_proxies":[{"proxy":"w","condition":"failing"}]}
+    "#,
+    )
+    .await;
+    must(&cluster, "qos set default max_queue_length=4").await;
+    let metrics = String::from_utf8(http.get("/metrics").await.body.to_vec()).unwrap();
+    for series in [
+        r#"aqueduct_failed_attempts_total{channel="default",consumer="w"} 2"#,
+        r#"aqueduct_channel_limit_usage{channel="default",limit="max_queue_length"} 0.75"#,
+    ] {
+        assert!(metrics.contains(series), "{series} is not in {metrics}");
+    }
+    must(&cluster, "jobs give-up default w 1..3").await;
+    script(&http, r#"GET W/jobs -> 200 {"jobs":[],"activity":{"condition":"ok"}}"#).await;
+}
+
+#[tokio::test]
+async fn workers_and_errors_need_the_right_to_consume_and_are_escaped() {
+    let (cluster, ..) = with_jobs(1).await;
+    let manager = cluster.add_user("manager", &["--manage", "default"]).await;
+    for words in [&["jobs", "ls", "default", "w"][..], &["explain", "default"]] {
+        let hidden = cluster.run_as(&manager, words).await;
+        assert!(hidden.status.success(), "{}", both(&hidden));
+        let shown = both(&cluster.run(words).await);
+        assert!(!shown.contains('\u{1b}'), "{shown:?}");
+        for text in ["painter", "mailbox"] {
+            assert!(shown.contains(text), "{shown}");
+            assert!(!both(&hidden).contains(text), "{}", both(&hidden));
+        }
+    }
+    must(&cluster, "jobs give-up default w 2").await;
+    let letters = both(&cluster.run_as(&manager, &["dead", "ls", "default", "--proxy", "w"]).await);
+    assert!(letters.contains("1 of 1 dead letters") && !letters.contains("mailbox"), "{letters}");
+}
+
+#[tokio::test]
+async fn a_retry_ends_the_lease_and_the_delay_under_the_next_leader_too() {
+    let (mut cluster, _, token) = with_jobs(3).await;
+    assert_eq!(must(&cluster, "jobs retry default w 1 2").await["done"], json!([1, 2]));
+    cluster.replace_leader().await;
+    let http = http_of(&cluster);
+    script(&http, r#"
+        GET W/jobs?state=retrying -> 200 {"jobs":[{"failed_attempts":0},{"failed_attempts":1,"next_try_us":null}]}
+    "#).await;
+    assert!(!settle(&http, json!({"touch": [token]})).await);
+    pull(&http, 1).await;
+    pull(&http, 2).await;
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_worker_that_has_a_job_but_no_connection_is_busy_not_absent() {
+    let cluster = secured_cluster(1, "").await;
+    must(&cluster, "proxy create default w --qos ack_wait=1h").await;
+    must(&cluster, "pub default job --count 2").await;
+    must(&cluster, "pull default --name w --ack manual").await;
+    assert_eq!(must(&cluster, "explain default").await["proxies"][0]["cause"], "no_demand");
+}
+
+#[tokio::test]
+async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
+    let (cluster, http, _) = with_jobs(1).await;
+    must(&cluster, "proxy create default x --from all").await;
+    must(&cluster, "jobs give-up default x 1 2").await;
+    script(&http, r#"
+        POST W/jobs/give-up {"seqs":[2,2],"reason":"gone"} -> 200 {"done":[2],"refused":[]}
+        POST W/jobs/give-up {"seqs":[1,2]} -> 200 {"done":[1],"refused":[{"seq":2}]}
+        GET C/dead-letters?proxy=w&max=1 -> 200 {"matched":2,"letters":[{"reason":"~gone; last error: no","attempts":1}]}
+        POST C/dead-letters/drop {"reason":""} -> 400
+        POST C/dead-letters/drop {"seqs":[1],"proxy":"w"} -> 400
+        POST C/dead-letters/replay {"reason":"mailbox"} -> 200 {"replayed":1}
+        GET C/explain?id=it's&proxy=w -> 200 {"seq":2,"proxies":[{"replayed_as":4,"replay_state":"waiting"}]}
+    "#).await;
+    assert_eq!(must(&cluster, "dead drop default --proxy x").await["dropped"], 2);
+    let dropped = must(&cluster, "explain default 2 --proxy x").await;
+    assert_eq!(dropped["proxies"][0]["replayed_as"], Value::Null);
+    must(&cluster, "qos set default max_dead_letters=1 history_events=0").await;
+    script(
+        &http,
+        r#"
+        POST W/jobs/give-up {"seqs":[4]} -> 200 {"done":[4]}
+        GET C/dead-letters -> 200 {"pushed_out":1,"letters":[{"origin_seq":4}]}
+        GET C/explain?id=it's&proxy=w -> 200 {"seq":4,"proxies":[{"state":"dead_lettered"}]}
+    "#,
+    )
+    .await;
+    cluster.audit().await;
+}
