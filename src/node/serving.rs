@@ -350,6 +350,11 @@ impl RunningNode {
         super::system::run(self.services.admin_context.clone(), announcer)
     }
 
+    /// Records the rates and backlogs that the console's charts open with. Never completes.
+    pub fn run_last_hour(&self) -> impl Future<Output = ()> + use<> {
+        self.services.admin_context.clone().record_last_hour()
+    }
+
     /// Warns while the cluster's time and this node's clock disagree. Never completes.
     pub fn run_clock_watch(&self) -> impl Future<Output = ()> + use<> {
         super::clock::watch(self.services.admin_context.clone())

@@ -4,4 +4,5 @@ import "./access.js";
 import "./events.js";
 import "./managing.js";
 import "./troubles.js";
+import "./jobs.js";
 import "./failover.js";

@@ -11,6 +11,7 @@ use super::copies::Processes;
 use super::report;
 use super::state::backups::Backups;
 use super::state::importers::Importers;
+use super::state::last_hour::LastHour;
 use super::state::reports::Reports;
 use super::state::{Deployment, Hosts, SystemPublisher};
 use crate::adapters::{bridge, webhook};
@@ -88,6 +89,7 @@ struct Inner<N> {
     backups: Backups,
     reports: Reports,
     importers: parking_lot::Mutex<Importers>,
+    last_hour: parking_lot::Mutex<LastHour>,
     system: SystemPublisher,
     hosts: Hosts,
     processes: Processes,
@@ -122,6 +124,7 @@ impl<N: Net> AdminContext<N> {
             backups: Backups::default(),
             reports: Reports::default(),
             importers: parking_lot::Mutex::default(),
+            last_hour: parking_lot::Mutex::default(),
             system: SystemPublisher::default(),
             hosts: Default::default(),
             processes: Processes::default(),
@@ -174,6 +177,10 @@ impl<N: Net> AdminContext<N> {
     /// This node's clock minus the cluster's time, if the last comparison had a result.
     pub(crate) fn clock_offset_ms(&self) -> &parking_lot::Mutex<Option<i64>> {
         &self.0.clock_offset_ms
+    }
+
+    pub(super) fn last_hour(&self) -> &parking_lot::Mutex<LastHour> {
+        &self.0.last_hour
     }
 
     pub(super) fn access(&self) -> &Access {

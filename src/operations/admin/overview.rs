@@ -12,6 +12,7 @@ use self::clocks::Reading;
 use self::differences::ComparedNode;
 use super::context::AdminContext;
 use super::report::last_seq;
+use super::state::last_hour::{Counts, SAMPLE_EVERY};
 use super::status::{MEMBER_WAIT, unreachable_report};
 use crate::adapters::webhook::{self, State};
 use crate::core::access::{Need, Principal};
@@ -19,7 +20,7 @@ use crate::core::delivery::MachinePair;
 use crate::core::machine::Channel;
 use crate::support::env::Runtime;
 use crate::transport::Net;
-use crate::types::{Name, Outcome, limits};
+use crate::types::{ChannelId, Name, Outcome, limits};
 use crate::wire::admin::{
     AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, ComparedValues,
     FailingWebhook, NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE,
@@ -42,11 +43,29 @@ impl<N: Net> AdminContext<N> {
             let mut overview = admin.times();
             add_channels(&mut overview, &machines, &principal, &query);
             add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
+            if query.last_hour || query.last_hour_of.is_some() {
+                let channels = summed_channels(&machines, &principal, query.last_hour_of.as_ref());
+                overview.last_hour =
+                    admin.last_hour().lock().sums(admin.env().monotonic(), &channels);
+            }
             (overview, troubled::candidates(&machines, &principal))
         };
         let (mut overview, candidates) = self.read_copy(read).await;
         self.add_troubled(&mut overview, &candidates).await;
         overview
+    }
+
+    /// Records the channels' rates and backlogs. Never completes.
+    pub(crate) async fn record_last_hour(self) {
+        loop {
+            tokio::time::sleep(SAMPLE_EVERY).await;
+            if self.leadership().leader.is_none() {
+                self.last_hour().lock().interrupt();
+                continue;
+            }
+            let counts = self.read_copy(counts_by_channel).await;
+            self.last_hour().lock().record(self.env().monotonic(), counts);
+        }
     }
 
     /// An overview with nothing but the cluster's identity, the clocks and the timing.
@@ -154,6 +173,25 @@ fn add_channels(
     }
     overview.matched = channels.len() as u64;
     overview.channels = page(channels, query);
+}
+
+fn counts_by_channel(machines: MachinePair<'_>) -> Counts {
+    machines.all_channels().map(|of| (of.id(), summary(&machines, of).counts)).collect()
+}
+
+/// The sorted ids of the channels in the totals, or of `only`, as far as `principal` may see them.
+fn summed_channels(
+    machines: &MachinePair,
+    principal: &Principal,
+    only: Option<&Name>,
+) -> Vec<ChannelId> {
+    let channels = machines.all_channels().filter(|channel| match only {
+        Some(name) => channel.name() == name && principal.meets(Need::View(name)),
+        None => is_listed(machines, principal, channel),
+    });
+    let mut ids: Vec<ChannelId> = channels.map(Channel::id).collect();
+    ids.sort_unstable();
+    ids
 }
 
 fn add_webhooks(

@@ -30,12 +30,25 @@ pub struct OverviewQuery {
     pub stale: bool,
     /// Answer with the times alone, without reading any channel.
     pub times_only: bool,
+    /// Fill in [`Overview::last_hour`] for the channels of the totals.
+    pub last_hour: bool,
+    /// Fill it in for this channel alone.
+    pub last_hour_of: Option<Name>,
 }
 
 impl Default for OverviewQuery {
     fn default() -> OverviewQuery {
         let (search, order) = (String::new(), ChannelOrder::Name);
-        OverviewQuery { search, order, offset: 0, max: 50, stale: false, times_only: false }
+        OverviewQuery {
+            search,
+            order,
+            offset: 0,
+            max: 50,
+            stale: false,
+            times_only: false,
+            last_hour: false,
+            last_hour_of: None,
+        }
     }
 }
 
@@ -77,6 +90,9 @@ pub struct Overview {
     /// Likewise, the first 20 proxies that are stuck, failing or abandoned.
     #[serde(default)]
     pub troubled_proxies: Vec<TroubledProxy>,
+    /// If the query asks for it: a sample for every 20 s that the answering node has run, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_hour: Vec<RateSample>,
     /// Set while the answering node has stretched its timing.
     #[serde(default)]
     pub stretched_timing: Option<StretchedTiming>,
@@ -90,6 +106,21 @@ pub struct Overview {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compared: Option<ComparedValues>,
+}
+
+/// The mean rates of an interval, and the backlog at its end.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RateSample {
+    /// Milliseconds since the end of the interval.
+    pub age_ms: u64,
+    /// Accepted events a minute.
+    pub accepted_per_min: u64,
+    /// Acknowledgements a minute, of all proxies.
+    pub acked_per_min: u64,
+    /// Pending events, of all proxies. Exact to seven digits.
+    pub pending: u64,
 }
 
 /// A node that allows more time for heartbeats or elections than its `election_timeout` does,

@@ -10,7 +10,7 @@ use crate::adapters::http::extract::Query;
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
-use crate::types::parse;
+use crate::types::{Name, parse};
 use crate::wire::admin::{
     Answer, ChannelOrder, NodeList, OVERVIEW_CHANNELS_MAX, Overview, OverviewQuery,
 };
@@ -35,6 +35,11 @@ struct PageQuery {
     /// Answer from this node's own state, which works without a leader.
     #[param(value_type = Option<bool>)]
     stale: Option<String>,
+    /// Add the rates and the backlog of the last hour.
+    #[param(value_type = Option<bool>)]
+    last_hour: Option<String>,
+    /// Add them for this channel alone.
+    last_hour_of: Option<Name>,
 }
 
 /// Report the totals and one page of the channels that the caller may see
@@ -48,9 +53,15 @@ async fn get_overview(caller: Caller, Query(page, warnings): Query<PageQuery>) -
     query.order = page.order.unwrap_or(query.order);
     query.offset = page.offset.unwrap_or_default();
     query.max = in_range("max", page.max.unwrap_or(query.max), 0, OVERVIEW_CHANNELS_MAX)?;
-    let stale = page.stale.as_deref().map_or(Ok(false), parse::flag);
-    query.stale = stale.map_err(|why| ApiError::malformed(format!("stale: {why}")))?;
+    query.stale = flag("stale", page.stale)?;
+    query.last_hour = flag("last_hour", page.last_hour)?;
+    query.last_hour_of = page.last_hour_of;
     ok(&warned(caller.admin().overview(&query).await?, warnings))
+}
+
+fn flag(name: &str, text: Option<String>) -> Result<bool, ApiError> {
+    let value = text.as_deref().map_or(Ok(false), parse::flag);
+    value.map_err(|why| ApiError::malformed(format!("{name}: {why}")))
 }
 
 /// Report all nodes with their HTTP addresses, even while there is no leader

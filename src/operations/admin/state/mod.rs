@@ -2,6 +2,7 @@
 
 pub mod backups;
 pub mod importers;
+pub mod last_hour;
 pub mod reports;
 
 use std::sync::atomic::AtomicBool;

@@ -1,7 +1,7 @@
 // What needs an operator's attention, from the state of the cluster.
 
 import { bytes, capitalized, count, duration, percent, plural, sentence, visible } from "./format.js";
-import { bridgeTone, memberState, nodeTone } from "./health.js";
+import { bridgeTone, memberState, nodeTone, proxyTrouble } from "./health.js";
 
 /** A channel is nearly full from this share of `max_queue_bytes`. */
 const NEARLY_FULL = 0.8;
@@ -29,8 +29,16 @@ function ofWebhook({ channel, proxy, state, reason }) {
   return alarm("bad", `Webhook ${channel}/${proxy} is ${state}`, sentence(reason), page);
 }
 
-function ofMoreWebhooks(more) {
-  const title = `Failing or blocked webhooks: ${count(more)} more`;
+function ofProxy({ channel, proxy, ...activity }, webhooks) {
+  const trouble = proxyTrouble(activity);
+  const hasOwnAlarm = webhooks.some((one) => one.channel === channel && one.proxy === proxy);
+  if (!trouble || hasOwnAlarm) return null;
+  const title = `Proxy ${channel}/${proxy} is ${activity.condition}`;
+  return alarm(trouble.tone, title, sentence(trouble.text), ["channels", channel, "proxies", proxy]);
+}
+
+function ofMore(what, more) {
+  const title = `${what}: ${count(more)} more`;
   return more > 0 && alarm("bad", title, "Their channels list them.", ["channels"]);
 }
 
@@ -80,6 +88,8 @@ export function alarms({
   differences = [],
   webhooks = [],
   failingWebhooks,
+  proxies = [],
+  troubledProxies,
   deadLetters,
   hasLeader = true,
 }) {
@@ -90,7 +100,9 @@ export function alarms({
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),
     ...webhooks.map(ofWebhook),
-    ofMoreWebhooks(failingWebhooks - webhooks.length),
+    ofMore("Failing or blocked webhooks", failingWebhooks - webhooks.length),
+    ...proxies.map((proxy) => ofProxy(proxy, webhooks)),
+    ofMore("Stuck, failing or abandoned proxies", troubledProxies - proxies.length),
     ...bridges.map(ofBridge),
     ...members.map(ofMember),
     ...hostWarnings.map(ofPool),

@@ -1,6 +1,6 @@
-// How good or bad the states of nodes, hosts, bridges and member clusters are.
+// How good or bad the states of nodes, proxies, hosts, bridges and member clusters are.
 
-import { duration } from "./format.js";
+import { duration, plural } from "./format.js";
 
 /** A member cluster reports every few seconds. After this long it counts as silent. */
 const SILENT_MS = 30_000;
@@ -9,6 +9,20 @@ export function nodeTone({ role, state }) {
   if (state === "healthy") return "good";
   if (role === "down") return "bad";
   return state.startsWith("catching up") ? "accent" : "warn";
+}
+
+/** `{tone, text}` for the `activity` of a proxy that is stuck, failing or abandoned; otherwise null. */
+export function proxyTrouble({ condition, longest_running_ms, failed_attempts, oldest_due_ms } = {}) {
+  switch (condition) {
+    case "stuck":
+      return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
+    case "failing":
+      return { tone: "bad", text: plural(failed_attempts, "failed attempt") };
+    case "abandoned":
+      return { tone: "warn", text: `no worker, and an event has waited ${duration(oldest_due_ms)}` };
+    default:
+      return null;
+  }
 }
 
 export function hostTone({ state }) {

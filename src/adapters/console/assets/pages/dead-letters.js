@@ -4,12 +4,13 @@ import { api, path } from "../lib/api.js";
 import { getWithEvents } from "../lib/events.js";
 import { ago, bytes, clock, count, plural, visible } from "../lib/format.js";
 import { may } from "../lib/rights.js";
+import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { eventView, part } from "../ui/event-view.js";
-import { checkbox } from "../ui/fields.js";
+import { checkbox, textField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
-import { actions, button, card, detail, empty, facts, link, muted } from "../ui/parts.js";
+import { actions, button, card, chips, detail, empty, facts, link, muted } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
 
@@ -25,7 +26,7 @@ function summary(done, verb, key) {
   return done.unknown > 0 ? `${text} ${count(done.unknown)} no longer existed.` : text;
 }
 
-/** `which` is `{seqs}` or `{all}`, and `what` says it in words. */
+/** `which` is `{seqs}`, `{all}` or a selection, and `what` says it in words. */
 function replay(channel, which, what, onDone) {
   ask({
     title: `Replay ${what}?`,
@@ -104,6 +105,18 @@ async function letterDetails(channel, seq, close) {
   ];
 }
 
+function select(channel, { proxy, reason }) {
+  ask({
+    title: "Select dead letters",
+    fields: [
+      textField("Proxy", "proxy", { value: proxy, help: "Empty: of all proxies." }),
+      may("consume", channel) && textField("Reason", "reason", { value: reason, help: "A part of it. Empty: any." }),
+    ],
+    verb: "Select",
+    run: (selection) => go(["channels", channel, "dead-letters"], selection),
+  });
+}
+
 function ledgerText({ kept_bytes, replayed, dropped, pushed_out, lost }) {
   const gone = [
     [replayed, "replayed"],
@@ -119,6 +132,9 @@ function ledgerText({ kept_bytes, replayed, dropped, pushed_out, lost }) {
 
 export function deadLettersTab(channel, { query, signal }) {
   const from = wholeNumber(query.from);
+  const selection = { proxy: query.proxy || undefined, reason: query.reason || undefined };
+  const terms = Object.entries(selection).filter(([, value]) => value);
+  const isSelected = terms.length > 0;
   const close = () => panel.choose(null);
   const panel = sidePanel({
     noun: "Dead letter",
@@ -128,12 +144,19 @@ export function deadLettersTab(channel, { query, signal }) {
   panel.open(wholeNumber(query.seq) || null);
 
   function render(page) {
-    const target = [channel, { all: true }, `all dead letters of ${channel}`, close];
-    const aside = page.kept > 0 &&
-      may("manage", channel) && [
-        button("Replay all", () => replay(...target), { kind: "small" }),
-        button("Drop all", () => drop(...target), { kind: "small danger" }),
-      ];
+    const scope = isSelected ? "selected" : "all";
+    const target = isSelected
+      ? [channel, selection, plural(page.matched, "selected dead letter"), close]
+      : [channel, { all: true }, `all dead letters of ${channel}`, close];
+    const aside = [
+      isSelected && chips(terms.map((term) => term.join(": "))),
+      page.kept > 0 && button("Select", () => select(channel, selection), { kind: "small" }),
+      page.matched > 0 &&
+        may("manage", channel) && [
+          button(`Replay ${scope}`, () => replay(...target), { kind: "small" }),
+          button(`Drop ${scope}`, () => drop(...target), { kind: "small danger" }),
+        ],
+    ];
     const list = table({
       label: "Dead letters",
       rows: page.letters,
@@ -156,12 +179,12 @@ export function deadLettersTab(channel, { query, signal }) {
       pageLink("Newer", page.next && { from: page.next }),
     ];
     return card(
-      { title: plural(page.kept, "dead letter"), aside },
+      { title: `${isSelected ? `${count(page.matched)} of ` : ""}${plural(page.kept, "dead letter")}`, aside },
       list,
       tableFoot(ledgerText(page), paging),
     );
   }
 
-  const load = () => api.get(lettersPath(channel), { from, max: PAGE_ROWS });
+  const load = () => api.get(lettersPath(channel), { ...selection, from, max: PAGE_ROWS });
   return h("div", { class: "split" }, live({ signal, load, render }), panel.element);
 }

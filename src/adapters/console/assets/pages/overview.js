@@ -56,6 +56,8 @@ function alarmsCard() {
     hostWarnings: status?.host_warnings,
     webhooks: overview?.failing_webhooks,
     failingWebhooks: overview?.totals.failing_webhooks,
+    proxies: overview?.troubled_proxies,
+    troubledProxies: overview?.totals.troubled_proxies,
     deadLetters: overview?.totals.dead_letters,
     hasLeader: cluster.hasLeader,
   });

@@ -2,9 +2,10 @@
 
 import { api, path } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
-import { bytes, count, plural, shortTypes } from "../lib/format.js";
+import { bytes, count, duration, plural, rate, shortTypes } from "../lib/format.js";
+import { proxyTrouble } from "../lib/health.js";
 import { may } from "../lib/rights.js";
-import { Samples } from "../lib/samples.js";
+import { Rates, Samples } from "../lib/samples.js";
 import { latestRate, trafficCharts } from "../ui/chart.js";
 import { h } from "../ui/dom.js";
 import { live } from "../ui/live.js";
@@ -18,18 +19,25 @@ import {
   empty,
   figures,
   link,
+  muted,
   state,
 } from "../ui/parts.js";
 import { pagedTable, wholeNumber } from "../ui/table.js";
 import { ledgerBar, ledgerLegend } from "./ledger.js";
 import { createProxy } from "./proxy-actions.js";
 
-export function proxyState({ state: text, webhook, clients, pending }) {
+/** Jobs can be seconds apart, so a proxy's rates are means over this time. */
+const MEAN_MS = 15_000;
+
+export function proxyState({ state: text, webhook, clients, pending, activity }) {
   if (text !== "active") return state(text, "warn");
+  const trouble = proxyTrouble(activity);
+  if (trouble && (!webhook || webhook.state === "running")) return state(activity.condition, trouble.tone);
   if (webhook) {
     const tone = { running: "good", failing: "bad", blocked: "bad" }[webhook.state] ?? "plain";
     return state(`webhook ${webhook.state}`, tone);
   }
+  if (activity?.running > 0) return state("working", "good");
   if (clients === 0) return state("no consumer", pending > 0 ? "warn" : "plain");
   return state(plural(clients, "consumer"), "good");
 }
@@ -43,7 +51,15 @@ function subscription({ types, filter, admin_types, admin_filter, admin, filter_
   ];
 }
 
-function proxiesCard(channel, proxies, offset) {
+const perSecond = (value) => (value > 0 ? rate(value) : muted(value === 0 ? "0" : "–"));
+
+function proxiesCard(channel, proxies, rates, offset) {
+  const isWell = ({ activity }) => proxyTrouble(activity) === null;
+  const failures = ({ name, activity }) => [
+    activity ? amount(activity.failed_attempts) : muted("–"),
+    rates[`${name}/failed`] > 0 && detail(`${rate(rates[`${name}/failed`])}/s`),
+  ];
+  const oldest = ({ activity }) => (activity?.oldest_due_ms > 0 ? duration(activity.oldest_due_ms) : muted("–"));
   const mayCreate = may("manage", channel) || may("consume", channel);
   const aside =
     mayCreate && button("New proxy", () => createProxy(channel), { symbol: "plus", kind: "small" });
@@ -51,7 +67,7 @@ function proxiesCard(channel, proxies, offset) {
     { title: "Proxies", aside },
     pagedTable({
       label: "Proxies",
-      rows: proxies,
+      rows: proxies.toSorted((a, b) => isWell(a) - isWell(b)),
       offset,
       key: ({ name }) => name,
       none: empty(
@@ -63,8 +79,11 @@ function proxiesCard(channel, proxies, offset) {
         ["State", proxyState],
         ["Receives", subscription],
         ["Lag", ({ pending }) => amount(pending), "number"],
-        ["In flight", ({ in_flight }) => amount(in_flight), "number"],
-        ["Offered", ({ offered }) => amount(offered), "number"],
+        ["Running", ({ activity, in_flight }) => amount(activity?.running ?? in_flight), "number"],
+        ["Oldest", oldest, "number"],
+        ["Offered/s", ({ name }) => perSecond(rates[`${name}/offered`]), "number"],
+        ["Acked/s", ({ name }) => perSecond(rates[`${name}/acked`]), "number"],
+        ["Failures", failures, "number"],
         ["Ledger", ledgerBar, "ledger-cell"],
       ],
     }),
@@ -73,7 +92,8 @@ function proxiesCard(channel, proxies, offset) {
 }
 
 export function proxiesTab(channel, { query, signal }) {
-  const samples = new Samples();
+  const samples = new Samples(channel);
+  const proxyRates = new Rates(MEAN_MS);
   const load = () =>
     Promise.all([api.get(path`channels/${channel}`), api.get(path`channels/${channel}/proxies`)]);
 
@@ -83,6 +103,12 @@ export function proxiesTab(channel, { query, signal }) {
       { accepted: report.accepted, acked: sum("acked"), pending: sum("pending") },
       report.answered_by,
     );
+    const counters = proxies.flatMap(({ name, offered, acked, activity }) => [
+      [`${name}/offered`, offered],
+      [`${name}/acked`, acked],
+      [`${name}/failed`, activity?.failed_attempts],
+    ]);
+    const rates = proxyRates.add(Object.fromEntries(counters), report.answered_by);
     const letters = report.dead_letters;
     return [
       figures(
@@ -100,7 +126,7 @@ export function proxiesTab(channel, { query, signal }) {
         ["Dead letters", count(letters?.kept ?? 0), `${count(letters?.replayed ?? 0)} replayed`],
         ["Subscribers", count(report.subscribers), "without a proxy"],
       ),
-      proxiesCard(channel, proxies, wholeNumber(query.offset)),
+      proxiesCard(channel, proxies, rates, wholeNumber(query.offset)),
       trafficCharts(samples, cluster.elections),
     ];
   }

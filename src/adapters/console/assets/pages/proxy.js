@@ -1,7 +1,9 @@
-// One proxy: why it is behind, its ledger, what it receives, and its QoS.
+// One proxy: its jobs, why it is behind, its ledger, what it receives, and its QoS.
 
 import { api, path } from "../lib/api.js";
 import { count, plural, shortTypes, visible } from "../lib/format.js";
+import { proxyTrouble } from "../lib/health.js";
+import { refresh } from "../lib/poll.js";
 import { may } from "../lib/rights.js";
 import { h, patch } from "../ui/dom.js";
 import { live } from "../ui/live.js";
@@ -14,10 +16,13 @@ import {
   facts,
   link,
   muted,
+  note,
   padded,
   pageHead,
   prose,
 } from "../ui/parts.js";
+import { tableFoot } from "../ui/table.js";
+import { jobsCard, readJobs } from "./jobs.js";
 import { ledgerBar, ledgerCounts } from "./ledger.js";
 import { proxyState } from "./proxies.js";
 import {
@@ -51,7 +56,7 @@ function deliveryCard(proxy, explanation) {
         ["Lag", plural(proxy.pending, "event")],
         backlog && [
           "Backlog",
-          `${count(backlog.ready)} ready, ${count(backlog.leased)} leased, ${count(backlog.delayed)} delayed`,
+          `${count(backlog.ready)} ready, ${count(backlog.leased)} leased, ${count(backlog.delayed)} not yet due`,
         ],
         ["In flight", `${count(proxy.in_flight)} of at most ${count(proxy.max_in_flight)}`],
         proxy.exclusive && ["Holder", proxy.holder ?? muted("nobody")],
@@ -94,29 +99,53 @@ function subscriptionCard(proxy) {
   );
 }
 
-export function proxyPage(channel, name, { signal }) {
-  const controls = h("div", { class: "actions" });
-  const route = proxyPath(channel, name);
-  const load = () =>
-    Promise.all([api.get(route), api.get(path`channels/${channel}/explain`, { proxy: name })]);
+function qosCard({ channel, name, admin, properties }, showsAll, toggle) {
+  const changed = properties.filter(({ effective_from }) => effective_from !== "default");
+  const unchanged = plural(properties.length - changed.length, "unchanged property", "unchanged properties");
+  const attributes = { kind: "small", "data-key": "fold", "aria-expanded": String(showsAll) };
+  return card(
+    { title: "QoS" },
+    qosTable({ channel, route: proxyPath(channel, name), admin, properties: showsAll ? properties : changed }),
+    tableFoot("", button(`${showsAll ? "Hide" : "Show"} ${unchanged}`, toggle, attributes)),
+  );
+}
 
-  function render([
-    proxy,
-    {
-      proxies: [explanation],
-    },
-  ]) {
+export function proxyPage(channel, name, { query, signal }) {
+  const controls = h("div", { class: "actions" });
+  let showsAll = false;
+
+  function toggle() {
+    showsAll = !showsAll;
+    refresh();
+  }
+
+  async function load() {
+    const [proxy, report] = await Promise.all([
+      api.get(proxyPath(channel, name)),
+      api.get(path`channels/${channel}/explain`, { proxy: name }),
+    ]);
+    // An older leader lists no jobs.
+    const jobs = proxy.activity && (await readJobs(proxy, query));
+    return { proxy, explanation: report.proxies[0], jobs };
+  }
+
+  function render({ proxy, explanation, jobs }) {
     patch(controls, may("manage", channel) && buttons(proxy));
+    const trouble = proxyTrouble(proxy.activity);
     return [
+      trouble &&
+        h(
+          "div",
+          { "data-key": "trouble" },
+          note(trouble.tone, h("strong", {}, `This proxy is ${proxy.activity.condition}: `), `${trouble.text}.`),
+        ),
+      jobs && jobsCard(proxy, jobs, query),
       card(
         { title: "Ledger", aside: muted(`${plural(proxy.offered, "event")} offered`) },
         padded(ledgerBar(proxy), ledgerCounts(proxy)),
       ),
       h("div", { class: "columns" }, deliveryCard(proxy, explanation), subscriptionCard(proxy)),
-      card(
-        { title: "QoS" },
-        qosTable({ channel, route, properties: proxy.properties, admin: proxy.admin }),
-      ),
+      qosCard(proxy, showsAll, toggle),
     ];
   }
   const trail = [link("Channels", ["channels"]), link(channel, ["channels", channel])];

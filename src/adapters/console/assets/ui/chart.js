@@ -18,10 +18,10 @@ function axisTop(largest) {
 function runs(points, key) {
   const result = [];
   let previous = null;
-  for (const point of points) {
-    const continues = previous?.[key] != null && point.time - previous.time <= GAP_MS;
-    if (point[key] != null && continues) result.at(-1).push(point);
-    else if (point[key] != null) result.push([point]);
+  for (const point of points.filter((one) => one[key] !== null)) {
+    const continues = previous && point.time - previous.time <= Math.max(previous.gapMs, point.gapMs);
+    if (continues) result.at(-1).push(point);
+    else result.push([point]);
     previous = point;
   }
   return result;
@@ -42,11 +42,11 @@ function curves(points, { key }, x, y) {
 
 /** A strip for each point, which tells its values to the pointer. */
 function readouts(points, series, x) {
-  return points.slice(1).map((point, index) => {
+  return points.map((point, index) => {
     const values = series
       .filter(({ key }) => point[key] != null)
       .map(({ key, label }) => `${label}: ${rate(point[key])}`);
-    const left = x(points[index].time);
+    const left = x((points[index - 1] ?? point).time);
     return svg(
       "rect",
       { x: left, width: Math.max(x(point.time) - left, 0), height: 100 },

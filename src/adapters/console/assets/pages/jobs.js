@@ -1,0 +1,115 @@
+// A proxy's running, retrying and delayed jobs: look, retry, give up.
+
+import { api } from "../lib/api.js";
+import { count, duration, plural, visible } from "../lib/format.js";
+import { may, mayReadDeadLetters } from "../lib/rights.js";
+import { go } from "../lib/route.js";
+import { ask } from "../ui/dialog.js";
+import { textField } from "../ui/fields.js";
+import { actions, badge, button, card, detail, empty, link, muted, segmented } from "../ui/parts.js";
+import { PAGE_ROWS, pageLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { proxyPath } from "./proxy-actions.js";
+
+const STATES = ["running", "retrying", "delayed"];
+const TONES = { running: "accent", retrying: "warn" };
+
+const chosenState = (query) => (STATES.includes(query.state) ? query.state : "");
+
+/** The page of jobs that `query` selects. */
+export function readJobs({ channel, name }, query) {
+  const selection = { state: chosenState(query), from: wholeNumber(query.from), max: PAGE_ROWS };
+  return api.get(`${proxyPath(channel, name)}/jobs`, selection);
+}
+
+/** The node answers 200 even if it has refused the job. */
+async function change({ channel, name }, action, body) {
+  const { refused } = await api.post(`${proxyPath(channel, name)}/jobs/${action}`, body);
+  const error = refused[0]?.error;
+  if (error) throw Object.assign(new Error(error.message), { hint: error.hint });
+}
+
+function retry(proxy, { seq, state }) {
+  ask({
+    title: `Retry job ${seq} now?`,
+    text:
+      state === "running"
+        ? "Its lease ends, and the next free worker gets it. The present worker is not stopped, so the job may run twice."
+        : "Its wait ends, and the next free worker gets it.",
+    verb: "Retry",
+    async run() {
+      await change(proxy, "retry", { seqs: [seq] });
+      return `Job ${seq} goes to the next free worker.`;
+    },
+  });
+}
+
+function giveUp(proxy, { seq }) {
+  ask({
+    title: `Give up job ${seq}?`,
+    text: "It becomes a dead letter with its last error, and can be replayed from there.",
+    fields: textField("Reason", "reason", { help: "Optional. It is kept with the dead letter." }),
+    verb: "Give up",
+    danger: true,
+    async run({ reason }) {
+      await change(proxy, "give-up", { seqs: [seq], reason: reason || undefined });
+      return `Job ${seq} is a dead letter.`;
+    },
+  });
+}
+
+function jobState({ state, running_ms, next_try_us }) {
+  const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
+  const next = waitMs > 0 ? `next try in ${duration(waitMs)}` : "waits for a worker";
+  return [badge(state, TONES[state]), detail(state === "running" ? `for ${duration(running_ms)}` : next)];
+}
+
+const userText = (text) => (text === null ? muted("–") : visible(text));
+
+function lastError({ last_error, suspect }) {
+  return [userText(last_error), suspect && detail(badge("may kill its workers", "bad"))];
+}
+
+function jobActions(proxy, job) {
+  const about = `job ${job.seq}`;
+  return actions(
+    job.state !== "delayed" && button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
+    button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
+  );
+}
+
+export function jobsCard(proxy, { activity, jobs, next }, query) {
+  const { channel, name } = proxy;
+  const mayRead = may("consume", channel);
+  const from = wholeNumber(query.from);
+  const states = [["", "All"], ...STATES.map((state) => [state, `${count(activity[state])} ${state}`])];
+  const choose = (state) => go(["channels", channel, "proxies", name], { state });
+  const event = ({ seq }) => (mayRead ? link(seq, ["channels", channel, "events"], { seq }) : seq);
+  return card(
+    { title: "Jobs", aside: segmented("State", states, chosenState(query), choose) },
+    table({
+      label: "Jobs",
+      rows: jobs,
+      key: ({ seq }) => seq,
+      none: empty("No jobs", "An event is listed while it runs, or waits for a retry or its start time."),
+      columns: [
+        ["Job", event, "tight"],
+        ["State", jobState, "tight"],
+        mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
+        ["Age", ({ age_ms }) => duration(age_ms), "number"],
+        ["Attempts", ({ attempts }) => count(attempts), "number"],
+        mayRead && ["Last error", lastError, "wrapped"],
+        may("manage", channel) && ["Actions", (job) => jobActions(proxy, job), "buttons"],
+      ],
+    }),
+    tableFoot(
+      `${plural(activity.failed_attempts, "failed attempt")} under this leader`,
+      proxy.dead_lettered > 0 &&
+        mayReadDeadLetters(channel) &&
+        link("Its dead letters", ["channels", channel, "dead-letters"], { proxy: name }),
+      (from > 0 || next !== null) && [
+        pageLink("Oldest", from > 0 && { from: null }),
+        pageLink("Newer", next !== null && { from: next }),
+      ],
+    ),
+  );
+}

@@ -1,0 +1,86 @@
+// Finding and clearing jobs that hang or fail, and the charts' last hour.
+
+import assert from "node:assert/strict";
+
+import { api, browserTest, until } from "./support.js";
+
+const ERROR = "<img src=x onerror=alert(1)> no such mailbox";
+
+/** Makes a channel with the proxy `mail` and these events. Returns the proxy's route. */
+async function queue(channel, bodies) {
+  await api("PUT", `channels/${channel}`, {});
+  await api("PUT", `channels/${channel}/proxies/mail`, {});
+  for (const body of bodies) await api("POST", `channels/${channel}/events`, body);
+  return `channels/${channel}/proxies/mail`;
+}
+
+async function pull(proxy, consumer) {
+  const { deliveries } = await api("POST", `${proxy}/pull`, { max: 1, wait_ms: 30_000, lease_ms: 600_000, consumer });
+  return deliveries[0];
+}
+
+browserTest("an alarm leads to a failing job, which is given up with its error", async (open) => {
+  const proxy = await queue("failing", ["one"]);
+  const { token } = await pull(proxy, "mailer-1");
+  await api("POST", `${proxy}/settle`, { nack: [token], reason: ERROR, delay_ms: 600_000 });
+
+  const tab = await open("channels/failing");
+  await tab.row("mail").getByText("failing", { exact: true }).waitFor();
+  await tab.open("");
+  await tab.find("link", "Proxy failing/mail is failing").click();
+  await tab.row(ERROR).getByText(/next try in/).waitFor();
+  await tab.row(ERROR).getByRole("button", { name: "Give up" }).click();
+  await tab.answer("Give up");
+  await tab.find("link", "Its dead letters").click();
+  await tab.find("table", "Dead letters").getByText(ERROR).waitFor();
+});
+
+browserTest("a hung worker's job is named to readers only, and goes to another worker", async (open) => {
+  const proxy = await queue("hung", ["one"]);
+  await pull(proxy, "painter-7");
+  const { token } = await api("POST", "users", { name: "onlooker", role: "monitor" });
+  const monitor = await open(proxy, { token });
+  await monitor.row("running").waitFor();
+  assert.doesNotMatch(await monitor.page.locator("main").innerText(), /painter-7|Retry now/);
+
+  const tab = await open(proxy);
+  await tab.row("running").getByText("painter-7").waitFor();
+  await tab.find("button", "Retry now").click();
+  await tab.answer("Retry");
+  assert.equal((await pull(proxy, "painter-8")).seq, 1);
+  await tab.row("running").getByText("painter-8").waitFor();
+
+  assert.equal(await tab.row("ack_wait").count(), 0);
+  await tab.find("button", /^Show \d+ unchanged properties$/).click();
+  await tab.row("ack_wait").waitFor();
+});
+
+browserTest("only the dead letters with a chosen reason are dropped", async (open) => {
+  const proxy = await queue("sorted", ["one", "two"]);
+  for (const reason of ["timeout", "bad address"]) {
+    await api("POST", `${proxy}/settle`, { give_up: [(await pull(proxy)).token], reason });
+  }
+  const tab = await open("channels/sorted/dead-letters");
+  await tab.find("button", "Select").click();
+  await tab.answer("Select", { Proxy: "mail", Reason: "address" });
+  await until(() => tab.keys("Dead letters"), ["2"]);
+  await tab.find("button", "Drop selected").click();
+  await tab.answer("Drop");
+  const reasons = async () => (await api("GET", "channels/sorted/dead-letters")).letters.map((l) => l.reason);
+  await until(reasons, ["terminated by consumer: timeout"]);
+});
+
+browserTest("a chart opens with what happened before, for those who see its channel", async (open) => {
+  const proxy = await queue("earlier", ["one", "two", "three"]);
+  const latest = async (headers) =>
+    (await api("GET", "overview?last_hour_of=earlier", undefined, headers)).last_hour?.at(-1);
+  await until(async () => (await latest())?.pending, 3);
+  const { token } = await api("POST", "users", { name: "outsider", consume: ["default"] });
+  assert.equal((await latest({ Authorization: `Bearer ${token}` })).pending, 0);
+
+  await api("DELETE", proxy);
+  await until(async () => (await latest()).age_ms > 5000);
+  const tab = await open("channels/earlier");
+  const readouts = tab.find("img", "Graph: Backlog").locator("title");
+  await until(async () => (await readouts.allTextContents()).some((text) => text.endsWith("events: 3")));
+});
