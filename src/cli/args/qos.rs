@@ -111,14 +111,18 @@ pub enum Admin {
     /// Show an admin with its QoS and its proxies or lanes
     Show(AdminName),
     /// Remove an admin with its proxies or lanes; suppliers on those lanes are stopped
-    #[command(visible_alias = "delete")]
-    Rm {
+    #[command(name = "rm", visible_alias = "delete")]
+    Remove {
         #[command(flatten)]
         of: AdminName,
         /// Do not ask for confirmation if pending events would be dropped.
         #[arg(long, short)]
         yes: bool,
     },
+    /// `rm` without its flag. It is never parsed, and kept for programs that build it.
+    #[doc(hidden)]
+    #[command(skip)]
+    Rm(AdminName),
     /// Add event type patterns to an admin's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(AdminTypes),
@@ -200,14 +204,18 @@ pub enum Proxy {
     /// Show a proxy's delivery settings, QoS and event counts
     Show(ProxyName),
     /// Remove a durable proxy; its unsettled events are no longer retained for it
-    #[command(visible_alias = "delete")]
-    Rm {
+    #[command(name = "rm", visible_alias = "delete")]
+    Remove {
         #[command(flatten)]
         of: ProxyName,
         /// Do not ask for confirmation if pending events would be dropped.
         #[arg(long, short)]
         yes: bool,
     },
+    /// `rm` without its flag. It is never parsed, and kept for programs that build it.
+    #[doc(hidden)]
+    #[command(skip)]
+    Rm(ProxyName),
     /// Add event type patterns to a proxy's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(ProxyTypes),

@@ -24,8 +24,9 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
         Admin::Create(flags) => create(common, flags).await?,
         Admin::Ls { channel } => list(common, channel).await?,
         Admin::Show(of) => show(common, of).await?,
-        Admin::Rm { of, yes } => {
-            dropping::ask(common, &target(of), Change::Remove, *yes).await?;
+        Admin::Remove { of, .. } | Admin::Rm(of) => {
+            let yes = matches!(command, Admin::Remove { yes: true, .. });
+            dropping::ask(common, &target(of), Change::Remove, yes).await?;
             let AdminName { channel, name, .. } = of;
             let answer = connect::admin(common)?.remove_admin(channel, of.side(), name).await?;
             output::result(common.output, &answer, |a| {

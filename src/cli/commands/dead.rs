@@ -35,8 +35,9 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             let action = Action::Replay { to_all: *to_all };
             return apply(common, &admin, letters, action).await;
         }
-        Dead::Drop { letters, yes } => {
-            if confirm::is_wanted(*yes) {
+        Dead::Remove { letters, .. } | Dead::Drop(letters) => {
+            let yes = matches!(command, Dead::Remove { yes: true, .. });
+            if confirm::is_wanted(yes) {
                 confirm_drop(&admin, letters).await?;
             }
             return apply(common, &admin, letters, Action::Drop).await;

@@ -30,8 +30,9 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         Proxy::Create(flags) => return create(common, flags).await,
         Proxy::Ls { channel } => list(common, channel).await?,
         Proxy::Show(of) => show(common, of).await?,
-        Proxy::Rm { of, yes } => {
-            dropping::ask(common, &target(of), Change::Remove, *yes).await?;
+        Proxy::Remove { of, .. } | Proxy::Rm(of) => {
+            let yes = matches!(command, Proxy::Remove { yes: true, .. });
+            dropping::ask(common, &target(of), Change::Remove, yes).await?;
             let ProxyName { channel, name } = of;
             let answer = connect::admin(common)?.remove_proxy(channel, name).await?;
             output::result(common.output, &answer, |_| {

@@ -85,6 +85,7 @@ macro_rules! constants {
 }
 
 mod admin;
+mod args;
 mod client;
 mod conversation;
 mod since_37c257e8;
