@@ -175,9 +175,8 @@ fn check_protection(own: &QosValues, channel: &Qos, set: &[QosKey]) -> Option<(S
         || set.contains(&QosKey::INACTIVITY_EXPIRY))
         && QosKey::DELETION_PROTECTION.resolve(&[channel]) != 0
         && number(own, QosKey::INACTIVITY_EXPIRY) != 0;
-    let message = "inactivity_expiry deletes idle proxies in spite of deletion_protection";
-    applies
-        .then(|| (message.into(), "set inactivity_expiry=0 at the proxies that must stay".into()))
+    let message = "inactivity_expiry deletes no proxy while the channel has deletion_protection";
+    applies.then(|| (message.into(), "unset one of them, or idle proxies keep their events".into()))
 }
 
 fn check_wait(wait_ms: i64, cause: &str, timeout_ms: i64) -> Option<(String, String)> {

@@ -29,7 +29,7 @@ async fn the_command_line_warns_of_what_has_no_effect() {
         ("qos set h max_queue_length=9 discard_policy=lifo", ""),
         ("qos set a max_queue_length=9 discard_policy=lifo", "set reject_new_events=false"),
         ("qos set h deletion_protection=true", ""),
-        ("proxy create h idle --qos inactivity_expiry=1h", "in spite of deletion_protection"),
+        ("proxy create h idle --qos inactivity_expiry=1h", "deletes no proxy"),
     ] {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         let notes = String::from_utf8_lossy(&output.stderr);

@@ -94,7 +94,8 @@ impl Sweep {
             let seen = self.seen.get(&proxy.id()).copied().unwrap_or(self.began);
             seen.plus_millis(proxy.service().inactivity_ms) <= now
         };
-        let inactive = replicated.all_proxies().filter(|proxy| proxy.is_inactive(now));
+        let inactive =
+            replicated.all_proxies().filter(|proxy| replicated.is_proxy_expired(proxy, now));
         let proxies: Vec<ProxyId> =
             inactive.filter(unseen).take(limits::PROXY_SWEEP_MAX).map(Proxy::id).collect();
         (!proxies.is_empty()).then_some(Command::ExpireProxies { proxies })

@@ -22,7 +22,9 @@ impl Machine {
     pub(super) fn expire_proxies(&mut self, proxies: &[ProxyId]) -> Answer {
         let mut expired = Vec::new();
         for id in proxies {
-            let Some(proxy) = self.proxy(*id).filter(|proxy| proxy.is_inactive(self.stamp)) else {
+            let Some(proxy) =
+                self.proxy(*id).filter(|proxy| self.is_proxy_expired(proxy, self.stamp))
+            else {
                 continue;
             };
             let (channel, name) = (proxy.channel(), proxy.name().clone());

@@ -2,7 +2,7 @@
 
 use crate::core::machine::{Command, Machine, Proxy};
 use crate::types::{
-    BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start,
+    BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
 };
 
 impl Machine {
@@ -34,6 +34,11 @@ impl Machine {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether a proxy is to be deleted for inactivity. A protected one never is.
+    pub(crate) fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
+        proxy.is_inactive(now) && self.check_proxy_unprotected(proxy.id(), "expire").is_ok()
     }
 
     fn check_unprotected(&self, id: ChannelId, consequence: &str) -> Result<(), Rejection> {

@@ -10,6 +10,7 @@ mod lanes;
 mod model;
 mod outcomes;
 mod properties;
+mod protection;
 mod random;
 mod random_filters;
 mod random_users;
