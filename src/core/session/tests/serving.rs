@@ -105,6 +105,8 @@ async fn nacked_and_expired_deliveries_come_again_and_end_as_dead_letters() {
     assert_eq!((second.events[0].delivery, second.events[0].maybe_redelivered), (2, true));
 
     node.time.advance(1500);
+    let mark = consumer.hear().await;
+    assert!(matches!(&mark, ServerMessage::Suspect(suspect) if suspect.seq == 1), "{mark:?}");
     assert_eq!(consumer.deliveries(1).await, [(1, 3, "poison".into())], "its lease ended");
     let mut undertaker = node.client();
     node.time.advance(1500);
