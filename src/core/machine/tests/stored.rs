@@ -122,6 +122,14 @@ fn the_stored_entry_is_read() {
 }
 
 #[test]
+fn the_stored_entry_that_ends_delays_is_read() {
+    let command = Command::EndDelays { proxy: ProxyId(3), sequences: (5..=7_u64).collect() };
+    let entry = batch(Tenure(0), Timestamp(0), vec![command]);
+    let stored = sample("entry-end-delays", &entry.encode());
+    assert_eq!(Batch::decode(stored.into()), Ok(entry));
+}
+
+#[test]
 fn the_stored_snapshot_is_read() {
     let stored = sample("machine-version-10", &machine().encode());
     let machine = Machine::decode(&stored).unwrap();
