@@ -8,7 +8,7 @@ use super::client::{Attachment, ClientGuard};
 use super::conversation::{Mode, Settlements, Verdict};
 use super::{Client, DeliveryToken, SubscribeOptions};
 use crate::types::{
-    ChannelId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp,
+    ChannelId, ClusterId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp,
 };
 use crate::wire::Delivery;
 
@@ -325,6 +325,14 @@ impl Settler {
     pub fn proxy(&self) -> Option<ProxyId> {
         let mut state = self.attachment.client_guard.shared.lock();
         state.conversation.consumer(self.attachment.key).and_then(|consumer| consumer.proxy())
+    }
+
+    /// The clusters of [`Predecessors`](crate::wire::Predecessors), once one of their events has come.
+    #[doc(hidden)]
+    pub fn predecessors(&self) -> Vec<(Seq, ClusterId)> {
+        let mut state = self.attachment.client_guard.shared.lock();
+        let consumer = state.conversation.consumer(self.attachment.key);
+        consumer.map(|consumer| consumer.predecessors.clone()).unwrap_or_default()
     }
 
     /// The generated name of the consumer's private proxy, if it has one. The proxy expires some

@@ -34,6 +34,7 @@ mod failures;
 pub(crate) mod handshake;
 mod leases;
 mod notices;
+mod predecessors;
 mod ranges;
 mod server;
 #[cfg(test)]
@@ -55,6 +56,7 @@ pub use handshake::{
 };
 pub use leases::{Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, TouchDelivery};
 pub use notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
+pub use predecessors::Predecessors;
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,

@@ -7,6 +7,7 @@ use super::codec::{Payload, WireError, messages};
 use super::deliver::Deliver;
 use super::failures::Suspect;
 use super::notices::{ExpiredOnArrival, MemberAddresses};
+use super::predecessors::Predecessors;
 use crate::types::{
     FilterErrors, LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp,
 };
@@ -32,6 +33,7 @@ messages! {
         0x51 Moved head,
         0x52 MemberAddresses head,
         0x53 ExpiredOnArrival head,
+        0x54 Predecessors head,
         0x55 Suspect head,
     }
 }

@@ -369,6 +369,10 @@ impl<C: Cluster> LegTask<C> {
             (progress.quiet, progress.spared_bytes) = (0, settler.spared_bytes());
             progress.taken = batch.iter().map(|delivery| delivery.seq).collect();
         }
+        let mut transform = transform.clone();
+        if let Some(origin) = &mut transform.origin {
+            origin.set_predecessors(&settler.predecessors());
+        }
         let repeats = self.source.take_repeats(&mut batch);
         let mut not_forwarded: Vec<Seq> =
             repeats.into_iter().map(|delivery| delivery.seq).collect();
@@ -376,7 +380,7 @@ impl<C: Cluster> LegTask<C> {
         let (mut echoes, mut elsewhere, mut too_far) = (0, 0, Vec::new());
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {
-            match transform.decide_within_limit(delivery, proxy, self.source.leg.source()) {
+            match transform.decide(delivery, proxy) {
                 Decision::Forward(event) => {
                     forwarded.push((delivery.seq, accepted(delivery, wall), event))
                 }

@@ -521,19 +521,3 @@ fn an_event_crosses_with_the_source_and_id_that_it_has_at_its_origin() {
     let relayed = Event { route: Some(Route::plain(&[8], 3, 1)), ..Event::of_body("x") };
     assert_eq!(cross(&relayed).header, relayed.header, "this is not its origin");
 }
-
-#[test]
-fn a_restored_event_that_is_too_large_with_its_source_crosses_without_it() {
-    let channel = Name::default_channel();
-    let origin = Origin::restored(ClusterId(1), &channel, ChannelId(3), &[(7, ClusterId(5))]);
-    let transform =
-        Transform { origin: Some(origin.clone()), ..transform(Direction::Export, None) };
-    let before = delivery(&Event::of_body(vec![0; 140]));
-    let mut after = before.clone();
-    after.event = origin.delivered(before.event.clone(), 7, None);
-    assert!(after.event.len() > transform.event_bytes_max);
-    assert_eq!(
-        transform.decide_within_limit(&after, ProxyId(4), &channel),
-        transform.decide(&before, ProxyId(4))
-    );
-}

@@ -92,26 +92,6 @@ impl Transform {
         })
     }
 
-    /// Like [`Transform::decide`], for an event of `channel`. If the `source` and `id` that a restored
-    /// cluster has added make it too large for the destination, it crosses without them.
-    pub fn decide_within_limit(
-        &self,
-        delivery: &Delivery,
-        proxy: ProxyId,
-        channel: &Name,
-    ) -> Decision {
-        let decision = self.decide(delivery, proxy);
-        if matches!(&decision, Decision::Forward(event) if event.len() > self.event_bytes_max)
-            && let Ok(mut event) = delivery.event.decode()
-        {
-            Origin::remove_defaults(&mut event, channel, delivery.seq);
-            if let Ok(event) = event.encode() {
-                return self.decide(&Delivery { event, ..delivery.clone() }, proxy);
-            }
-        }
-        decision
-    }
-
     /// Whether an event's recipients exclude this direction. An export may reach any cluster beyond
     /// the peer, but an import ends in this cluster.
     fn is_addressed_elsewhere(&self, event: &EventBytes) -> bool {

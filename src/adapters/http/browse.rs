@@ -11,13 +11,14 @@ use utoipa_axum::routes;
 
 use self::selection::Selection;
 use super::event::{
-    ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, body_base64, default_source,
+    ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, body_base64,
 };
 use super::extract::{Json, Path, wants_stream};
 use super::pull::in_range;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, stream};
 use crate::core::access::Need;
+use crate::core::filter::Origin;
 use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
@@ -146,7 +147,8 @@ async fn event(
 
 /// The part of `page` that fits into an answer.
 fn listing(page: EventPage) -> EventListing {
-    let source = default_source(page.cluster_id, &page.channel, page.channel_id);
+    let origin =
+        Origin::restored(page.cluster_id, &page.channel, page.channel_id, &page.predecessors);
     let (mut events, mut bytes, mut next) = (Vec::new(), 0, page.next);
     for RetainedEvent { seq, dead_letter, event, accepted_us, .. } in page.events {
         if bytes >= ANSWER_BYTES {
@@ -154,7 +156,7 @@ fn listing(page: EventPage) -> EventListing {
             break;
         }
         bytes += event.len() as u64;
-        let event = CloudEvent::new(&event, seq, &source);
+        let event = CloudEvent::new(&event, seq, origin.source(seq));
         events.push(ListedEvent { seq, dead_letter, event, accepted_us });
     }
     EventListing {

@@ -10,7 +10,7 @@ use utoipa::openapi::schema::{AdditionalProperties, SchemaType};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::types::{ChannelId, CloudDefaults, ClusterId, EventBytes, Name, Seq};
+use crate::types::{CloudDefaults, EventBytes, Seq};
 use crate::wire::DeadLetter;
 
 /// Events per answer of a pull or a listing. A request for more is refused with 400.
@@ -19,11 +19,6 @@ pub const EVENTS_MAX: u32 = 1_000;
 pub const EVENTS_DEFAULT: u32 = 100;
 /// An answer ends with the event that brings it to this size, counted as the events are stored.
 pub const ANSWER_BYTES: u64 = 1 << 20;
-
-/// The `source` of a channel's events that have none.
-pub fn default_source(cluster: ClusterId, channel: &Name, id: ChannelId) -> String {
-    format!("/clusters/{cluster}/channels/{channel}/{id}")
-}
 
 /// The event as a CloudEvent on one line. One that cannot be decoded is replaced by an event of the type
 /// `aqueduct.undecodable`, so that it does not hold up the others.
@@ -51,7 +46,7 @@ pub fn body_base64(event: &EventBytes) -> String {
 pub struct CloudEvent(Box<RawValue>);
 
 impl CloudEvent {
-    /// The event `seq` of the channel whose [`default_source`] is `source`.
+    /// The event `seq` with this default `source`.
     pub fn new(event: &EventBytes, seq: Seq, source: &str) -> CloudEvent {
         // The text is always JSON.
         CloudEvent(RawValue::from_string(cloud_event_json(event, seq, source)).unwrap_or_default())

@@ -25,6 +25,7 @@ use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{Delivery, LeaseTerms};
 use crate::core::access::Need;
+use crate::core::filter::Origin;
 use crate::types::Name;
 use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
 use crate::wire::DeadLetter;
@@ -160,7 +161,7 @@ async fn pull(
     let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));
-    let deliveries = leased.into_iter().map(|one| pulled(one, &known.source, bodies)).collect();
+    let deliveries = leased.into_iter().map(|one| pulled(one, &known.origin, bodies)).collect();
     let instance = known.exclusive.then(|| instance::name(caller.api()));
     Ok(Json(Pulled { deliveries, instance, warnings }))
 }
@@ -191,10 +192,10 @@ where
 
 fn pulled(
     (token, delivery, is_suspect): (String, Delivery, bool),
-    source: &str,
+    origin: &Origin,
     bodies: Bodies,
 ) -> PulledEvent {
-    let mut event = CloudEvent::new(&delivery.event, delivery.seq, source);
+    let mut event = CloudEvent::new(&delivery.event, delivery.seq, origin.source(delivery.seq));
     let data_format =
         if bodies == Bodies::Bytes { event.remove_data(&delivery.event) } else { None };
     PulledEvent {

@@ -18,13 +18,14 @@ use self::text::Text;
 use super::accounts::ConsumerPlace;
 use super::browse::selection::Selection;
 use super::error::ErrorBody;
-use super::event::{CloudEvent, ListedEvent, default_source};
+use super::event::{CloudEvent, ListedEvent};
 use super::extract::EVENT_STREAM;
 use super::prefer::preference;
 use super::pull::waiting::Waiting;
 use super::warning::Warnings;
 use super::{ApiError, Caller, limits};
 use crate::client::{Delivery, SubscribeOptions, Subscriber};
+use crate::core::filter::Origin;
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
@@ -57,10 +58,10 @@ pub async fn open(
         attached = Box::pin(attach(&caller, &channel, selection, seen)) => attached?,
     };
     let id = subscriber.channel_id().unwrap_or_default();
-    let source = default_source(caller.api().options().cluster, &channel, id);
+    let origin = Origin::new(caller.api().options().cluster, &channel, id);
     let keep_alive_every = keep_alive_interval(headers);
     let mut feed =
-        Feed { subscriber, channel_id: id, source, seen, left, filter_errors: 0, keep_alive_every };
+        Feed { subscriber, channel_id: id, origin, seen, left, filter_errors: 0, keep_alive_every };
     // A task of its own, so that the stream ends on time even if its reader takes nothing.
     let (sender, mut receiver) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -132,7 +133,7 @@ struct Feed {
     subscriber: Subscriber,
     channel_id: ChannelId,
     /// The default `source` of the events.
-    source: String,
+    origin: Origin,
     /// The position that the reader resumes after.
     seen: Option<Seq>,
     /// The events that are still wanted.
@@ -186,6 +187,7 @@ impl Feed {
 
     /// Adds events and gaps in the order of their sequences.
     fn add(&mut self, text: &mut Text, (events, gaps): (Vec<Delivery>, Vec<SeqRange>)) {
+        self.origin.set_predecessors(&self.subscriber.predecessors());
         let mut gaps = gaps.into_iter().peekable();
         for delivery in events {
             while let Some(gap) = gaps.next_if(|gap| gap.last < delivery.seq) {
@@ -205,7 +207,7 @@ impl Feed {
         // An event with a start time can come after later ones, and must not move the position back.
         self.seen = Some(seq).max(self.seen.filter(|_| event.qos().start_ms > 0));
         let (event, dead_letter) =
-            (CloudEvent::new(&event, seq, &self.source), dead_letter.map(|l| *l));
+            (CloudEvent::new(&event, seq, self.origin.source(seq)), dead_letter.map(|l| *l));
         text.message(
             None,
             self.seen,

@@ -6,10 +6,11 @@ use std::io::Write;
 
 use self::pages::Pages;
 use super::filter::report::errors_text;
-use super::receive::{OutputFormat, cloud_source, say};
+use super::receive::{OutputFormat, say};
 use crate::cli::args::{Common, EventOutput, EventSelection, Events, EventsLs, EventsShow, Format};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, expression, output};
+use crate::core::filter::Origin;
 use crate::types::{Name, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery};
 
@@ -99,7 +100,12 @@ impl Printer<'_> {
         let format = match self.common.output {
             _ if self.flags.raw => OutputFormat::Raw { line_end: !self.single },
             _ if self.flags.cloud_events => OutputFormat::CloudEvents {
-                source: cloud_source(page.cluster_id, self.channel, page.channel_id),
+                origin: Origin::restored(
+                    page.cluster_id,
+                    self.channel,
+                    page.channel_id,
+                    &page.predecessors,
+                ),
             },
             Format::Table => OutputFormat::Text,
             Format::Json | Format::Jsonl => OutputFormat::Json,

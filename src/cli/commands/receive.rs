@@ -16,7 +16,7 @@ mod source;
 mod stdout;
 mod subscribe;
 
-pub use format::{OutputFormat, add_event, body_lines, cloud_source, rfc3339};
+pub use format::{OutputFormat, add_event, body_lines, rfc3339};
 pub use notes::say;
 pub use pull::pull;
 pub use settle::{ack, nack, touch};

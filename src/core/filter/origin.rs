@@ -1,12 +1,14 @@
 //! The default CloudEvents `source` and `id` of a channel's events.
 
 use crate::types::{
-    ChannelId, CloudDefaults, ClusterId, Event, EventBytes, Header, Name, Seq, Value, limits,
+    ChannelId, CloudDefaults, ClusterId, EventBytes, Header, Name, Seq, Value, limits,
 };
 
 /// The channel that events come from, which gives the `source` of those that have none.
 #[derive(Debug, Clone, Default)]
 pub struct Origin {
+    /// What follows the cluster in a source.
+    path: String,
     source: String,
     /// The sources from before restores, oldest first, each after its last sequence.
     former: Vec<(Seq, String)>,
@@ -25,64 +27,42 @@ impl Origin {
         id: ChannelId,
         predecessors: &[(Seq, ClusterId)],
     ) -> Origin {
-        let source = |cluster: ClusterId| format!("/clusters/{cluster}/channels/{channel}/{id}");
-        let former = predecessors.iter().map(|(last, cluster)| (*last, source(*cluster)));
-        Origin { source: source(cluster), former: former.collect() }
+        let path = format!("channels/{channel}/{id}");
+        let source = format!("/clusters/{cluster}/{path}");
+        let mut origin = Origin { path, source, former: Vec::new() };
+        origin.set_predecessors(predecessors);
+        origin
     }
 
-    /// The default `source` of the event `seq`.
-    pub(super) fn source(&self, seq: Seq) -> &str {
-        self.former_source(seq).unwrap_or(&self.source)
+    /// Takes the predecessors that a consumer was told of.
+    pub(crate) fn set_predecessors(&mut self, predecessors: &[(Seq, ClusterId)]) {
+        let path = &self.path;
+        let sources = predecessors
+            .iter()
+            .map(|(last, cluster)| (*last, format!("/clusters/{cluster}/{path}")));
+        self.former = sources.collect();
     }
 
-    fn former_source(&self, seq: Seq) -> Option<&str> {
-        let found = self.former.iter().find(|(last, _)| (1..=*last).contains(&seq));
-        found.map(|(_, source)| source.as_str())
+    /// The default `source` of the event `seq`. With the sequence as `id` it is unique for all time,
+    /// because a re-created channel and a restored cluster get new ids.
+    pub(crate) fn source(&self, seq: Seq) -> &str {
+        let former = self.former.iter().find(|(last, _)| (1..=*last).contains(&seq));
+        former.map_or(self.source.as_str(), |(_, source)| source.as_str())
     }
 
-    /// The event `seq` as it is delivered. Clients derive the defaults from this cluster and `seq`, so
-    /// they are written into an event of a predecessor, and into the replay of the event `first`.
+    /// The event `seq` as it is delivered. If it is a replay of the event `first`, it gets the `id` and
+    /// `source` that it had then by default, unless it has no room for them.
     pub(crate) fn delivered(&self, event: EventBytes, seq: Seq, first: Option<Seq>) -> EventBytes {
-        match (first, self.former_source(seq)) {
-            (Some(first), _) => self.identified(event, first),
-            (None, Some(_)) => self.with_defaults(event, seq, &["source"]),
-            (None, None) => event,
-        }
-    }
-
-    /// Takes out what [`Origin::delivered`] has written into a predecessor's event `seq` of `channel`.
-    pub(crate) fn remove_defaults(event: &mut Event, channel: &Name, seq: Seq) {
-        let variable = &mut event.header.variable;
-        let is_default = |(name, value): &(String, Value), suffix: &str| {
-            let Value::Text(text) = value else { return false };
-            let parts: Vec<&str> = text.strip_suffix(suffix).unwrap_or("").split('/').collect();
-            name == "source"
-                && matches!(parts[..], ["", "clusters", _, "channels", of, _] if of == channel.as_str())
-        };
-        let added = match &variable[..] {
-            // A bridge has written them.
-            _ if event.route.is_some() => 0,
-            [.., source] if is_default(source, CloudDefaults::OWN_ID_SUFFIX) => 1,
-            [.., source, (name, Value::Text(id))]
-                if name == "id" && is_default(source, "") && *id == seq.to_string() =>
-            {
-                2
+        match first {
+            Some(first) if self.source(first) == self.source(seq) => {
+                self.with_defaults(event, first, &["id"])
             }
-            _ => 0,
-        };
-        variable.truncate(variable.len() - added);
-    }
-
-    /// Writes into an event the `id` and `source` that it has by default at sequence `first`, so
-    /// that it keeps them under another sequence. An event that has no room for them is unchanged.
-    pub(crate) fn identified(&self, event: EventBytes, first: Seq) -> EventBytes {
-        match self.former_source(first) {
-            Some(_) => self.identified_everywhere(event, first),
-            None => self.with_defaults(event, first, &["id"]),
+            Some(first) => self.identified_everywhere(event, first),
+            None => event,
         }
     }
 
-    /// Like [`Origin::identified`], so that the event keeps them in another channel too.
+    /// Writes into the event `seq` its default `id` and `source`, so that it keeps them in any channel.
     pub(crate) fn identified_everywhere(&self, event: EventBytes, seq: Seq) -> EventBytes {
         self.with_defaults(event, seq, &["source", "id"])
     }

@@ -12,6 +12,11 @@ use crate::core::filter::Origin;
 use crate::types::{ClusterId, ProxyId, Rejection, Seq};
 
 impl Channel {
+    /// The earlier clusters, oldest first, each after the last sequence that it accepted.
+    pub(crate) fn predecessors(&self) -> &[(Seq, ClusterId)] {
+        &self.predecessors
+    }
+
     /// The earlier cluster that accepted the event `seq`; `None` if this cluster did.
     pub(crate) fn predecessor(&self, seq: Seq) -> Option<ClusterId> {
         self.predecessors.iter().find(|(last, _)| seq <= *last).map(|(_, cluster)| *cluster)

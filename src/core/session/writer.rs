@@ -22,7 +22,7 @@ use crate::transport::{FrameError, FrameWriter};
 use crate::types::{ChannelId, Code, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
 use crate::wire::{
     Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved,
-    NOTICES_SINCE, Pong, ROUTES_SINCE, ServerMessage, Suspect,
+    NOTICES_SINCE, Pong, Predecessors, ROUTES_SINCE, ServerMessage, Suspect,
 };
 
 /// Approximate bytes of a delivery, without its event.
@@ -97,6 +97,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             ServerMessage::FilterFailed(_) | ServerMessage::Moved(_) => FILTERS_SINCE,
             ServerMessage::MemberAddresses(_) | ServerMessage::ExpiredOnArrival(_) => NOTICES_SINCE,
             ServerMessage::Suspect(_) => Suspect::SINCE,
+            ServerMessage::Predecessors(_) => Predecessors::SINCE,
             _ => 0,
         };
         if self.version < since {
@@ -150,8 +151,9 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 false => BTreeMap::new(),
             };
             let (mut message, missing) = assemble(&heads, &frame, payloads, origins);
-            let has_replays = frame.iter().any(|delivery| delivery.again);
-            identify(&self.cluster, heads.channel, &mut message.events, has_replays);
+            if frame.iter().any(|delivery| delivery.again) {
+                identify_replays(&self.cluster, heads.channel, &mut message.events);
+            }
             if self.version < DATED_SINCE {
                 let undated = |delivery: Delivery| {
                     let event = delivery.event.undated();
@@ -160,6 +162,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 message.events = message.events.into_iter().map(undated).collect();
             }
             if !message.events.is_empty() {
+                self.send_predecessors(&heads, &frame).await?;
                 self.send_backlog(&heads).await?;
                 self.feed(&ServerMessage::Deliver(message)).await?;
             }
@@ -168,6 +171,21 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
         }
         Ok(())
+    }
+
+    /// Names the earlier clusters, if one of them accepted an event of the frame.
+    async fn send_predecessors(
+        &mut self,
+        heads: &Heads,
+        frame: &[dispatch::Delivery],
+    ) -> Result<(), End> {
+        let clusters = self.cluster.read(|machine| {
+            let clusters = machine.channel(heads.channel)?.predecessors();
+            let (last, _) = clusters.last()?;
+            frame.iter().any(|delivery| delivery.seq <= *last).then(|| clusters.to_vec())
+        });
+        let Some(clusters) = clusters else { return Ok(()) };
+        self.feed(&Predecessors::new(heads.consumer, clusters).into()).await
     }
 
     /// Waits for payloads from disk or from a repair, after flushing earlier frames. Answers to
@@ -318,16 +336,11 @@ fn assemble(
     (Deliver { consumer: heads.consumer, tenure: heads.tenure, events }, missing)
 }
 
-/// Gives replayed dead letters, and events from before a restore, the CloudEvents `source` and `id` of
-/// their first publication.
-fn identify(cluster: &impl Cluster, id: ChannelId, deliveries: &mut [Delivery], has_replays: bool) {
+/// Gives replayed dead letters the CloudEvents `source` and `id` of their first publication.
+fn identify_replays(cluster: &impl Cluster, id: ChannelId, deliveries: &mut [Delivery]) {
     let cluster_id = cluster.cluster_id();
     let found = cluster.read(|machine| {
         let channel = machine.channel(id)?;
-        let is_restored = |delivery: &Delivery| channel.predecessor(delivery.seq).is_some();
-        if !has_replays && !deliveries.iter().any(is_restored) {
-            return None;
-        }
         let firsts = deliveries.iter().map(|delivery| channel.first_seq_of_replay(delivery.seq));
         Some((channel.event_origin(cluster_id), firsts.collect::<Vec<_>>()))
     });

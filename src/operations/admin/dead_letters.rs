@@ -6,7 +6,6 @@ use base64::prelude::BASE64_STANDARD;
 use super::context::AdminContext;
 use super::rejections::{unexpected_reply, unknown_channel};
 use super::report::dead_letter_ledger;
-use crate::core::filter::Origin;
 use crate::core::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };
@@ -61,21 +60,19 @@ impl<N: Net> AdminContext<N> {
         seq: Seq,
     ) -> Result<DeadLetterDetail, Rejection> {
         let now_us = self.now_us();
-        let (letter, key, origin) = self.replica().read(|machine| {
+        let (letter, key) = self.replica().read(|machine| {
             let channel = find_existing(machine, name)?;
             let known = channel.dead_letter(seq).zip(channel.slot(seq));
             let (letter, slot) = known.ok_or_else(|| unknown_dead_letter(channel.name(), seq))?;
-            let letter = report(machine, seq, letter, &slot, now_us);
-            Ok::<_, Rejection>((letter, slot.key(), self.origin(channel)))
+            Ok::<_, Rejection>((report(machine, seq, letter, &slot, now_us), slot.key()))
         })?;
-        self.with_event(letter, key, &origin).await
+        self.with_event(letter, key).await
     }
 
     async fn with_event(
         &self,
         letter: DeadLetterReport,
         key: PayloadKey,
-        origin: &Origin,
     ) -> Result<DeadLetterDetail, Rejection> {
         let payload = match self.replica().cached_payload(key) {
             Some(payload) => payload,
@@ -92,12 +89,11 @@ impl<N: Net> AdminContext<N> {
                 })?
             }
         };
-        let event = origin.delivered(payload.event, letter.seq, None);
         Ok(DeadLetterDetail {
             letter,
             lane: payload.lane.to_string(),
             sequence: payload.sequence,
-            event_base64: BASE64_STANDARD.encode(event.as_bytes()),
+            event_base64: BASE64_STANDARD.encode(payload.event.as_bytes()),
         })
     }
 

@@ -25,6 +25,7 @@ impl<N: Net> AdminContext<N> {
             let proxy = proxy.transpose()?;
             criteria.subscription = proxy.map(|proxy| subscription(machine, proxy));
             let mut page = EventPage::new(self.cluster(), name.clone(), channel.id());
+            page.predecessors = channel.predecessors().to_vec();
             page.first_retained = channel.first_retained();
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
             let range = position(channel, query.from)..page.end;

@@ -70,6 +70,8 @@ async fn every_way_out_keeps_the_ids_through_two_restores_and_a_recovery() {
     let sub = ["sub", "default", "--from", "all", "--cloud-events", "--idle-exit", "20", "--max"];
     let all = cluster.run(&[&sub[..], &["4"]].concat()).await;
     assert_eq!(json_lines(&all), wanted, "{}", both(&all));
+    let native = cluster.lines(&["sub", "default", "--from", "all", "--max", "4"]).await;
+    assert_eq!(native[0]["header"], native[3]["header"], "a restore changes no event");
     let filter = format!("source = '{}'", wanted[1]["source"].as_str().expect("a source"));
     let selected = cluster.run(&[&sub[..], &["1", "--filter", &filter]].concat()).await;
     assert_eq!(json_lines(&selected), wanted[1..2], "{}", both(&selected));

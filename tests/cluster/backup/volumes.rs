@@ -39,7 +39,7 @@ async fn contained(root: &Path, container: &str, words: &str) -> serde_json::Val
 fn extras(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).expect("list").map(|entry| entry.expect("list").file_name());
     let mut names: Vec<_> = entries.map(|name| name.to_string_lossy().into_owned()).collect();
-    let is_data = |name: &str| ["LOCK", "ballast", "events", "log"].contains(&name);
+    let is_data = |name: &str| ["LOCK", "ballast", "committed", "events", "log"].contains(&name);
     names.retain(|name| !is_data(name) && !name.ends_with(".a") && !name.ends_with(".b"));
     names.sort();
     names

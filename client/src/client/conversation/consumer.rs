@@ -16,8 +16,8 @@ use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
-    ChannelId, Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start,
-    Subscription, Timestamp, limits,
+    ChannelId, ClusterId, Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange,
+    SeqRanges, Start, Subscription, Timestamp, limits,
 };
 use crate::wire::{
     AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseTerms, Pull, SettleConfirmed,
@@ -72,6 +72,8 @@ pub struct Consumer {
     received: VecDeque<Delivery>,
     /// The latest delivery that the server has marked.
     pub(in crate::client) suspect: Option<Suspect>,
+    /// The earlier clusters that the server has named.
+    pub(in crate::client) predecessors: Vec<(Seq, ClusterId)>,
     /// The proxy's latest reported progress.
     backlog: Option<Backlog>,
     /// The cluster's latest reported time, and the local time of its arrival. Survives
@@ -141,6 +143,7 @@ impl Consumer {
             moves: Moves::default(),
             received: VecDeque::new(),
             suspect: None,
+            predecessors: Vec::new(),
             backlog: None,
             clock: (Timestamp(0), Duration::ZERO),
             active: false,

@@ -260,6 +260,12 @@ impl Conversation {
                 }
                 Ok(())
             }
+            ServerMessage::Predecessors(predecessors) => {
+                if let Some(consumer) = self.consumers.get_mut(&Key(predecessors.consumer)) {
+                    consumer.predecessors = predecessors.clusters;
+                }
+                Ok(())
+            }
             ServerMessage::Suspect(suspect) => {
                 if let Some(consumer) = self.consumers.get_mut(&Key(suspect.consumer)) {
                     consumer.suspect = Some(suspect);

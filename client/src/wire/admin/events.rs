@@ -59,6 +59,10 @@ pub struct EventPage {
     /// With `cluster_id`, the default `source` of the events as CloudEvents.
     pub channel_id: ChannelId,
     pub cluster_id: ClusterId,
+    /// The clusters that this one was restored from, oldest first, each after the last sequence that it
+    /// accepted. They take the place of `cluster_id` for those events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub predecessors: Vec<(Seq, ClusterId)>,
     /// The matching events, ascending.
     pub events: Vec<RetainedEvent>,
     /// Events that may match, but cannot be read.
@@ -80,6 +84,7 @@ impl EventPage {
             channel,
             channel_id,
             cluster_id,
+            predecessors: Vec::new(),
             events: Vec::new(),
             unreadable: Vec::new(),
             filter_errors: FilterErrors::default(),

@@ -225,6 +225,7 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
             let latest = Some(FilterError { seq: 8, kind: "cast".into(), message: "no".into() });
             FilterFailed { consumer: 9, errors: FilterErrors { count: 3, latest } }.into()
         }),
+        ("predecessors", Predecessors::new(9, vec![(8, ClusterId(5))]).into()),
         ("suspect", Suspect::new(9, 8, Lease { tenure: Tenure(20), delivery: 3 }).into()),
         ("moved", Moved { consumer: 9, first_id: ProxyId(77) }.into()),
         ("member addresses", MemberAddresses::new(vec!["a:1".into(), "b:1".into()]).into()),

@@ -8,18 +8,20 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Admin, Reply, not_found_if, ok, split, with};
-use crate::adapters::http::event::{CloudEvent, body_base64, default_source};
+use crate::adapters::http::event::{CloudEvent, body_base64};
 use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::support::reports::find_letters;
+use crate::core::filter::Origin;
+use crate::support::reports::{find_letters, if_supported};
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges};
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges, Start};
 use crate::wire::admin::{
     Answer, DeadLetterFilter, DeadLetterList, DeadLetterReport, DeadLettersDone, DeadLettersFound,
+    EventQuery,
 };
 
 /// The length of a list, unless the request says so.
@@ -105,8 +107,13 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     })?;
     let is_dead = channel.as_str().ends_with(DEAD_LETTER_SUFFIX);
     let dead = admin.channel(&if is_dead { channel } else { channel.dead_letter() }).await?.value;
-    let source = default_source(caller.api().options().cluster, &dead.name, dead.id);
-    let event = CloudEvent::new(&bytes, seq, &source);
+    let mut no_events = EventQuery::default();
+    no_events.from = Start::New;
+    let page = if_supported(admin.events(&dead.name, &no_events).await)?;
+    let predecessors = page.map(|page| page.predecessors).unwrap_or_default();
+    let origin =
+        Origin::restored(caller.api().options().cluster, &dead.name, dead.id, &predecessors);
+    let event = CloudEvent::new(&bytes, seq, origin.source(seq));
     ok(&with(
         &head,
         DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },

@@ -64,11 +64,11 @@ impl Poll<'_> {
     /// Asks once more, without waiting. An earlier pull with this id may have taken events, and the client
     /// would not repeat it after an empty answer. An exclusive proxy takes its events back by itself.
     async fn last_fetch(&self) -> Result<Option<(Leased, KnownProxy)>, ApiError> {
-        let known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
+        let mut known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
         if known.exclusive {
             return Ok(None);
         }
-        Ok(self.fetch(&known, Instant::now()).await?.map(|leased| (leased, known)))
+        Ok(self.fetch(&mut known, Instant::now()).await?.map(|leased| (leased, known)))
     }
 
     async fn pull(&self) -> Result<(Leased, KnownProxy), ApiError> {
@@ -77,7 +77,7 @@ impl Poll<'_> {
             known = self.look_up().await?;
         }
         for _ in 0..CHANGES_MAX {
-            if let Some(deliveries) = self.fetch(&known, self.until).await? {
+            if let Some(deliveries) = self.fetch(&mut known, self.until).await? {
                 return Ok((deliveries, known));
             }
             known = self.look_up().await?;
@@ -91,8 +91,12 @@ impl Poll<'_> {
         proxies::current(self.caller, &self.channel, &self.proxy).await
     }
 
-    /// Returns `None` if the proxy is no longer as `known` describes it.
-    async fn fetch(&self, known: &KnownProxy, until: Instant) -> Result<Option<Leased>, ApiError> {
+    /// Returns `None` if the proxy is no longer as `known` describes it. Completes `known.origin`.
+    async fn fetch(
+        &self,
+        known: &mut KnownProxy,
+        until: Instant,
+    ) -> Result<Option<Leased>, ApiError> {
         let mut turn = self.begin(known)?;
         if turn.consumer.is_none() {
             // Boxed, so that attaching does not add to the size of every waiting poll.
@@ -113,6 +117,7 @@ impl Poll<'_> {
             turn.unsent = deliveries.iter().map(|delivery| delivery.seq).collect();
             return Ok(None);
         }
+        known.origin.set_predecessors(&consumer.puller.predecessors());
         let token = |delivery: &_| consumer.puller.token(delivery).map(|token| token.to_string());
         let events = deliveries
             .into_iter()

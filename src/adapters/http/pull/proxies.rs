@@ -8,9 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::adapters::http::event::default_source;
 use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{ApiError, Caller, limits};
+use crate::core::filter::Origin;
 use crate::support::reports::filters_of;
 use crate::types::{Code, Name, ProxyId, Rejection};
 use crate::wire::admin::{ProxyFilter, ProxyReport};
@@ -25,7 +25,7 @@ pub struct KnownProxy {
     pub exclusive: bool,
     pub ack_wait: Duration,
     /// The default `source` of its events.
-    pub source: Arc<str>,
+    pub origin: Origin,
     /// Set if its filter has failed for the last event that it has evaluated.
     pub failing_filter: Option<Arc<Warning>>,
 }
@@ -98,12 +98,11 @@ async fn look_up(
     let mut channels = directory.channels.lock();
     channels.retain(|name, known| name != channel && known.asked.elapsed() < AGE_MAX);
     let report = report?.value;
-    let source: Arc<str> =
-        default_source(caller.api().options().cluster, channel, report.id).into();
+    let origin = Origin::new(caller.api().options().cluster, channel, report.id);
     let entry = |ProxyReport { id, name, exclusive, ack_wait_ms, .. }| {
         let ack_wait = Duration::from_millis(ack_wait_ms);
         let failing_filter = failing.remove(&name);
-        (name, KnownProxy { id, exclusive, ack_wait, source: source.clone(), failing_filter })
+        (name, KnownProxy { id, exclusive, ack_wait, origin: origin.clone(), failing_filter })
     };
     let proxies: BTreeMap<_, _> = report.proxies.into_iter().map(entry).collect();
     let found = proxies.get(proxy).cloned();

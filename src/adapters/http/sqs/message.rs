@@ -17,8 +17,7 @@ use super::queue::Queue;
 use super::{Result, hex, now_ms, sha256_hex};
 use crate::client::Delivery;
 use crate::core::access::random_bytes;
-use crate::core::filter::Origin;
-use crate::types::{DedupKey, Event, EventBytes, Name, OrderKey, Timestamp, Value};
+use crate::types::{DedupKey, Event, EventBytes, OrderKey, Timestamp, Value};
 
 /// Entries of the variable header.
 const ID: &str = "id";
@@ -203,16 +202,13 @@ pub struct View<'a> {
     pub own: &'a [String],
     pub is_fifo: bool,
     pub account: &'a str,
-    pub channel: &'a Name,
 }
 
 impl View<'_> {
     pub fn message(&self, receipt_handle: String, delivery: &Delivery) -> Received {
         // An event whose header is malformed must not hold up the others.
-        let mut event =
+        let event =
             delivery.event.decode().unwrap_or_else(|_| Event::of_body(delivery.event.body()));
-        // A message has the same attributes before and after a restore.
-        Origin::remove_defaults(&mut event, self.channel, delivery.seq);
         let message_id = entry(&event.header, ID).filter(|id| is_uuid(id)).unwrap_or_else(|| {
             let Delivery { lane, sequence, accepted, .. } = delivery;
             uuid(xxh3_128(format!("{lane} {sequence} {}", accepted.0).as_bytes()))

@@ -73,7 +73,6 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
         own: &request.message_attribute_names.unwrap_or_default(),
         is_fifo: queue.is_fifo(),
         account: call.account(),
-        channel: &queue.address.channel,
     };
     let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })

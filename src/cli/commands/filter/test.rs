@@ -57,7 +57,8 @@ async fn test_channel(
     (query.from, query.max) = (flags.from.unwrap_or(Start::All), flags.max);
     let mut pages = Pages::new(common, channel, query)?;
     while let Some(page) = pages.next().await? {
-        let origin = Origin::new(page.cluster_id, channel, page.channel_id);
+        let origin =
+            Origin::restored(page.cluster_id, channel, page.channel_id, &page.predecessors);
         for retained in &page.events {
             let subject = Subject::new(&retained.event, &origin, retained.seq);
             if !tester.test(Place::Seq(retained.seq), &subject)? {

@@ -8,16 +8,17 @@ use crate::cli::commands::publish::body_base64;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::output::escape;
 use crate::client::Delivery;
-use crate::types::{self, ChannelId, CloudDefaults, ClusterId, EventBytes, EventQos, Name, Route};
+use crate::core::filter::Origin;
+use crate::types::{self, CloudDefaults, EventBytes, EventQos, Name, Route};
 
 /// How events are printed.
 #[derive(Debug)]
 pub enum OutputFormat {
     Text,
     Json,
-    /// `source` is the default for events without one.
+    /// `origin` gives the `source` of events without one.
     CloudEvents {
-        source: String,
+        origin: Origin,
     },
     /// The body alone.
     Raw {
@@ -36,7 +37,8 @@ impl OutputFormat {
         let mut bytes: Vec<u8> = match self {
             OutputFormat::Text => to_text(delivery, token.as_deref()).into(),
             OutputFormat::Json => to_json(channel, delivery, token).to_string().into(),
-            OutputFormat::CloudEvents { source } => {
+            OutputFormat::CloudEvents { origin } => {
+                let source = origin.source(delivery.seq);
                 let event = delivery.event.decode().map_err(anyhow::Error::from)?;
                 event
                     .to_cloud_event_json(CloudDefaults::in_channel(&event, delivery.seq, source))
@@ -49,12 +51,6 @@ impl OutputFormat {
         }
         Ok(bytes)
     }
-}
-
-/// The default CloudEvents `source`. Together with the sequence as `id` it is unique for all time,
-/// because a re-created channel and a restored cluster get new ids.
-pub fn cloud_source(cluster: ClusterId, channel: &Name, id: ChannelId) -> String {
-    format!("/clusters/{cluster}/channels/{channel}/{id}")
 }
 
 /// The body as text, or else a placeholder with its size.

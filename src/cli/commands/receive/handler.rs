@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::exec;
-use super::format::{OutputFormat, cloud_source};
+use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
 use crate::cli::args::{Common, Format, Handling, SubAck};
@@ -11,6 +11,7 @@ use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::interrupt::Shutdown;
 use crate::client::{Client, Delivery, Settler};
+use crate::core::filter::Origin;
 use crate::types::{Code, Name, Rejection, Seq};
 
 /// Handles the events of one run of `sub` or `pull`.
@@ -62,7 +63,7 @@ impl Handler {
         let form = match common.output {
             _ if handling.raw => OutputFormat::Raw { line_end: !plan.single },
             _ if plan.cloud_events => {
-                OutputFormat::CloudEvents { source: default_source(common, client, channel).await? }
+                OutputFormat::CloudEvents { origin: find_origin(common, client, channel).await? }
             }
             Format::Table => OutputFormat::Text,
             Format::Json | Format::Jsonl => OutputFormat::Json,
@@ -78,8 +79,9 @@ impl Handler {
 
     /// Makes sure that the CloudEvents source names the channel that was attached to.
     pub async fn check_channel(&self, common: &Common, client: &Client) -> Result<(), Failure> {
-        if let Action::Print { form: OutputFormat::CloudEvents { source }, .. } = &self.action
-            && *source != default_source(common, client, &self.channel).await?
+        if let Action::Print { form: OutputFormat::CloudEvents { origin }, .. } = &self.action
+            && origin.source(Seq::MAX)
+                != find_origin(common, client, &self.channel).await?.source(Seq::MAX)
         {
             let message = format!("channel '{}' was deleted and created again", self.channel);
             return Err(Rejection::new(Code::UnknownChannel, message)
@@ -98,6 +100,9 @@ impl Handler {
     ) -> Result<(), Failure> {
         self.unhandled = batch.iter().map(|delivery| delivery.seq).collect();
         let _leases = settler.keep_leased(&self.unhandled);
+        if let Action::Print { form: OutputFormat::CloudEvents { origin }, .. } = &mut self.action {
+            origin.set_predecessors(&settler.predecessors());
+        }
         match &self.action {
             Action::Print { stdout, form, ack, tokens } => {
                 let render = |delivery| {
@@ -155,13 +160,9 @@ fn failure(what: &str, error: &std::io::Error) -> Failure {
     anyhow::anyhow!("{what}: {error}").into()
 }
 
-/// Looks up the channel's [`cloud_source`].
-async fn default_source(
-    common: &Common,
-    client: &Client,
-    channel: &Name,
-) -> Result<String, Failure> {
+/// Looks up the default `source` of the channel's events.
+async fn find_origin(common: &Common, client: &Client, channel: &Name) -> Result<Origin, Failure> {
     let id = connect::admin(common)?.channel(channel).await?.value.id;
     let cluster = client.cluster().ok_or_else(|| Failure::unreachable("no server has answered"))?;
-    Ok(cloud_source(cluster, channel, id))
+    Ok(Origin::new(cluster, channel, id))
 }

@@ -73,12 +73,15 @@ fn an_identified_event_is_the_same_cloud_event_under_another_sequence() {
     let mut rng = Rng::with_seed(1);
     for _ in 0..2000 {
         let event = random_event(&mut rng).encode().unwrap();
-        assert_eq!(written(&origin().identified(event.clone(), 7), 20), written(&event, 7));
+        assert_eq!(
+            written(&origin().delivered(event.clone(), 20, Some(7)), 20),
+            written(&event, 7)
+        );
     }
 }
 
 #[test]
-fn a_restored_event_is_the_same_cloud_event_whichever_attributes_it_has() {
+fn a_restored_event_is_unchanged_and_its_replay_is_the_same_cloud_event() {
     use crate::types::{Event, Name, Value};
 
     let channel = Name::new("orders").unwrap();
@@ -93,11 +96,8 @@ fn a_restored_event_is_the_same_cloud_event_whichever_attributes_it_has() {
             own.iter().map(|name| (name.to_string(), Value::Text("/a".into()))).collect();
         let delivered =
             |seq, first| restored.delivered(event.encode().unwrap(), seq, first).decode().unwrap();
-        let mut old = delivered(7, None);
-        assert_eq!(written(&old, 2, 7), written(&event, 1, 7), "{own:?}");
         assert_eq!(written(&delivered(9, Some(7)), 2, 9), written(&event, 1, 7), "{own:?}");
         assert_eq!(delivered(8, None), event);
-        Origin::remove_defaults(&mut old, &channel, 7);
-        assert_eq!(old, event);
+        assert_eq!(delivered(7, None), event);
     }
 }
