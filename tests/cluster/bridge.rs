@@ -172,7 +172,7 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test]
 async fn what_a_cluster_publishes_after_its_disks_were_put_back_is_no_repeat() {
     let mut here = cluster(1, &["--snapshot-log-bytes", "1048576"]).await;
-    let there = cluster(1, &[]).await;
+    let there = crate::support::cluster_beside(1).await;
     add(&here, &there.servers(), &["--export", "default"]).await;
     there.consumer("default", "all").await;
     // From a snapshot a node has the time, too: that of the image.

@@ -329,7 +329,7 @@ async fn ask_as_released(server: &str, message: &Value) -> String {
 
 #[tokio::test]
 async fn a_released_client_is_never_sent_a_property_that_it_does_not_know() {
-    let (here, peer) = (cluster(1, &[]).await, cluster(1, &[]).await);
+    let [here, peer] = crate::support::clusters([1; 2]).await;
     let (qos, to) = ("on_filter_error=deliver,ack_wait=5000", peer.servers());
     for words in [
         &["channel", "create", "c"][..],
