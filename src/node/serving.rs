@@ -533,6 +533,10 @@ impl RunningNode {
     }
 
     fn announce_ready(&self, http_addr: &str, announce: &impl Fn(Announcement)) {
+        // The next run announces the quarantine instead.
+        if self.replica.divergence().is_some() {
+            return;
+        }
         let Member { id, client_addr, peer_addr, admin_addr } = self.member.clone();
         let cluster_id = self.services.identity.cluster;
         info!(node = %id, cluster = %cluster_id, client_addr, peer_addr, admin_addr, "ready");

@@ -38,6 +38,16 @@ pub(super) fn new_cluster(is_copy: bool) -> NewCluster {
 }
 
 fn unconfirmed(flags: &Recover) -> Failure {
+    if flags.as_copy {
+        return Failure::usage(format!(
+            "recovery makes a separate cluster of {}, without the data that only other members have",
+            flags.dir.display()
+        ))
+        .hint(
+            "recover only one of the copies, and join empty nodes to it; see what it holds with \
+             --dry-run, then confirm with --yes-data-may-be-lost",
+        );
+    }
     Failure::usage(format!(
         "recovery abandons the cluster that {} belongs to, and loses any data that only its other \
             members have",

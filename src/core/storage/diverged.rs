@@ -33,6 +33,7 @@ pub(crate) fn reason(evidence: &str) -> String {
     format!(
         "this node has diverged from its cluster: {evidence}. A member's disk was probably \
          reverted, and this directory may hold the only copy of acknowledged events. Save them with \
-         `aqueduct recover --into`, then replace this node; see 'Reverted disks' in docs/OPERATING.md"
+         `aqueduct recover --into NEW --as-copy DIR`, then replace this node; see \
+         'Reverted disks' in docs/OPERATING.md"
     )
 }

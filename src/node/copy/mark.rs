@@ -53,7 +53,7 @@ pub fn stored(dir: &Path) -> Result<Option<String>, StorageError> {
 fn reason(dir: &Path, evidence: &str) -> String {
     format!(
         "this node is a copy of {evidence}. To make a separate cluster of it, stop it and run \
-         `aqueduct recover {} --as-copy`",
+         `aqueduct recover {} --as-copy`. Recover only one of the copies, and join empty nodes to it",
         dir.display()
     )
 }

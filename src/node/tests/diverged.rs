@@ -45,7 +45,7 @@ async fn a_diverged_node_is_quarantined_and_stays_so_without_its_peers() {
     assert_eq!(publish(&first.ready().await.client, "new").await, 1);
     let third = start(three.clone());
     let reason = quarantine_reason(&third).await;
-    assert!(reason.contains("has diverged") && reason.contains("recover --into"), "{reason}");
+    assert!(reason.contains("has diverged") && reason.contains("--into NEW --as-copy"), "{reason}");
     assert!(get(&three.http, "/readyz").await.starts_with("HTTP/1.1 503"));
     assert_eq!(publish(&first.ready().await.client, "more").await, 2);
     for node in [third, second, first] {

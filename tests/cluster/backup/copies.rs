@@ -68,6 +68,8 @@ async fn the_reports_name_webhooks_and_a_copy_posts_only_when_resumed() {
         let line = format!("default hook to {origin}, 0 pending: posts as soon as the node starts");
         assert!(text.contains(&line) && text.contains("--as-copy"), "{text}");
     }
+    let refusal = both(&cluster.run(&["recover", &old, "--as-copy"]).await);
+    assert!(refusal.contains("only one of the copies"), "{refusal}");
     cluster.lines(&["recover", &old, "--as-copy", "--yes-data-may-be-lost"]).await;
     let recovered = cluster.lines(&["recover", &old, "--dry-run"]).await;
     assert_eq!(recovered[0]["webhooks"], report["webhooks"]);
