@@ -72,7 +72,11 @@ pub async fn ask(
         }
         Change::Qos(settings) => {
             proxies.retain(|proxy| tightens_limit(&channel, proxy, level, settings));
-            "Drop those that exceed the new limit?".into()
+            if settings.iter().any(|(key, _)| *key == QosKey::INACTIVITY_EXPIRY) {
+                "Drop those that exceed a new limit, and all of a proxy that expires?".into()
+            } else {
+                "Drop those that exceed the new limit?".into()
+            }
         }
     };
     if proxies.is_empty() {
@@ -103,7 +107,8 @@ fn backlogs(proxies: &[&ProxyReport]) -> String {
     text
 }
 
-/// Whether settings at `level` shorten the proxy's timeout, or lower a limit that discards below its backlog.
+/// Whether settings at `level` shorten the proxy's timeout or expiry, or lower a limit that discards
+/// below its backlog.
 fn tightens_limit(
     channel: &ChannelReport,
     proxy: &ProxyReport,
@@ -129,6 +134,7 @@ fn tightens_limit(
     // The proxies may wait for different events.
     let in_channel = channel.proxies.iter().map(|proxy| proxy.pending).sum::<u64>();
     falls_below(QosKey::TIMEOUT, u64::MAX)
+        || falls_below(QosKey::INACTIVITY_EXPIRY, u64::MAX)
         || falls_below(QosKey::MAX_EVENTS_PER_CONSUMER, proxy.pending)
         || falls_below(QosKey::MAX_QUEUE_LENGTH, in_channel.min(channel.retained))
 }
