@@ -46,6 +46,7 @@ browserTest("a hung worker's job is named to readers only, and goes to another w
   const tab = await open(proxy);
   await tab.row("running").getByText("painter-7").waitFor();
   await tab.find("button", "Retry now").click();
+  await tab.page.getByText("If it hangs, restart it.").waitFor();
   await tab.answer("Retry");
   assert.equal((await pull(proxy, "painter-8")).seq, 1);
   await tab.row("running").getByText("painter-8").waitFor();

@@ -168,7 +168,10 @@ export class Worker<T> {
 
   /** Runs a job that may have killed its earlier workers, while no other is unsettled. */
   async #runAlone(deliveries: Pulled[], leases: Leases): Promise<void> {
+    const waits = `event ${deliveries[0]?.seq} may have killed a worker, so it waits for this worker's other jobs`;
+    const endTimer = after(leases.leaseMs, () => this.nodes.log.write(`${waits}, and no more are pulled; jobTimeoutMs ends a job that hangs`));
     while (this.#jobs > 0 && !this.#stop.signal.aborted) await this.#change();
+    endTimer();
     if (this.#stop.signal.aborted) return void this.#unprocessed.push(...deliveries);
     await this.#start(deliveries, leases);
     while (this.#jobs > 0) await this.#change();

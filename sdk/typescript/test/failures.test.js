@@ -65,8 +65,10 @@ for (const isStopped of [false, true]) {
       steps.push(data);
       if (data === "after") stop.abort();
     }
-    const worker = clientOf(node).work("c", "p", handle, { concurrency: 8, signal: stop.signal });
-    await until(() => hasSent("touch", "suspect"));
+    const logged = [];
+    const client = new Client(node.url, { token: access.token, log: (message) => logged.push(message) });
+    const worker = client.work("c", "p", handle, { concurrency: 8, signal: stop.signal });
+    await until(() => hasSent("touch", "suspect") && logged.some((message) => message.includes("jobTimeoutMs")));
     if (isStopped) {
       stop.abort();
       await until(() => hasSent("release", "suspect"));

@@ -87,7 +87,7 @@ pub struct DeadLetterMatch {
     /// Select the dead letters of this proxy.
     #[arg(long, value_name = "NAME")]
     pub proxy: Option<Name>,
-    /// Select the dead letters whose reason contains this text.
+    /// Select the dead letters whose reason contains this text, in either ASCII case.
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
 }

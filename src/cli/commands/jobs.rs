@@ -108,5 +108,8 @@ fn changed_text(changed: &JobsChanged, verb: &str) -> String {
         .refused
         .iter()
         .map(|job| format!("{}: refused: {}; {}", job.seq, job.error.message, job.error.hint));
-    done.chain(refused).collect::<Vec<_>>().join("\n")
+    let note = (!changed.done.is_empty()).then(|| {
+        "A worker that still runs such a job is not stopped. If it hangs, restart it.".to_string()
+    });
+    done.chain(refused).chain(note).collect::<Vec<_>>().join("\n")
 }

@@ -173,7 +173,9 @@ fn list(
 
 fn matches(filter: &DeadLetterFilter, letter: &DeadLetter) -> bool {
     filter.proxy.as_ref().is_none_or(|proxy| *proxy == letter.proxy_name)
-        && filter.reason.as_deref().is_none_or(|part| letter.reason.contains(part))
+        && filter.reason.as_deref().is_none_or(|part| {
+            letter.reason.to_ascii_lowercase().contains(&part.to_ascii_lowercase())
+        })
 }
 
 /// The name of the dead-letter channel, given either that name or the original channel's.

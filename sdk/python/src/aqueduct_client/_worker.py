@@ -252,7 +252,7 @@ class Worker:
             for job in pulled:
                 leases.add(job.token, job.delivery.seq)
             if answer["deliveries"][0].get("suspect"):
-                self._run_alone(pulled, jobs, leases)
+                self._run_alone(pulled, jobs, leases, lease_ms)
             else:
                 jobs.start(pulled)
         elif self._options.until_empty and not leases:
@@ -260,9 +260,17 @@ class Worker:
             if report is not None and not any(read_backlog(report)):
                 self.stop()
 
-    def _run_alone(self, pulled: list[Job], jobs: Jobs, leases: Leases) -> None:
+    def _run_alone(self, pulled: list[Job], jobs: Jobs, leases: Leases, lease_ms: int) -> None:
         """Runs a job that may have killed its earlier workers, while no other is unsettled."""
+        warn_at = time.monotonic() + lease_ms / 1000
         while not self._should_stop() and len(leases) > len(pulled):
+            if time.monotonic() > warn_at:
+                warn_at = math.inf
+                log.warning(
+                    "event %s may have killed a worker, so it waits for this worker's other jobs, "
+                    "and no more are pulled; job_timeout ends a job that hangs",
+                    pulled[0].delivery.seq,
+                )
             self._wait()
         if self._is_stopped:
             self._unprocessed.extend(job.token for job in pulled)

@@ -47,7 +47,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Makes a pending event a dead letter, whoever has it. Its last error follows `reason`.
+    /// Makes a pending event a dead letter, whoever has it. Its state and last error follow `reason`.
     pub(crate) fn give_up_job(
         &mut self,
         view: &impl StateView,
@@ -57,10 +57,16 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Result<(), Rejection> {
         self.check_unsettled(view, proxy, seq)?;
-        let reason = match self.last_failure(proxy, seq) {
-            Some(failure) => format!("{reason}; last error: {failure}"),
-            None => reason.to_string(),
-        };
+        let mut reason = reason.to_string();
+        if let Some(ms) = self.job(view, proxy, seq, now).and_then(|job| job.running_ms) {
+            reason += &format!("; it had run for {} s", ms / 1000);
+        }
+        if self.is_suspect(proxy, seq) {
+            reason += "; it was suspected of killing its workers";
+        }
+        if let Some(failure) = self.last_failure(proxy, seq) {
+            reason += &format!("; last error: {failure}");
+        }
         let queue = self.queue(view, proxy)?;
         let range = SeqRange::one(seq);
         let is_delivered = queue.window.holds(seq);

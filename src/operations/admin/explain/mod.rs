@@ -182,9 +182,9 @@ impl Case<'_> {
 }
 
 /// Adds the reason of the last failure, if it is known and may be shown.
-fn add_error(explanation: &mut ProxyExplanation, error: Option<&String>) {
+fn add_error(explanation: &mut ProxyExplanation, subject: &str, error: Option<&String>) {
     if let Some(error) = error {
-        explanation.reason += &format!(" The last error was \"{error}\".");
+        explanation.reason += &format!(" {subject} was \"{error}\".");
         explanation.details.last_error = Some(error.clone());
     }
 }

@@ -53,7 +53,7 @@ impl Case<'_> {
             explanation.reason +=
                 &format!(" {attempts} failed under this leader, the last {ago} ago.");
         }
-        add_error(explanation, live.last_error.as_ref());
+        add_error(explanation, "The proxy's latest failure, of any job,", live.last_error.as_ref());
         if activity.running + activity.retrying > 0 {
             explanation.reason += &format!(" {} lists the jobs.", self.jobs_command("ls", ""));
         }

@@ -36,7 +36,7 @@ impl Case<'_> {
             let times = count(job.failed_attempts.into(), "time");
             explanation.reason += &format!(" It has failed {times}{worker}.");
         }
-        add_error(&mut explanation, job.last_error.as_ref());
+        add_error(&mut explanation, "The last error", job.last_error.as_ref());
         if job.suspect {
             explanation.reason += " Its workers fell silent, so it may be what kills them.";
         }

@@ -144,9 +144,10 @@ async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
         POST W/jobs/give-up {"seqs":[2,2],"reason":"gone"} -> 200 {"done":[2],"refused":[]}
         POST W/jobs/give-up {"seqs":[1,2]} -> 200 {"done":[1],"refused":[{"seq":2}]}
         GET C/dead-letters?proxy=w&max=1 -> 200 {"matched":2,"letters":[{"reason":"~gone; last error: no","attempts":1}]}
+        GET C/dead-letters?reason=had%20run -> 200 {"matched":1,"letters":[{"origin_seq":1}]}
         POST C/dead-letters/drop {"reason":""} -> 400
         POST C/dead-letters/drop {"seqs":[1],"proxy":"w"} -> 400
-        POST C/dead-letters/replay {"reason":"mailbox"} -> 200 {"replayed":1}
+        POST C/dead-letters/replay {"reason":"MailBox"} -> 200 {"replayed":1}
         GET C/explain?id=it's&proxy=w -> 200 {"seq":2,"proxies":[{"replayed_as":4,"replay_state":"waiting"}]}
     "#).await;
     assert_eq!(must(&cluster, "dead drop default --proxy x").await["dropped"], 2);

@@ -170,6 +170,7 @@ export function deadLettersTab(channel, { query, signal }) {
         ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],
         ["Proxy", ({ proxy }) => proxy, "tight"],
         ["Reason", ({ reason }) => visible(reason), "clipped"],
+        panel.seq === null && ["Event", ({ origin_seq }) => origin_seq, "number"],
         panel.seq === null && ["Attempts", ({ attempts }) => count(attempts), "number"],
         panel.seq === null && ["Given up", ({ age_ms }) => muted(ago(age_ms)), "number"],
       ],

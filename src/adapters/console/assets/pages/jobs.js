@@ -12,6 +12,7 @@ import { proxyPath } from "./proxy-actions.js";
 
 const STATES = ["running", "retrying", "delayed"];
 const TONES = { running: "accent", retrying: "warn" };
+const NOT_STOPPED = "The present worker is not stopped. If it hangs, restart it.";
 
 const chosenState = (query) => (STATES.includes(query.state) ? query.state : "");
 
@@ -33,7 +34,7 @@ function retry(proxy, { seq, state }) {
     title: `Retry job ${seq} now?`,
     text:
       state === "running"
-        ? "Its lease ends, and the next free worker gets it. The present worker is not stopped, so the job may run twice."
+        ? `Its lease ends, and the next free worker gets it, so it may run twice. ${NOT_STOPPED}`
         : "Its wait ends, and the next free worker gets it.",
     verb: "Retry",
     async run() {
@@ -43,10 +44,11 @@ function retry(proxy, { seq, state }) {
   });
 }
 
-function giveUp(proxy, { seq }) {
+function giveUp(proxy, { seq, state }) {
+  const text = "It becomes a dead letter with its last error, and can be replayed from there.";
   ask({
     title: `Give up job ${seq}?`,
-    text: "It becomes a dead letter with its last error, and can be replayed from there.",
+    text: state === "running" ? `${text} ${NOT_STOPPED}` : text,
     fields: textField("Reason", "reason", { help: "Optional. It is kept with the dead letter." }),
     verb: "Give up",
     danger: true,
