@@ -217,8 +217,10 @@ async fn a_node_that_the_leader_cannot_reach_is_not_ready() {
     let mut node = hosts[2].node(&["--initial-cluster", &list]);
     node.env("AQUEDUCT_ADVERTISE_PEER", nowhere.peer());
     hosts[2].run(node);
+    let began = std::time::Instant::now();
     loop {
         let (code, said) = hosts[2].health(&["--ready"]).await;
+        assert!(began.elapsed() < crate::support::SOON, "{said}");
         assert_eq!(code, Some(1), "it is never ready, not even for a moment");
         if said.contains("no leader is known: ") {
             break;

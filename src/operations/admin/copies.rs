@@ -97,8 +97,14 @@ impl<N: Net> AdminContext<N> {
             Occupant::Hung => return Err(may_be_copy(&old)),
             Occupant::Absent => return Ok(()),
         };
-        // Both addresses may lead to one process. Earlier releases count their starts, so equal
-        // incarnations alone do not prove that.
+        // The process at the old address may itself advertise the new ones.
+        if let Ok(Ok(info)) = service.cluster_info(Context::current()).await
+            && info.members.contains(new)
+        {
+            return Ok(());
+        }
+        // Earlier releases do not say so, and must answer at both. They count their starts, so equal
+        // incarnations alone do not prove that it is one process.
         let at_new = self.probe(old.id).call(Some(old.id), &new.peer_addr).await;
         let is_same = matches!(at_new, Occupant::Node { incarnation, .. } if incarnation == present)
             && status_of(&service).await.is_some_and(|status| status.addr == new.client_addr);

@@ -19,10 +19,14 @@ impl<N: Net> AdminContext<N> {
 
     /// The cluster's id and members as this node knows them.
     pub fn cluster_info(&self) -> ClusterInfo {
+        // The configuration may not have this node's new addresses yet.
+        let own = self.replica().member();
+        let members = self.replica().members();
+        let members = members.iter().map(|m| if m.member.id == own.id { own } else { &m.member });
         ClusterInfo {
             cluster_id: self.cluster(),
             leader: self.leadership().leader.as_ref().map(report::member),
-            members: self.replica().members().iter().map(|m| report::member(&m.member)).collect(),
+            members: members.map(report::member).collect(),
         }
     }
 
