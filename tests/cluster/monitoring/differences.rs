@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{http, scrape_until};
-use crate::support::{Cluster, both, cluster, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, secured_cluster};
 
 const SETTINGS: &str = "stay_if_overloaded = true\naudit_interval = '1s'\n";
 
@@ -70,13 +70,21 @@ async fn a_voter_that_hangs_or_is_dead_is_missing_and_does_not_differ() {
 
 #[tokio::test]
 async fn many_audits_cause_a_snapshot_so_that_a_restart_does_not_repeat_them() {
-    let cluster = cluster(1, &[]).await;
-    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    audit_until_snapshots(&secured_cluster(1, "").await).await;
+}
+
+/// Makes enough checkpoints for a snapshot, and waits until every node has one that covers them.
+async fn audit_until_snapshots(cluster: &Cluster) {
+    let options = AdminOptions::new(cluster.local.servers());
+    let admin =
+        AdminClient::new(AdminOptions { token: CLIENT_TOKEN.into(), patience: SOON, ..options });
     let mut last = 0;
     for _ in 0..64 {
         last = admin.checkpoint().await.unwrap();
     }
-    let is_covered = |status: &Value| status["nodes"][0]["snapshot_index"].as_u64() >= Some(last);
+    let covers = |node: &Value| node["snapshot_index"].as_u64() >= Some(last);
+    let is_covered =
+        |status: &Value| status["nodes"].as_array().is_some_and(|all| all.iter().all(covers));
     cluster.until("a snapshot covers them", is_covered).await;
 }
 
@@ -93,6 +101,8 @@ fn replace_directory(from: &Path, to: &Path) {
 async fn kill_and_save(cluster: &mut Cluster, run: usize) {
     try_join_all(cluster.local.nodes.iter_mut().map(|node| node.kill())).await.unwrap();
     for (at, node) in cluster.local.nodes.iter().enumerate() {
+        // This file is never synced, so a power cut can empty it.
+        std::fs::write(node.data_dir.join("committed"), "").unwrap();
         replace_directory(&node.data_dir, &cluster.path(&format!("run-{run}-{at}")));
     }
 }
@@ -106,7 +116,7 @@ async fn start_from(cluster: &mut Cluster, runs: [usize; 2]) {
 }
 
 /// Two runs from the same disks, with the same term and leader, give different entries the same log
-/// ids. Only the state hash tells them apart.
+/// ids. Once snapshots cover them and the key entries are lost, only the state hash tells them apart.
 #[tokio::test]
 async fn nodes_with_different_states_are_reported_without_a_manual_audit() {
     let mut cluster = secured_cluster(2, "stay_if_overloaded = true\nballast = 0\n").await;
@@ -117,6 +127,7 @@ async fn nodes_with_different_states_are_reported_without_a_manual_audit() {
         assert!(run < 12, "no two runs had the same term and leader");
         start_from(&mut cluster, [0, 0]).await;
         cluster.lines(&["channel", "create", &format!("run{run}")]).await;
+        audit_until_snapshots(&cluster).await;
         let status = cluster.until("a node leads", |status| status["leader"].is_u64()).await;
         kill_and_save(&mut cluster, run).await;
         let election = json!([status["term"], status["leader"]]).to_string();
