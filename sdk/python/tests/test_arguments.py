@@ -73,6 +73,8 @@ def test_a_number_is_an_id(client: Client, channel: str) -> None:
         {"data": {1: Decimal(1), "1": 2}},
         {"data": {SOMETIME.date(): 1, "2031-02-03": 2}},
         {"data": pydantic.RootModel[Any]({"in": [{1: 1, "1": 2}]})},
+        {"data": pydantic.RootModel[dict]({"in": [float("inf")]})},
+        {"data": pydantic.RootModel[dict]({"in": {1, float("nan")}})},
         {"attributes": {1: "a", "1": "b"}},
     ],
 )
@@ -135,6 +137,7 @@ def test_values_keep_their_meaning(cluster: Cluster, channel: str) -> None:
         (SOMETIME, "2031-02-03T04:05:06+00:00"),
         ({some_id: date(2031, 2, 3), 1: colour.RED}, {str(some_id): "2031-02-03", "1": "red"}),
         ([Order(placed=SOMETIME)], [{"placedAt": "2031-02-03T04:05:06Z"}]),
+        (pydantic.RootModel[dict]({"in": range(2), "no": None}), {"in": [0, 1], "no": None}),
         (Line(Decimal("2.5"), {"a"}), {"price": 2.5, "tags": ["a"]}),
     ]
     got: list[Delivery] = []

@@ -8,10 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from conftest import SOON, Cluster, working
+from conftest import SOON, Cluster, python, working
 from gateway import Gateway
 
 from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, NewEvent
+from aqueduct_client._nodes import Nodes
 
 
 def test_calls_with_little_time_leave_a_node_that_never_answers(
@@ -125,6 +126,31 @@ def test_a_lease_outlasts_renewals_that_reach_a_hung_node(
         gateway.own_status = hang_three_renewals
         balanced.work(channel, "long", handle, until_empty=True)
     assert taken_meanwhile == []
+
+
+def test_a_quick_answer_ends_the_longer_limit_after_silence() -> None:
+    nodes = Nodes("127.0.0.1:1", None, None, None, None)
+    for limit in (10, 20, 40):
+        nodes.was_silent(nodes.silence_max(5))
+        assert nodes.silence_max(5) == limit
+    nodes.answered(0.01)
+    assert nodes.silence_max(5) == 5
+
+
+def test_a_host_name_is_resolved_after_the_main_thread(cluster: Cluster, channel: str) -> None:
+    script = """
+import asyncio, sys, threading
+from aqueduct_client import AsyncClient
+async def publish():
+    threading.main_thread().join()
+    async with AsyncClient(*sys.argv[1:3]) as client:
+        await client.publish(sys.argv[3], 1)
+    print("published")
+threading.Thread(target=asyncio.run, args=[publish()]).start()"""
+    with Gateway(cluster) as gateway:
+        url = f"localhost:{gateway.server_port}"
+        with python("-c", script, url, gateway.token, channel) as process:
+            assert process.communicate(timeout=SOON)[0] == "published\n"
 
 
 def test_no_secret_is_in_a_log_or_an_error(caplog: pytest.LogCaptureFixture) -> None:

@@ -38,6 +38,8 @@ export class Nodes {
   #current: Address;
   /** The least silence that an attempt is allowed. It rises while the cluster or the link is slow. */
   #floorMs = 0;
+  /** The limit after silence. Any answer ends it: behind a load balancer it shows that only one node is silent. */
+  #raisedMs = 0;
   readonly #olderUntil = new Map<Address, number>();
 
   constructor(
@@ -56,12 +58,12 @@ export class Nodes {
 
   /** How long a node may be silent now. */
   limitMs(silenceMs?: number): number {
-    return Math.max(this.#usualLimitMs(silenceMs), this.#floorMs);
+    return Math.max(this.#usualLimitMs(silenceMs), this.#floorMs, this.#raisedMs);
   }
 
   /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
   noteSilence(address: Address, limitMs: number): void {
-    this.#floorMs = Math.min(Math.max(2 * limitMs, this.#floorMs), FLOOR_MS_MAX);
+    this.#raisedMs = Math.min(Math.max(2 * limitMs, this.#raisedMs), FLOOR_MS_MAX);
     this.log.warn({ message: `${address.name}: no answer in time`, hint: "trying again" });
     this.#leave(address);
   }
@@ -118,6 +120,7 @@ export class Nodes {
     const outcome = ofAnswer<T>(address.name + request.path, answer, request.expects);
     if ("value" in outcome || outcome.problem.code !== "bad_answer") {
       this.hasAnswered = true;
+      this.#raisedMs = 0;
       this.#floorMs = Math.min(Math.max(3 * (answer.silenceMs - waitMs), this.#floorMs / 2), FLOOR_MS_MAX);
     }
     return outcome;

@@ -31,6 +31,18 @@ test("a node that is slower than the first limit gets more time", async (context
   assert.equal(node.requests.length, attempts + 1);
 });
 
+test("a quick answer ends the longer limit after silence", async (context) => {
+  const hung = [1, 2, 4, 5];
+  const front = await serve(context, (request, response) => {
+    if (!hung.includes(front.requests.length)) accept(request, response);
+  });
+  // Each call has time for limits of 1.5 s and 3 s, and not for twice as much.
+  const client = new Client(front.url, { timeoutMs: 6000, ...quiet });
+  await client.publish("c", 1);
+  await client.publish("c", 2);
+  assert.equal(front.requests.length, 6);
+});
+
 test("a blocked event loop is not taken for a silent node", async (context) => {
   const { channel } = await setUp();
   const logged = [];

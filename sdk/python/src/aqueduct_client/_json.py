@@ -4,10 +4,12 @@ import asyncio
 import dataclasses
 import datetime
 import enum
+import inspect
 import json
+import math
 import re
 import uuid
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Mapping
 from decimal import Decimal
 from typing import Any
@@ -77,14 +79,37 @@ def _check_keys(pairs: list[tuple[str, Any]]) -> None:
 
 
 def _check_model(value: Any, dumped: Any) -> None:
-    """pydantic has merged the keys that have the same text, so they are sought in the original."""
-    if isinstance(dumped, list) and isinstance(value, (list, tuple)):
+    """pydantic merges keys of the same text, and writes NaN as null. The original shows both."""
+    if dumped is None and isinstance(value, float) and not math.isfinite(value):
+        raise ValueError(f"the number {value} is not JSON: replace it with None or text")
+    if isinstance(dumped, list) and isinstance(value, (set, frozenset)) and None in dumped:
+        _check_model(list(value), [None] * len(value))  # the two may differ in order
+    elif isinstance(dumped, list) and isinstance(value, (list, tuple, deque)):
         for pair in zip(value, dumped, strict=False):
             _check_model(*pair)
     elif isinstance(dumped, dict) and isinstance(value, Mapping):
         if len(dumped) < len(value):
             _check_keys([(_name(key, str), None) for key in value])
         _check_model(list(value.values()), list(dumped.values()))
+
+
+def _dump_model(model: Any, default: Default | None) -> Any:
+    options: dict[str, Any] = {"by_alias": True}
+    if default is not None and _takes_fallback(model):
+        options["fallback"] = lambda unknown: loads(dumps(unknown, default))
+    dumped = model.model_dump(mode="json", **options)
+    _check_model(model.model_dump(by_alias=True), dumped)
+    return dumped
+
+
+def _takes_fallback(model: Any) -> bool:
+    """pydantic does from 2.11 on. An override with `**kwargs` takes what its base class does."""
+    for base in type(model).__mro__:
+        if "model_dump" in vars(base):
+            parameters = inspect.signature(vars(base)["model_dump"]).parameters
+            if all(each.kind is not each.VAR_KEYWORD for each in parameters.values()):
+                return "fallback" in parameters
+    return False
 
 
 def _converted(value: Any, default: Default | None) -> Any:
@@ -95,9 +120,7 @@ def _converted(value: Any, default: Default | None) -> Any:
     if isinstance(value, enum.Enum):
         return value.value
     if hasattr(type(value), "model_dump"):  # pydantic
-        dumped = value.model_dump(mode="json", by_alias=True)
-        _check_model(value.model_dump(by_alias=True), dumped)
-        return dumped
+        return _dump_model(value, default)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     # A hook such as `str` would hide a forgotten `await`.

@@ -101,6 +101,8 @@ class Nodes:
         self._tls: ssl.SSLContext | None = None
         # The silence that recent attempts have shown to be possible in a working cluster.
         self._slowness = 0.0
+        # Any answer ends this: behind a load balancer it shows that only one node is silent.
+        self._raised_limit = 0.0
         self._quiet_until: dict[str, float] = {}
 
     def tls(self) -> ssl.SSLContext:
@@ -116,16 +118,18 @@ class Nodes:
 
     def silence_max(self, usual: float) -> float:
         """How long an attempt waits without progress. It leaves time for two more."""
-        return max(min(usual, self.timeout / 4), min(self._slowness, ATTEMPT_TIMEOUT_MAX), 0.1)
+        raised = min(max(self._slowness, self._raised_limit), ATTEMPT_TIMEOUT_MAX)
+        return max(min(usual, self.timeout / 4), raised, 0.1)
 
     def answered(self, silence: float) -> None:
         """Records an answer of the cluster, which took so long to begin."""
         self.has_answered = True
         self._slowness = max(3 * silence, self._slowness / 2)
+        self._raised_limit = 0.0
 
     def was_silent(self, silence: float) -> None:
         """Gives the next attempt twice as long, in case the cluster is only slow."""
-        self._slowness = max(2 * silence, self._slowness)
+        self._raised_limit = max(2 * silence, self._raised_limit)
 
     def leave(self, node: int) -> None:
         """Moves on from a node that has failed, unless another call has done so."""

@@ -10,6 +10,7 @@ import ssl
 import threading
 import time
 from collections.abc import Coroutine
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeAlias, TypeVar, cast
 
@@ -188,6 +189,32 @@ class AsyncSocket(asyncio.Protocol):
             self._loop.call_soon_threadsafe(self._transport.abort)
 
 
+async def _connect(host: str, port: int) -> AsyncSocket:
+    loop = asyncio.get_running_loop()
+    # asyncio resolves names in an executor, which takes no work once the main thread has ended.
+    with suppress(RuntimeError):
+        return (await loop.create_connection(AsyncSocket, host, port))[1]
+    *others, last = await _resolve(host, port)
+    for address in others:
+        with suppress(OSError):
+            return (await loop.create_connection(AsyncSocket, address, port))[1]
+    return (await loop.create_connection(AsyncSocket, last, port))[1]
+
+
+async def _resolve(host: str, port: int) -> list[str]:
+    async def look_up() -> None:
+        try:
+            entries = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            found.set_result([str(entry[4][0]) for entry in entries])
+        except (OSError, UnicodeError) as error:
+            found.set_exception(error)
+
+    found: Future[list[str]] = Future()
+    found.set_running_or_notify_cancel()
+    Blocking().spawn(look_up())
+    return await asyncio.wrap_future(found)
+
+
 class Asyncio:
     """Uses the running event loop."""
 
@@ -198,8 +225,7 @@ class Asyncio:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def connect(self, host: str, port: int, timeout: float) -> AsyncSocket:
-        connecting = asyncio.get_running_loop().create_connection(AsyncSocket, host, port)
-        return (await asyncio.wait_for(connecting, timeout))[1]
+        return await asyncio.wait_for(_connect(host, port), timeout)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

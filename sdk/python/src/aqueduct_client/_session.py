@@ -247,6 +247,8 @@ class Session:
                 self.nodes.warn(warning)
             return answer
         failure = failure_of(url, response.status, answer)
+        if failure.error.code == "wrong_instance":
+            self.nodes.answered(silence)
         self.nodes.has_answered |= failure.error.code != "bad_answer"
         raise failure
 
