@@ -12,7 +12,9 @@ use crate::wire::admin::Target;
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// The properties whose effect depends on others.
-const DEPENDENT: [QosKey; 13] = [
+const DEPENDENT: [QosKey; 15] = [
+    QosKey::MAX_EVENTS_PER_CONSUMER,
+    QosKey::MAX_QUEUE_LENGTH,
     QosKey::HISTORY_AGE,
     QosKey::HISTORY_EVENTS,
     QosKey::HISTORY_BYTES,
@@ -44,6 +46,7 @@ pub async fn of_settings(admin: &Admin, target: &Target, set: &[QosKey]) -> Warn
         let mut warnings = check_settings(&own, &channel, set);
         warnings.extend(check_default_limits(&own.qos, set));
         warnings.extend(check_discards(&own.qos, set));
+        warnings.extend(check_delayed_discards(&own, &channel, set));
         warnings.extend(check_protection(&own, &channel.qos, set));
         if set.contains(&QosKey::PRIORITY) && number(&own, QosKey::PRIORITY) != 0 {
             warnings.extend(check_priority(admin, &own.channel).await?);
@@ -168,6 +171,28 @@ fn check_discards(qos: &Qos, set: &[QosKey]) -> Option<(String, String)> {
         return Some((message.into(), "set reject_new_events=false".into()));
     }
     None
+}
+
+/// The warning if a limit can discard events while they wait for the channel's `start_delay`.
+fn check_delayed_discards(
+    own: &QosValues,
+    channel: &QosValues,
+    set: &[QosKey],
+) -> Option<(String, String)> {
+    let delay_ms = number(channel, QosKey::START_DELAY);
+    let mut limits = vec![QosKey::MAX_EVENTS_PER_CONSUMER];
+    if QosKey::REJECT_NEW_EVENTS.resolve(&[&channel.qos]) == 0 {
+        limits.push(QosKey::MAX_QUEUE_LENGTH);
+    }
+    let limits = limits.into_iter().map(|key| (number(own, key), key));
+    let (limit, key) = limits.filter(|(limit, _)| *limit > 0).min_by_key(|(limit, _)| *limit)?;
+    let is_new =
+        [key, QosKey::START_DELAY, QosKey::REJECT_NEW_EVENTS].iter().any(|of| set.contains(of));
+    let message = format!(
+        "events are discarded before they start if more than {limit} come within the start_delay of {delay_ms} ms"
+    );
+    let hint = format!("delayed events count towards {key}, so keep it above that many");
+    (is_new && delay_ms > 0).then_some((message, hint))
 }
 
 fn check_protection(own: &QosValues, channel: &Qos, set: &[QosKey]) -> Option<(String, String)> {

@@ -28,6 +28,9 @@ async fn the_command_line_warns_of_what_has_no_effect() {
         ("qos set h reject_new_events=false", "set max_queue_length"),
         ("qos set h max_queue_length=9 discard_policy=lifo", ""),
         ("qos set a max_queue_length=9 discard_policy=lifo", "set reject_new_events=false"),
+        ("qos set a --proxy w max_events_per_consumer=20", "more than 20 come within"),
+        ("qos set h max_events_per_consumer=20", ""),
+        ("qos set h start_delay=1s", "count towards max_queue_length"),
         ("qos set h deletion_protection=true", ""),
         ("proxy create h idle --qos inactivity_expiry=1h", "deletes no proxy"),
     ] {

@@ -7,7 +7,8 @@
 //! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
 //!
 //! An expiry is progress only for a proxy whose `timeout` is shorter than a commit and the
-//! channel's start delay take.
+//! channel's start delay take. A discard is progress only within that start delay, when the event
+//! cannot have been delivered.
 //!
 //! No progress is required from a suspend request until the resume is confirmed, or while every
 //! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
@@ -19,7 +20,8 @@ use super::definitions::Definitions;
 use super::rules::micros;
 use super::{Invariant, Rules};
 use crate::history::{
-    ClusterView, Definition, Outcome, Phase, ProxyView, Record, Stage, What, is_exclusive,
+    ClusterView, Definition, DropReason, Outcome, Phase, ProxyView, Record, Stage, What,
+    is_exclusive,
 };
 use crate::table::entry;
 
@@ -27,6 +29,9 @@ pub(super) struct NotStuck {
     stuck_after: u64,
     /// The least time from an event's acceptance to its delivery.
     delivery_delay: u64,
+    start_delay: u64,
+    /// Under a start delay, when it ends for each sequence, counted from the publish's answer.
+    delayed_until: BTreeMap<u64, u64>,
     heals_between_faults: bool,
     /// The number of active faults.
     faults: u64,
@@ -61,6 +66,8 @@ impl NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
             delivery_delay: micros(rules.commit_delay + rules.start_delay),
+            start_delay: micros(rules.start_delay),
+            delayed_until: BTreeMap::new(),
             heals_between_faults: rules.heals_between_faults,
             faults: 0,
             healed: false,
@@ -171,6 +178,14 @@ impl Invariant for NotStuck {
             }
             What::Publish { asks, .. } if asks.start_ms > 0 => {
                 *self.starts.entry(asks.start_us()).or_default() += 1;
+            }
+            What::Published { outcome: Outcome::Ok(place), .. } if self.start_delay > 0 => {
+                self.delayed_until.entry(place.seq).or_insert(at + self.start_delay);
+            }
+            What::Judged { consumer, judgement: DropReason::Discarded, seqs, .. }
+                if seqs.iter().all(|seq| self.delayed_until.get(seq) > Some(&at)) =>
+            {
+                self.progress(at, consumer);
             }
             What::Redefine { ask, consumer, to: Definition::Suspended(suspended) } => {
                 self.asks.insert(*ask, (consumer.clone(), *suspended));
@@ -300,6 +315,26 @@ mod tests {
         let commit_delay = std::time::Duration::from_millis(400);
         holds(NotStuck::new(&Rules { commit_delay, ..Rules::default() }), story.clone());
         catches(one(), story, "got nothing for 3001 ms");
+    }
+
+    #[test]
+    fn a_discard_is_progress_only_within_the_start_delay() {
+        let discarded_after = |ms| {
+            let discard = What::Judged {
+                index: 9,
+                tenure: 7,
+                stamp_us: 0,
+                consumer: "w".into(),
+                judgement: DropReason::Discarded,
+                seqs: vec![2],
+            };
+            waits(healed().event(2, 2).wait(ms).then(discard).wait(1000))
+        };
+        let start_delay = std::time::Duration::from_millis(400);
+        let delayed = || NotStuck::new(&Rules { start_delay, ..Rules::default() });
+        holds(delayed(), discarded_after(399));
+        catches(delayed(), discarded_after(401), "w got nothing");
+        catches(one(), discarded_after(399), "w got nothing");
     }
 
     #[test]
