@@ -39,6 +39,7 @@ mod schemas;
 mod side;
 mod start;
 mod subscription;
+mod transaction;
 mod user;
 mod webhook;
 
@@ -79,6 +80,7 @@ pub use route::{HopPosition, Route};
 pub use side::Side;
 pub use start::Start;
 pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
+pub use transaction::{Placement, TransactionItem};
 pub use user::{Right, Rights, User, UserRole};
 pub use webhook::{
     Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,

@@ -379,7 +379,8 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
         }
-        let mut needs_space = matches!(command, Command::Publish(_));
+        let mut needs_space =
+            command.events().next().is_some() && !matches!(command, Command::Announce(_));
         if planted(Bug::GateShutsAll) {
             needs_space = true;
         }

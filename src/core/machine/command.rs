@@ -1,6 +1,7 @@
 //! The commands of the replicated state machine, and its replies.
 
 use std::collections::BTreeMap;
+use std::slice;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -421,10 +422,19 @@ pub use Command::MoorImport as BindImport;
 
 impl Command {
     /// The events that it carries. They have payload positions in the entry, accepted or not.
-    pub fn events(&self) -> Option<&Publish> {
+    pub fn events(&self) -> slice::Iter<'_, Publish> {
         match self {
-            Command::Publish(publish) | Command::Announce(publish) => Some(publish),
-            _ => None,
+            Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
+            _ => &[],
+        }
+        .iter()
+    }
+
+    /// Like [`Command::events`], to change them.
+    pub(crate) fn events_mut(&mut self) -> &mut [Publish] {
+        match self {
+            Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
+            _ => &mut [],
         }
     }
 

@@ -266,10 +266,12 @@ fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     hide_token(&mut command);
-    if let (Command::Announce(announce), false) = (&mut command, bodies) {
-        announce.events.clear();
-    }
-    let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
+    let Command::Publish(publish) = command else {
+        if !bodies {
+            command.events_mut().iter_mut().for_each(|publish| publish.events.clear());
+        }
+        return DumpedCommand::Other(command);
+    };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);
         event.map_or_else(|error| error.to_string(), |e| BASE64_STANDARD.encode(e.body()))

@@ -171,15 +171,15 @@ pub(crate) struct EntryEvents {
 struct PublishOffsets {
     /// Position of the first event within the entry.
     base: u32,
-    /// Index of the publish among the entry's commands.
-    command: usize,
+    /// It shares its block with the entry.
+    publish: Publish,
     /// Byte offset of each event in the publish's block.
     starts: Vec<u32>,
 }
 
 impl EntryEvents {
     pub fn new(batch: Batch) -> EntryEvents {
-        let bytes = publishes(&batch).map(|(_, publish)| publish.events.len()).sum();
+        let bytes = publishes(&batch).map(|publish| publish.events.len()).sum();
         EntryEvents { batch, bytes, offsets: OnceLock::new() }
     }
 
@@ -199,12 +199,7 @@ impl EntryEvents {
         &'a self,
         channels: &'a BTreeSet<ChannelId>,
     ) -> impl Iterator<Item = (u32, Payload)> + 'a {
-        let publish = |place: &PublishOffsets| {
-            self.batch.commands.get(place.command).and_then(Command::events)
-        };
-        let wanted = move |place: &&PublishOffsets| {
-            publish(place).is_some_and(|publish| channels.contains(&publish.channel))
-        };
+        let wanted = |place: &&PublishOffsets| channels.contains(&place.publish.channel);
         self.offsets().iter().filter(wanted).flat_map(|place| {
             let within = 0..place.starts.len();
             within.filter_map(|nth| Some((place.base + nth as u32, self.payload_at(place, nth)?)))
@@ -212,7 +207,7 @@ impl EntryEvents {
     }
 
     fn payload_at(&self, place: &PublishOffsets, within: usize) -> Option<Payload> {
-        let publish = self.batch.commands.get(place.command).and_then(Command::events)?;
+        let publish = &place.publish;
         let start = *place.starts.get(within)? as usize;
         let end = match place.starts.get(within + 1) {
             Some(next) => *next as usize - EVENT_PREFIX_BYTES,
@@ -228,21 +223,20 @@ impl EntryEvents {
     }
 }
 
-fn publishes(batch: &Batch) -> impl Iterator<Item = (usize, &Publish)> {
-    let commands = batch.commands.iter().enumerate();
-    commands.filter_map(|(place, command)| Some((place, command.events()?)))
+fn publishes(batch: &Batch) -> impl Iterator<Item = &Publish> {
+    batch.commands.iter().flat_map(Command::events)
 }
 
 fn offsets(batch: &Batch) -> Vec<PublishOffsets> {
     let mut base = 0u32;
     let mut offsets = Vec::new();
-    for (command, publish) in publishes(batch) {
+    for publish in publishes(batch) {
         let starts = events(publish).scan(0, |at, event| {
             let start = *at + EVENT_PREFIX_BYTES;
             *at = start + event.len();
             Some(start as u32)
         });
-        offsets.push(PublishOffsets { base, command, starts: starts.collect() });
+        offsets.push(PublishOffsets { base, publish: publish.clone(), starts: starts.collect() });
         base = base.saturating_add(publish.count);
     }
     offsets

@@ -457,7 +457,6 @@ fn can_piggyback(command: &Command) -> bool {
 /// The approximate encoded size of a command.
 fn command_bytes(command: &Command) -> usize {
     match command {
-        Command::Publish(publish) | Command::Announce(publish) => publish.events.len(),
         Command::Settle(settle) => {
             let part = |p: &crate::core::machine::SettlePart| {
                 16 * p.sequences.range_count() + p.reason.len()
@@ -472,7 +471,7 @@ fn command_bytes(command: &Command) -> usize {
         Command::Delay { events, .. } => 16 * events.len(),
         Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
-        _ => 0,
+        _ => command.events().map(|publish| publish.events.len()).sum(),
     }
 }
 

@@ -2,6 +2,7 @@
 //! implement the commands.
 
 mod access_keys;
+mod append;
 mod bridge_updates;
 mod bridges;
 mod dead_letter_channel;
@@ -62,7 +63,7 @@ impl Machine {
             }
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
-            if let Some(publish) = command.events() {
+            for publish in command.events() {
                 place.event = place.event.saturating_add(publish.count);
             }
         }

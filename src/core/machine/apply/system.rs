@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::core::machine::rejections::{reserved_name, system_is_read_only};
-use crate::core::machine::{Channel, Command, Machine, Publish, Reply, Target, events};
+use crate::core::machine::{Channel, Command, Machine, Publish, Reply, Target};
 use crate::types::{
-    ChannelId, Code, DedupKey, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting,
-    Rejection, SeqRange, SeqRanges, Side,
+    ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting, Rejection,
+    SeqRange, SeqRanges, Side,
 };
 
 /// The `history_events` and `max_queue_length` that `@system` begins with. This and the next two
@@ -30,25 +30,14 @@ impl Machine {
 
     /// Appends the events that are no repeats. The first command creates the channel.
     pub(super) fn announce(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
-        let (id, now) = (ChannelId::SYSTEM, self.stamp);
+        let id = ChannelId::SYSTEM;
         self.names.entry(Name::system()).or_insert(id);
         let channel = Arc::make_mut(self.channels.entry(id).or_insert_with(new_channel));
         if self.needs_version_14 {
             channel.slots.allow_thinning();
         }
         let supply = LaneQos::new(&Qos::default(), &Qos::default(), channel.qos());
-        for (i, event) in (0..).zip(events(publish)) {
-            let (dedup, seq) = (DedupKey::read(&event), channel.next_seq());
-            if dedup.is_some_and(|dedup| channel.seen(dedup, now).is_some()) {
-                continue;
-            }
-            let place = PayloadKey { position: key.position.saturating_add(i), ..key };
-            let one = std::iter::once((event.len() as u32, &event[..]));
-            let (appended, _) = channel.append((place, now), (&supply, 0), one);
-            if let Some(dedup) = dedup.filter(|_| appended > 0) {
-                channel.remember(dedup, seq, now);
-            }
-        }
+        self.append_without_lane(key, &Publish { channel: id, ..publish.clone() }, &supply, 0)?;
         let excess = self.system_channel().map(excess).unwrap_or_default();
         self.skip(id, &excess, Outcome::Discarded, |_| true);
         self.touched.insert(id);
