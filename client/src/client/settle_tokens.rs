@@ -10,7 +10,7 @@ use super::conversation::{Conversation, Key, Settlements, Verdict};
 use super::shared::Shared;
 use super::{Client, DeliveryToken, LeaseTerms};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges, Tenure, limits};
-use crate::wire::Nack;
+use crate::wire::{LeaseRule, Nack};
 
 /// Verdicts with a message of their own that wait at a time. The client's work per message grows with
 /// their number.
@@ -27,6 +27,7 @@ pub(super) struct Details<'a> {
     pub worker: Option<&'a str>,
     /// The reason of a nack.
     pub reason: &'a str,
+    pub rule: LeaseRule,
 }
 
 impl Client {
@@ -81,8 +82,30 @@ impl Client {
         length: Option<Duration>,
     ) -> Vec<Result<(), Rejection>> {
         let length_ms = length.and_then(|length| LeaseTerms::default().length(length).length_ms);
-        let details = Details { length_ms, worker: Some(worker), reason: "" };
+        let details = Details { length_ms, worker: Some(worker), ..Details::default() };
         self.settle_singly(tokens, &Verdict::Touch, details).await
+    }
+
+    /// For adapters: sets the length of a worker's lease under `rule`, which a leader before protocol
+    /// version 15 does not apply.
+    #[doc(hidden)]
+    pub async fn touch_under(
+        &self,
+        rule: LeaseRule,
+        worker: &str,
+        token: DeliveryToken,
+        length: Duration,
+    ) -> Result<(), Rejection> {
+        let length_ms = LeaseTerms::default().length(length).length_ms;
+        let details = Details { length_ms, worker: Some(worker), rule, ..Details::default() };
+        self.settle_singly(&[token], &Verdict::Touch, details).await.into_iter().collect()
+    }
+
+    /// For adapters: an ack under [`LeaseRule::Strict`].
+    #[doc(hidden)]
+    pub async fn ack_strictly(&self, token: DeliveryToken) -> Result<(), Rejection> {
+        let details = Details { rule: LeaseRule::Strict, ..Details::default() };
+        self.settle_singly(&[token], &Verdict::Ack, details).await.into_iter().collect()
     }
 
     /// Lets the leases of these deliveries end after `length` from now, which may be sooner than

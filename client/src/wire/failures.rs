@@ -23,6 +23,22 @@ pub struct SettleReported {
     /// Why nacked events have failed. The server cuts each reason at
     /// [`REASON_BYTES_MAX`](crate::types::limits::REASON_BYTES_MAX).
     pub reasons: BTreeMap<Seq, String>,
+    /// When `lease` counts.
+    pub rule: LeaseRule,
+}
+
+/// What a verdict does if its lease has ended, or its event was delivered again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum LeaseRule {
+    /// An ack counts, and a touch is refused.
+    #[default]
+    Native,
+    /// Both are refused, as on a FIFO queue of SQS.
+    Strict,
+    /// Both count, as on a standard queue of SQS. A touch applies to the event's latest lease, and
+    /// resumes it if it has ended.
+    Lenient,
 }
 
 impl SettleReported {
@@ -31,7 +47,14 @@ impl SettleReported {
 
     /// The message for these verdicts, with nothing added yet.
     pub fn new(settle: Settle, lease: Option<Lease>) -> SettleReported {
-        SettleReported { settle, lease, length_ms: None, worker: None, reasons: BTreeMap::new() }
+        SettleReported {
+            settle,
+            lease,
+            length_ms: None,
+            worker: None,
+            reasons: BTreeMap::new(),
+            rule: LeaseRule::Native,
+        }
     }
 }
 

@@ -47,7 +47,7 @@ pub use client::{
 };
 pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
-pub use failures::{SettleReported, Suspect};
+pub use failures::{LeaseRule, SettleReported, Suspect};
 pub use handshake::{
     ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE,
     LEASES_SINCE, NOTICES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE,

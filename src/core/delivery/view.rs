@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use crate::core::dispatch::{FilterView, ProxyView, SlotView, StateView};
 use crate::core::leases::LeaseTable;
-use crate::core::machine::{Channel, ContentFilter, Machine, Proxy, Slot, is_of_bridge};
+use crate::core::machine::{
+    Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge,
+};
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, ProxyId, Scheduling,
-    Seq, SeqRange, Side, Timestamp, TypeId,
+    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
+    Scheduling, Seq, SeqRange, Side, Timestamp, TypeId,
 };
 
 /// A consistent view of the replicated machine and the leader's in-memory one.
@@ -236,6 +238,20 @@ impl StateView for MachinePair<'_> {
 
     fn seek_end(&self, proxy: ProxyId) -> Seq {
         self.of_proxy(proxy).proxy(proxy).map_or(0, Proxy::seek_end)
+    }
+
+    /// True for a standard queue of SQS with a redrive policy, which that adapter keeps in a label.
+    fn dead_letters_on_demand(&self, proxy: ProxyId) -> bool {
+        let Some(proxy) = self.replicated().proxy(proxy) else { return false };
+        let label = format!("aws:{}:RedrivePolicy", proxy.name());
+        let channel = self.replicated().channel(proxy.channel());
+        !proxy.service().by_key && channel.is_some_and(|of| of.labels().contains_key(&label))
+    }
+
+    fn is_dead_letter(&self, proxy: ProxyId, seq: Seq) -> bool {
+        let machine = self.of_proxy(proxy);
+        let outcome = machine.proxy(proxy).map(|proxy| machine.recorded_outcome(proxy, seq));
+        matches!(outcome, Some(RecordedOutcome::Known(Outcome::DeadLettered)))
     }
 
     fn was_moved(&self, proxy: ProxyId) -> bool {

@@ -622,7 +622,7 @@ impl Dispatcher {
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
-        queue.pass_time(now);
+        queue.pass_time(view, now);
         self.failure_counts.collect(view, queue, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();
         queue.take_filter_results(view, index);

@@ -148,6 +148,17 @@ pub trait StateView {
         0
     }
 
+    /// Whether an event whose last lease has run out becomes a dead letter only in place of its next
+    /// delivery, so that a late ack counts until then.
+    fn dead_letters_on_demand(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
+    /// Whether the proxy is known to have settled this event as a dead letter.
+    fn is_dead_letter(&self, _proxy: ProxyId, _seq: Seq) -> bool {
+        false
+    }
+
     /// Whether a seek has given the proxy of this id another one.
     fn was_moved(&self, _proxy: ProxyId) -> bool {
         false

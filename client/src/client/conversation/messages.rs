@@ -12,8 +12,8 @@ use crate::types::{Code, Rejection, limits};
 use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
-    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, Nack, OpenLane, Poll, Polled, Publish,
-    PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
+    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, Nack, OpenLane, Poll, Polled,
+    Publish, PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
     ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip,
     TouchDelivery,
 };
@@ -65,7 +65,9 @@ impl Conversation {
             }
             let reasons = settling.reasons_of(settle.batch);
             if version >= SettleReported::SINCE
-                && (settling.worker.is_some() || !reasons.is_empty())
+                && (settling.worker.is_some()
+                    || !reasons.is_empty()
+                    || settling.rule != LeaseRule::Native)
             {
                 let reported = SettleReported {
                     settle,
@@ -73,6 +75,7 @@ impl Conversation {
                     length_ms: settling.length_ms,
                     worker: settling.worker.clone(),
                     reasons,
+                    rule: settling.rule,
                 };
                 return Some(reported.into());
             }

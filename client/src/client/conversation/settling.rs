@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use self::held::HeldDeliveries;
 use crate::types::{Lease, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits};
-use crate::wire::{Claim, Delivery, Nack, Settle, SettleConfirmed, Terminate};
+use crate::wire::{Claim, Delivery, LeaseRule, Nack, Settle, SettleConfirmed, Terminate};
 
 /// A consumer's decision about a delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +80,8 @@ pub struct Settling {
     pub(super) length_ms: Option<u64>,
     /// For a touch by token, the worker that it is for.
     pub(super) worker: Option<String>,
+    /// For a verdict by token, when its lease counts.
+    pub(super) rule: LeaseRule,
     held: HeldDeliveries,
     acks: SeqRanges,
     nacks: BTreeMap<u64, SeqRanges>,

@@ -6,7 +6,7 @@ use crate::core::delivery::confirmations::Waiter;
 use crate::core::delivery::request::{SessionId, has_verdict, is_ack};
 use crate::core::dispatch::{Attachment, ConsumerKey, StateView};
 use crate::types::{Code, Lease, ProxyId, Rejection, SeqRanges, Timestamp};
-use crate::wire::{self, SettleConfirmed, SettleReported};
+use crate::wire::{self, LeaseRule, SettleConfirmed, SettleReported};
 
 /// The result of passing a settlement's acks and terminations to the dispatcher.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Driver {
         reported: SettleReported,
         now: Timestamp,
     ) {
-        let SettleReported { mut settle, lease, length_ms, worker, reasons, .. } = reported;
+        let SettleReported { mut settle, lease, length_ms, worker, reasons, rule, .. } = reported;
         let length_ms = length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
         let proxy = settle.proxy;
         let batch = settle.batch;
@@ -40,7 +40,7 @@ impl Driver {
         let allowed = lease
             .map_or(Ok(()), |_| check_own(&foreign))
             .and_then(|()| self.dispatcher.check_fencing(state, proxy, settle.fencing))
-            .and_then(|()| self.check_lease(state, &settle, lease, now));
+            .and_then(|()| self.check_by_rule(state, &mut settle, lease, rule, length_ms, now));
         let refuse = |refusal| confirm(Some(with_seek(state, proxy, lease.is_some(), refusal)));
         if let Err(refusal) = allowed {
             if answered {
@@ -107,6 +107,37 @@ impl Driver {
                 self.confirmations.wait(proxy, waiter);
             }
             Err(rejection) => self.send(session, refuse(rejection)),
+        }
+    }
+
+    /// Checks a lease by the rule that its sender has chosen, and removes a touch that is to succeed
+    /// without an effect.
+    fn check_by_rule(
+        &mut self,
+        state: &impl StateView,
+        settle: &mut wire::Settle,
+        lease: Option<Lease>,
+        rule: LeaseRule,
+        length_ms: Option<u32>,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
+        let proxy = settle.proxy;
+        let touched = settle.touches.first();
+        let Some((seq, named)) = touched.or(settle.acks.first()).zip(lease) else {
+            return self.check_lease(state, settle, lease, now);
+        };
+        match (rule, touched.and(length_ms)) {
+            (LeaseRule::Strict, _) if touched.is_none() => {
+                self.dispatcher.check_strict_ack(state, proxy, seq, named, now)
+            }
+            (LeaseRule::Strict, _) => self.dispatcher.check_running(state, proxy, seq, named, now),
+            (LeaseRule::Lenient, Some(length_ms)) => {
+                if !self.dispatcher.admit_late_touch(state, proxy, seq, named, length_ms, now)? {
+                    settle.touches = SeqRanges::new();
+                }
+                Ok(())
+            }
+            _ => self.check_lease(state, settle, lease, now),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Leases through a change of leader: records, claims, tokens and handovers.
 
+mod lease_rules;
+
 use super::leases::{give_up, nack, touch};
 use super::*;
 use crate::core::delivery::request::{LeaseRequest, SessionKind};

@@ -124,6 +124,29 @@ impl Queue {
         }
     }
 
+    /// Puts a waiting event in flight again under its `latest` lease. The attempt goes on, so it will not
+    /// count as a second failure.
+    pub fn resume_lease(&mut self, view: &impl StateView, seq: Seq, latest: Lease, now: Timestamp) {
+        let service = self.definition.service;
+        let is_full =
+            self.window.len() >= service.max_in_flight as usize && !self.window.holds(seq);
+        if service.exclusive || is_full || self.settling.contains(seq) {
+            return;
+        }
+        let due = now.plus_millis(service.ack_wait_ms);
+        let state = State::InFlight { consumer: TOKEN_HOLDER, since: now, due };
+        let identity = ConsumerIdentity::default();
+        self.register_absent(TOKEN_HOLDER, Protected { identity, pulls: true });
+        let Some(mut entry) = self.window.get(seq).copied() else {
+            return self.take_over(view, seq, (latest, UserKey::UNKNOWN), state);
+        };
+        entry.counted |= entry.failed > 0 && entry.unrecorded == 0;
+        entry.unrecorded = entry.unrecorded.saturating_sub(1);
+        entry.failed = entry.failed.saturating_sub(1);
+        self.forget_range(SeqRange::one(seq));
+        self.adopt(view, WindowEntry { state, ..entry });
+    }
+
     /// Detaches a consumer whose connection ended through no fault of its own. Its pushed events wait
     /// for its claim. Returns false, and does nothing, if it is not protected.
     pub fn await_claim(&mut self, consumer: ConsumerKey, now: Timestamp) -> bool {

@@ -5,6 +5,7 @@ pub mod exclusive;
 pub mod failures;
 pub mod key_order;
 pub mod lease;
+pub mod lease_rules;
 pub mod progress;
 pub mod queue;
 pub mod records;

@@ -491,8 +491,17 @@ impl Queue {
 
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
     fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
+        if self.count_failure(seq, until, failure) {
+            let unrecorded = self.window.get(seq).map_or(0, |slot| slot.unrecorded);
+            self.record_attempts(seq, unrecorded.into());
+            self.exhaust(SeqRange::one(seq));
+        }
+    }
+
+    /// Counts a failed attempt, and requeues the event. Returns whether the attempt was its last.
+    fn count_failure(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) -> bool {
         let max = self.definition.service.max_deliveries;
-        let Some(slot) = self.window.get_mut(seq) else { return };
+        let Some(slot) = self.window.get_mut(seq) else { return false };
         slot.failed = slot.failed.saturating_add(1);
         let counted = std::mem::take(&mut slot.counted);
         let spent = max > 0 && slot.failed >= max;
@@ -502,15 +511,10 @@ impl Queue {
             (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
             (false, _) => self.unproposed.count(seq),
         }
-        let unrecorded = slot.unrecorded.into();
         self.note_failure(seq, failure, spent);
-        if !spent {
-            return self.retry(seq, until);
-        }
-        // The lease is over, even if the dead letter is lost with this leader.
-        self.requeue(seq, None);
-        self.record_attempts(seq, unrecorded);
-        self.exhaust(SeqRange::one(seq));
+        // The lease is over, even if a dead letter is lost with this leader.
+        self.retry(seq, until.filter(|_| !spent));
+        spent
     }
 
     /// Requeues a failed event and records its delay, if any.
@@ -614,7 +618,7 @@ impl Queue {
     }
 
     /// Ends the delays and leases that are due.
-    pub fn pass_time(&mut self, now: Timestamp) {
+    pub fn pass_time(&mut self, view: &impl StateView, now: Timestamp) {
         self.holder_state.pass_time(now);
         while let Some(&(until, seq)) = self.delayed.first() {
             if until > now {
@@ -623,7 +627,7 @@ impl Queue {
             self.requeue(seq, None);
         }
         if self.lease_check.is_some_and(|check| check <= now) {
-            self.expire_leases(now);
+            self.expire_leases(view, now);
         }
         if self.awaits_claim() {
             self.prune_left();
@@ -632,7 +636,7 @@ impl Queue {
 
     /// Scans all leases. This is rare enough (see `LEASE_GRAINS`) to be cheaper than keeping them
     /// sorted at every delivery and touch.
-    fn expire_leases(&mut self, now: Timestamp) {
+    fn expire_leases(&mut self, view: &impl StateView, now: Timestamp) {
         let mut expired = Vec::new();
         let mut earliest: Option<Timestamp> = None;
         for slot in self.window.iter() {
@@ -657,10 +661,14 @@ impl Queue {
         if planted(Bug::LeasesNeverEnd) {
             return;
         }
+        let awaits_demand = !expired.is_empty() && view.dead_letters_on_demand(self.id);
         for (seq, consumer, due, failure) in expired {
-            match self.falls_silent(consumer, due) {
-                true => self.requeue(seq, None),
-                false => self.fail(seq, self.pause_after(seq, now), failure),
+            if self.falls_silent(consumer, due) {
+                self.requeue(seq, None);
+            } else if awaits_demand {
+                self.count_failure(seq, self.pause_after(seq, now), failure);
+            } else {
+                self.fail(seq, self.pause_after(seq, now), failure);
             }
         }
     }

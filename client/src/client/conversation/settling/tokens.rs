@@ -46,6 +46,7 @@ impl Conversation {
         let key = self.settle_elsewhere(token, verdict);
         self.tokens.entry(key).and_modify(|settling| {
             settling.length_ms = details.length_ms;
+            settling.rule = details.rule;
             settling.worker = details.worker.map(str::to_owned);
             settling.add_reason(token.seq, details.reason);
         });
