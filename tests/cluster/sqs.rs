@@ -1,5 +1,7 @@
 //! The protocol of SQS, and the labels, backlogs and dead-letter channels that it stands on.
 
+mod receipts;
+
 use serde_json::{Value, json};
 
 use crate::http::client::{Answer, Http};

@@ -7,7 +7,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use super::error::{missing, no_queue};
+use super::error::{Error, Kind, missing, no_queue};
 use super::{Call, Result};
 use crate::types::Name;
 use crate::wire::admin::Target;
@@ -79,6 +79,23 @@ impl Call {
     /// The queue of the parameter `QueueUrl`.
     pub fn address(&self, url: Option<&str>) -> Result<Address> {
         Address::parse(url.ok_or_else(|| missing("QueueUrl"))?, self.account()).ok_or_else(no_queue)
+    }
+
+    /// Adds the likely cause to a failed lookup of an address that begins with another account.
+    pub fn with_account_hint(&self, address: &Address, mut error: Error) -> Error {
+        let owner = address.owner(self.account());
+        let is_account = owner.len() == 12 && owner.bytes().all(|byte| byte.is_ascii_digit());
+        if is_account
+            && owner != self.account()
+            && matches!(error.kind, Kind::NoQueue | Kind::AccessDenied)
+        {
+            error.message = format!(
+                "{}. The account here is {}, not {owner}: use that, or change the node setting sqs_account.",
+                error.message.trim_end_matches('.'),
+                self.account(),
+            );
+        }
+        error
     }
 
     pub fn url(&self, address: &Address) -> String {

@@ -1,19 +1,44 @@
 //! The entries of batch requests, and their results.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::error::Kind;
-use super::{Answer, Result};
+use super::{Answer, Result, parse};
 
 const ENTRIES_MAX: usize = 10;
 const ID_BYTES_MAX: usize = 80;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Batch<T> {
+pub struct Batch {
     pub queue_url: Option<String>,
-    pub entries: Option<Vec<T>>,
+    /// Each is parsed alone, so that one which cannot be read does not fail the others.
+    entries: Option<Vec<Box<RawValue>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EntryId {
+    id: String,
+}
+
+impl Batch {
+    /// The checked ids of the entries for `action`.
+    pub fn ids(&self, action: &str) -> Result<Vec<String>> {
+        let entries = self.entries.iter().flatten();
+        let parsed = entries.map(|entry| serde_json::from_str::<EntryId>(entry.get()));
+        let ids: Vec<String> =
+            parsed.map(|of| of.map(|entry| entry.id).unwrap_or_default()).collect();
+        check_ids(action, &ids)?;
+        Ok(ids)
+    }
+
+    pub fn entries<T: DeserializeOwned>(self) -> Vec<Result<T>> {
+        self.entries.into_iter().flatten().map(|entry| parse(entry.get().as_bytes())).collect()
+    }
 }
 
 /// Whether a text has the form of a queue's name, and of an entry's id.
@@ -23,7 +48,7 @@ pub fn is_identifier(text: &str) -> bool {
 }
 
 /// Checks the number and the ids of the entries of a batch for `action`.
-pub fn check_ids(action: &str, ids: &[String]) -> Result<()> {
+fn check_ids(action: &str, ids: &[String]) -> Result<()> {
     if ids.is_empty() {
         let message =
             format!("There should be at least one {action}BatchRequestEntry in the request.");

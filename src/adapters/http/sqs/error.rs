@@ -51,7 +51,6 @@ kinds! {
     QueueExists = 400 "QueueNameExists" "QueueAlreadyExists",
     PurgeInProgress = 403 "PurgeQueueInProgress" "AWS.SimpleQueueService.PurgeQueueInProgress",
     ReceiptHandle = 400 "ReceiptHandleIsInvalid",
-    NotInFlight = 400 "MessageNotInflight" "AWS.SimpleQueueService.MessageNotInflight",
     EmptyBatch = 400 "EmptyBatchRequest" "AWS.SimpleQueueService.EmptyBatchRequest",
     TooManyEntries = 400 "TooManyEntriesInBatchRequest" "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",
     EntryId = 400 "InvalidBatchEntryId" "AWS.SimpleQueueService.InvalidBatchEntryId",

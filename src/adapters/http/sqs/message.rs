@@ -34,13 +34,14 @@ const GROUP_BYTES_MAX: usize = 128;
 #[serde(rename_all = "PascalCase")]
 pub struct Outgoing {
     pub queue_url: Option<String>,
-    pub id: Option<String>,
     message_body: Option<String>,
     delay_seconds: Option<i64>,
     message_attributes: Option<MessageAttributes>,
     message_system_attributes: Option<MessageAttributes>,
     message_group_id: Option<String>,
     message_deduplication_id: Option<String>,
+    #[serde(skip)]
+    request_trace: Option<String>,
 }
 
 /// The answer for a message that was accepted.
@@ -59,13 +60,18 @@ pub struct Sent {
 }
 
 impl Outgoing {
+    /// Adds the trace header of the request, which applies if the message has none of its own.
+    pub fn traced(self, request_trace: Option<String>) -> Outgoing {
+        Outgoing { request_trace, ..self }
+    }
+
     /// The bytes that count towards the limits.
     pub fn size(&self) -> u64 {
         let attributes = self.message_attributes.as_ref().map_or(0, message_attributes::size);
         (self.message_body.as_ref().map_or(0, String::len) + attributes) as u64
     }
 
-    /// Checks what a FIFO queue requires. A failure refuses a whole batch, which keeps its order.
+    /// Checks what a FIFO queue requires. A failure refuses a whole batch, as in SQS.
     pub fn check_fifo(&self, queue: &Queue) -> Result<()> {
         if queue.is_fifo() && self.message_group_id.is_none() {
             return Err(missing("MessageGroupId"));
@@ -120,7 +126,7 @@ impl Outgoing {
             (ID, id),
             (OrderKey::HEADER, group),
             (DEDUPLICATION_ID, deduplication),
-            (TRACE, trace(system)?),
+            (TRACE, trace(system)?.or(self.request_trace)),
         ] {
             event.header.variable.extend(text.map(|text| (name.into(), Value::Text(text))));
         }

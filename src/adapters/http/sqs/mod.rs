@@ -9,7 +9,7 @@
 //! | `error`, `batch` | refusals; the entries of batch requests |
 //! | `address`, `queue`, `attributes` | how requests name a queue, finding it, and its settings |
 //! | `message`, `message_attributes` | messages as events, and events as messages |
-//! | `send`, `receive`, `manage`, `tags` | the actions |
+//! | `send`, `receive`, `receipts`, `manage`, `tags` | the actions |
 //!
 //! Source: the Amazon SQS API Reference (2012-11-05), and "Signature Version 4" in the AWS IAM User Guide.
 
@@ -24,6 +24,7 @@ mod manage;
 mod message;
 mod message_attributes;
 mod queue;
+mod receipts;
 mod receive;
 mod send;
 mod signature;
@@ -54,6 +55,9 @@ pub const HEADER_BYTES_MAX: usize = EVENT_HEADER_BYTES_MAX + 64;
 
 /// The headers that stay the same when a request is repeated by an SDK of AWS, and by a load balancer.
 const REQUEST_IDS: [&str; 2] = ["amz-sdk-invocation-id", "aqueduct-request-id"];
+const TRACE: &str = "x-amzn-trace-id";
+/// A longer trace header is ignored. The sender may not know of it, so it must not fail a message.
+const TRACE_BYTES_MAX: usize = 1024;
 const TARGET: &str = "x-amz-target";
 const TARGET_PREFIX: &str = "AmazonSQS.";
 
@@ -81,6 +85,8 @@ struct Call {
     region: String,
     /// What the repeats of this request have in common, if its SDK or a load balancer says so.
     request_id: Option<u64>,
+    /// The trace header of AWS X-Ray.
+    trace: Option<String>,
 }
 
 impl Call {
@@ -107,7 +113,11 @@ pub async fn answer(api: &Api, request: Request, peer: &Arc<Peer>, is_plain: boo
         }
         let (caller, region, body) = admit::admit(api, &parts, body, peer).await?;
         let request_id = REQUEST_IDS.iter().find_map(|name| pull_id(header(&parts.headers, name)?));
-        let call = Call { caller, origin: origin(&parts.headers, is_plain), region, request_id };
+        let trace = header(&parts.headers, TRACE)
+            .filter(|text| (1..=TRACE_BYTES_MAX).contains(&text.len()))
+            .map(String::from);
+        let call =
+            Call { caller, origin: origin(&parts.headers, is_plain), region, request_id, trace };
         let action = header(&parts.headers, TARGET).and_then(|of| of.strip_prefix(TARGET_PREFIX));
         begin(action.unwrap_or_default(), call, &body.bytes)
     });
@@ -130,10 +140,10 @@ fn begin(action: &str, call: Call, body: &[u8]) -> Result<BoxFuture<'static, Res
         "SendMessage" => send::one(call, parse(body)?).boxed(),
         "SendMessageBatch" => send::batch(call, parse(body)?).boxed(),
         "ReceiveMessage" => receive::receive(call, parse(body)?).boxed(),
-        "DeleteMessage" => receive::delete(call, parse(body)?).boxed(),
-        "DeleteMessageBatch" => receive::delete_batch(call, parse(body)?).boxed(),
-        "ChangeMessageVisibility" => receive::change_visibility(call, parse(body)?).boxed(),
-        "ChangeMessageVisibilityBatch" => receive::change_visibilities(call, parse(body)?).boxed(),
+        "DeleteMessage" => receipts::delete(call, parse(body)?).boxed(),
+        "DeleteMessageBatch" => receipts::delete_batch(call, parse(body)?).boxed(),
+        "ChangeMessageVisibility" => receipts::change_visibility(call, parse(body)?).boxed(),
+        "ChangeMessageVisibilityBatch" => receipts::change_visibilities(call, parse(body)?).boxed(),
         "CreateQueue" => manage::create(call, parse(body)?).boxed(),
         "DeleteQueue" => manage::delete(call, parse(body)?).boxed(),
         "PurgeQueue" => manage::purge(call, parse(body)?).boxed(),
@@ -157,7 +167,19 @@ fn begin(action: &str, call: Call, body: &[u8]) -> Result<BoxFuture<'static, Res
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
-        .map_err(|why| Kind::InvalidValue.says(format!("The parameters cannot be read: {why}.")))
+        .map_err(|why| unreadable(&why.to_string()))
+}
+
+fn unreadable(why: &str) -> Error {
+    // JavaScript sends half a pair for a text that was cut inside an emoji. serde_json has no code for it.
+    if ["lone leading surrogate", "unexpected end of hex escape"]
+        .iter()
+        .any(|of| why.starts_with(of))
+    {
+        return Kind::MessageContents
+            .says("A text has half of a surrogate pair. Send whole characters.");
+    }
+    Kind::InvalidValue.says(format!("The parameters cannot be read: {why}."))
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -185,15 +207,24 @@ pub fn unavailable(why: &str) -> Response {
 }
 
 /// The refusal for a request outside the API that comes from another client of AWS: one with SQS's older
-/// query protocol, which reads errors in XML.
+/// query protocol, or one of SNS. Both read errors in XML.
 pub fn refuse_other_protocol(request: &Parts) -> Option<Response> {
     let is_signed = header(&request.headers, AUTHORIZATION.as_str())
         .is_some_and(|value| value.starts_with(signature::ALGORITHM));
     let mut query = request.uri.query().unwrap_or_default().split('&');
-    let xml = "<ErrorResponse><Error><Type>Sender</Type>\
+    let service = signature::Signature::of(request).ok().and_then(|of| of.service());
+    let message = if service.is_some_and(|service| service != "sqs") {
+        "Of the services of AWS, Aqueduct has only SQS, so set only AWS_ENDPOINT_URL_SQS. In place of an \
+         SNS topic, send to a queue and give each subscriber a proxy: `aqueduct proxy create QUEUE NAME`."
+    } else {
+        "Of the protocols of AWS, Aqueduct speaks only the JSON protocol of SQS, and not its query \
+         protocol. Use an AWS SDK from 2024 or later."
+    };
+    let xml = format!(
+        "<ErrorResponse><Error><Type>Sender</Type>\
         <Code>AWS.SimpleQueueService.UnsupportedOperation</Code>\
-        <Message>Of the protocols of AWS, Aqueduct speaks only the JSON protocol of SQS, and not its query \
-        protocol. Use an AWS SDK from 2024 or later.</Message></Error></ErrorResponse>\n";
+        <Message>{message}</Message></Error></ErrorResponse>\n"
+    );
     let is_query = is_signed || query.any(|pair| pair.starts_with("Action="));
     is_query.then(|| (StatusCode::BAD_REQUEST, [(CONTENT_TYPE, "text/xml")], xml).into_response())
 }

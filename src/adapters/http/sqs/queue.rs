@@ -80,12 +80,14 @@ impl Call {
     /// The queue as it was at most [`AGE_MAX`] ago, for a caller that meets `need`. That it does not
     /// exist is never remembered.
     pub async fn recent(&self, address: &Address, need: Need<'_>) -> Result<Arc<Queue>> {
-        self.find(address, need, AGE_MAX).await
+        self.find(address, need, AGE_MAX).await.map_err(|why| self.with_account_hint(address, why))
     }
 
     /// The queue as it is now, for a caller that meets `need`.
     pub async fn current(&self, address: &Address, need: Need<'_>) -> Result<Arc<Queue>> {
-        self.find(address, need, Duration::ZERO).await
+        self.find(address, need, Duration::ZERO)
+            .await
+            .map_err(|why| self.with_account_hint(address, why))
     }
 
     /// Makes this node look the queue up again, after a change.

@@ -14,17 +14,16 @@ pub async fn one(call: Call, message: Outgoing) -> Result<Answer> {
     let address = call.address(message.queue_url.as_deref())?;
     // Without its proxy the channel would keep nothing, so the lookup refuses the message.
     let queue = call.recent(&address, Need::Data(Right::Publish, &address.channel)).await?;
-    let sent = send(&call, &queue, vec![message]).await?.pop();
+    let sent = send(&call, &queue, vec![Ok(message)]).await?.pop();
     Answer::of(&sent.transpose()?)
 }
 
-pub async fn batch(call: Call, request: Batch<Outgoing>) -> Result<Answer> {
+pub async fn batch(call: Call, request: Batch) -> Result<Answer> {
     let address = call.address(request.queue_url.as_deref())?;
     let queue = call.recent(&address, Need::Data(Right::Publish, &address.channel)).await?;
-    let messages = request.entries.unwrap_or_default();
-    let ids: Vec<String> = messages.iter().map(|of| of.id.clone().unwrap_or_default()).collect();
-    batch::check_ids("SendMessage", &ids)?;
-    let bytes: u64 = messages.iter().map(Outgoing::size).sum();
+    let ids = request.ids("SendMessage")?;
+    let messages = request.entries::<Outgoing>();
+    let bytes: u64 = messages.iter().flatten().map(Outgoing::size).sum();
     if bytes > MESSAGE_BYTES_MAX {
         return Err(Kind::BatchTooLong.says(format!(
             "Batch requests cannot be longer than {MESSAGE_BYTES_MAX} bytes. You have sent {bytes} bytes."
@@ -34,9 +33,16 @@ pub async fn batch(call: Call, request: Batch<Outgoing>) -> Result<Answer> {
 }
 
 /// Publishes the valid messages in their order, and returns a result for each message.
-async fn send(call: &Call, queue: &Queue, messages: Vec<Outgoing>) -> Result<Vec<Result<Sent>>> {
-    messages.iter().try_for_each(|message| message.check_fifo(queue))?;
-    let checked: Vec<_> = messages.into_iter().map(|message| message.into_event(queue)).collect();
+async fn send(
+    call: &Call,
+    queue: &Queue,
+    messages: Vec<Result<Outgoing>>,
+) -> Result<Vec<Result<Sent>>> {
+    messages.iter().flatten().try_for_each(|message| message.check_fifo(queue))?;
+    let checked: Vec<_> = messages
+        .into_iter()
+        .map(|message| message?.traced(call.trace.clone()).into_event(queue))
+        .collect();
     let events: Vec<_> = checked.iter().flatten().map(|(event, _)| event.clone()).collect();
     let outcomes = match events.is_empty() {
         true => Vec::new(),

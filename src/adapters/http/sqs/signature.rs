@@ -51,6 +51,11 @@ impl<'a> Signature<'a> {
         Some(Signature { key_id, region: scope.split('/').nth(1)?, scope, signed_headers, value })
     }
 
+    /// The service of AWS that the request is meant for.
+    pub fn service(&self) -> Option<&'a str> {
+        self.scope.split('/').nth(2)
+    }
+
     /// Checks everything that needs neither the secret nor the body.
     pub fn check_head(&self, request: &Parts, now: SystemTime) -> Result<()> {
         let is_signed = |name: &&str| self.signed_headers.split(';').any(|signed| signed == *name);

@@ -104,6 +104,7 @@ first.change_message_visibility(
 )
 (last,) = receive(first, jobs, WaitTimeSeconds=20, VisibilityTimeout=0)
 assert last["Attributes"]["ApproximateReceiveCount"] == "3", last
+assert receive(first, jobs, WaitTimeSeconds=1) == []
 (dead,) = receive(second, failed, WaitTimeSeconds=20)
 assert (dead["Body"], dead["MessageId"]) == ("failing", failing["MessageId"]), dead
 print("passed")
