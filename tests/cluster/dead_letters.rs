@@ -109,6 +109,8 @@ async fn what_cannot_be_replayed_stays_and_says_why() {
     assert!(none.contains("no dead letters in default.dead, 3 dropped"), "{none}");
     for (words, code) in [
         (vec!["dead", "ls", "nowhere"], 3),
+        (vec!["dead", "replay", "default", "--proxy", "typo"], 3),
+        (vec!["dead", "replay", "default.dead", "--proxy", "audit"], 0),
         (vec!["dead", "show", "default", "9"], 3),
         (vec!["dead", "replay", "default"], 64),
         (vec!["dead", "drop", "default", "5..3"], 64),

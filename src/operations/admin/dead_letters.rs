@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::context::AdminContext;
-use super::rejections::{unexpected_reply, unknown_channel};
+use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
 use super::report::dead_letter_ledger;
 use crate::core::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
@@ -46,6 +46,10 @@ impl<N: Net> AdminContext<N> {
         let now_us = self.now_us();
         self.read_copy(move |machines| {
             let machine = machines.replicated();
+            // Not for later pages: the last letters of a deleted proxy may just have been dropped.
+            if let Some(proxy) = filter.proxy.as_ref().filter(|_| from <= 1) {
+                check_proxy(machine, &name, proxy)?;
+            }
             let all = find(machine, &name)?.into_iter().flat_map(|dead| dead.dead_letters_from(0));
             let matched = all.filter(|(_, letter)| matches(&filter, letter)).count() as u64;
             Ok(DeadLettersFound::new(matched, list(machine, &name, &filter, from, limit, now_us)?))
@@ -169,6 +173,22 @@ fn list(
             Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
         });
     Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
+}
+
+/// Refuses a name that neither a proxy of the original channel nor a dead letter has.
+fn check_proxy(machine: &Machine, name: &Name, proxy: &Name) -> Result<(), Rejection> {
+    let mut letters = find(machine, name)?.into_iter().flat_map(|dead| dead.dead_letters_from(0));
+    let origin = name
+        .as_str()
+        .strip_suffix(limits::DEAD_LETTER_SUFFIX)
+        .and_then(|stem| Name::new(stem).ok());
+    let origin = origin.as_ref().unwrap_or(name);
+    let exists =
+        machine.channel_by_name(origin).is_some_and(|channel| channel.proxy(proxy).is_some());
+    if exists || letters.any(|(_, letter)| letter.proxy_name == *proxy) {
+        return Ok(());
+    }
+    Err(unknown_proxy(origin, proxy))
 }
 
 fn matches(filter: &DeadLetterFilter, letter: &DeadLetter) -> bool {
