@@ -350,6 +350,11 @@ impl RunningNode {
         super::system::run(self.services.admin_context.clone(), announcer)
     }
 
+    /// Runs the move tasks of SQS while this node leads. Never completes.
+    pub fn run_move_tasks(&self) -> impl Future<Output = ()> + use<> {
+        self.services.admin_context.clone().run_move_tasks()
+    }
+
     /// Records the rates and backlogs that the console's charts open with. Never completes.
     pub fn run_last_hour(&self) -> impl Future<Output = ()> + use<> {
         self.services.admin_context.clone().record_last_hour()

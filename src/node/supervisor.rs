@@ -201,6 +201,7 @@ impl Supervisor {
             background.spawn(serving.run_handover(&self.context));
             background.spawn(serving.run_hosts(&self.context));
             background.spawn(serving.run_last_hour());
+            background.spawn(serving.run_move_tasks());
             background.spawn(serving.run_clock_watch());
             background.spawn(serving.run_comparison(&self.context));
             background.spawn(serving.run_api(&self.context));

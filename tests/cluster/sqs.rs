@@ -1,5 +1,6 @@
 //! The protocol of SQS, and the labels, backlogs and dead-letter channels that it stands on.
 
+mod letters;
 mod receipts;
 
 use serde_json::{Value, json};
@@ -138,7 +139,6 @@ async fn what_is_left_out_says_so_and_web_pages_stay_out() {
     let encrypted = json!({"QueueName": "secret", "Attributes": {"KmsMasterKeyId": "key"}});
     for (http, action, body, code) in [
         (&http, "AddPermission", &queue, "UnsupportedOperation"),
-        (&http, "StartMessageMoveTask", &queue, "UnsupportedOperation"),
         (&http, "Publish", &queue, "InvalidAction"),
         (&http, "CreateQueue", &encrypted, "InvalidAttributeValue"),
         (&http, "PurgeQueue", &json!([1]), "InvalidParameterValue"),

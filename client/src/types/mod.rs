@@ -25,6 +25,7 @@ mod job;
 mod lease;
 pub mod limits;
 mod member_cluster;
+mod moves;
 mod name;
 mod order_key;
 mod outcome;
@@ -67,6 +68,8 @@ pub use lease::Lease;
 pub use member_cluster::{
     ChannelPattern, ChannelPatternError, ChannelSet, MemberCluster, TokenDigest,
 };
+#[doc(hidden)]
+pub use moves::{MoveSpec, MoveState, MoveTask, Provenance, Provenances, QueueName};
 pub use name::{Name, NameError};
 pub use order_key::OrderKey;
 pub use outcome::{Counts, Outcome};

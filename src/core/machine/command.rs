@@ -10,9 +10,9 @@ use super::{KeyRecord, ReporterId, RightsChange, Unwanted, WebhookUpdate};
 use crate::core::leases::LeaseTable;
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
-    FilterError, LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId,
-    ProxyUpdate, Qos, QosChange, QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges, Side,
-    Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
+    FilterError, LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, Outcome, PinnedClusters,
+    ProxyId, ProxyUpdate, Qos, QosChange, QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges,
+    Side, Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -415,6 +415,22 @@ pub enum Command {
         proxy: ProxyId,
         sequences: SeqRanges,
     },
+    /// Starts a task that moves a proxy's pending events below `end`.
+    StartMove {
+        channel: ChannelId,
+        end: Seq,
+        spec: Box<MoveSpec>,
+    },
+    /// Moves the next events of a task, if it runs and its rate allows.
+    AdvanceMove {
+        channel: ChannelId,
+        id: u64,
+    },
+    /// Ends a move task, if it runs.
+    CancelMove {
+        channel: ChannelId,
+        id: u64,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -488,6 +504,9 @@ impl Command {
                 update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
             }
             Command::ConfirmImportUpdate { .. }
+            | Command::StartMove { .. }
+            | Command::AdvanceMove { .. }
+            | Command::CancelMove { .. }
             | Command::BeginProtocol15
             | Command::EndDelays { .. }
             | Command::RotateCluster { .. }

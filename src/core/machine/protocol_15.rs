@@ -3,8 +3,8 @@
 //! Replicas of two builds would differ if an older command simply changed its effect. So it does only
 //! after a command that the older build cannot read.
 
-use super::{Channel, Command, Machine};
-use crate::types::Start;
+use super::{Channel, Command, FilterResults, Machine, Settle};
+use crate::types::{Outcome, Start};
 
 impl Command {
     /// Whether [`Machine::needs_version_15`] holds once it has succeeded. A new QoS property counts,
@@ -23,6 +23,10 @@ impl Command {
             Command::CreateProxy { start, .. }
             | Command::CreateWebhookProxy { start, .. }
             | Command::Seek { start, .. } => *start != Start::New,
+            Command::Settle(settle) => {
+                settle.parts.iter().any(|part| part.outcome == Outcome::DeadLettered)
+            }
+            Command::SettleFiltered(results) => !results.dead_letters.is_empty(),
             _ => false,
         }
     }
@@ -42,6 +46,12 @@ impl Machine {
             }
             Command::Seek { proxy, .. } => {
                 self.proxy(*proxy).and_then(|proxy| self.channel(proxy.channel()))
+            }
+            // A dead letter that goes to a `dead_letter_channel` gets a provenance.
+            Command::Settle(Settle { proxy, .. })
+            | Command::SettleFiltered(FilterResults { proxy, .. }) => {
+                let target = self.proxy(*proxy).and_then(|proxy| proxy.qos().dead_letter_channel());
+                return !self.needs_version_15 && target.is_some();
             }
             _ => None,
         };

@@ -10,8 +10,8 @@ use super::state_hash::{self, HashKind};
 use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, Proxy, ReporterId};
 use crate::types::{
-    ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
-    SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
+    ChannelId, Interest, LaneId, LaneQos, MemberCluster, MoveTask, Name, ProxyId, Qos, Rejection,
+    Seq, SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
 };
 
 /// With fewer proxies in a channel, revising all of them costs far less than the commit.
@@ -42,6 +42,8 @@ pub struct Machine {
     pub(super) bridges: BTreeMap<Name, Arc<Bridge>>,
     /// Bytes of events filtered out by the proxies of local and remote bridges.
     pub(super) spared: BTreeMap<ProxyId, u64>,
+    /// The running and the latest move tasks, oldest first.
+    pub(super) move_tasks: Arc<Vec<MoveTask>>,
     /// Whether a command that needs protocol version 13 was applied. This decides only the version
     /// of snapshots, and is not hashed.
     pub(super) extended: bool,
@@ -88,6 +90,7 @@ impl Machine {
             cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
+            move_tasks: Arc::default(),
             extended: false,
             needs_version_14: false,
             needs_version_15: false,
@@ -355,6 +358,7 @@ impl Machine {
             .chain(member_extras)
             .chain(cluster_reports)
             .chain(bridges)
+            .chain([self.move_tasks_hash()])
             .chain(spared)
             .chain(self.needs_version_15.then(|| state_hash::of_words(HashKind::Protocol, [15])))
             .chain(self.channels().flat_map(Channel::predecessor_terms))

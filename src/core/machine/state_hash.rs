@@ -54,6 +54,8 @@ pub(super) enum HashKind {
     BridgeChanges = 47,
     MemberExtras = 48,
     Predecessor = 49,
+    Provenance = 53,
+    MoveTask = 54,
     Protocol = 55,
     Allowance = 56,
 }

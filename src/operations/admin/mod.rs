@@ -42,6 +42,7 @@ mod imports;
 mod jobs;
 mod labels;
 mod membership;
+mod moves;
 mod occupant;
 mod overview;
 mod peers;

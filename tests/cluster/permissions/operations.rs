@@ -68,6 +68,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         more
     };
     let proxy = json!({"proxy": {"channel": "orders", "proxy": "missing"}});
+    let source = orders(json!({"proxy": "missing"}));
     let token = TokenDigest::of_new_user([1; 32]).1;
     let member = json!({"id": 99, "peer_addr": "", "client_addr": "", "admin_addr": ""});
     let no_bridge = aqueduct::types::BridgeSpec::default();
@@ -134,6 +135,10 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Purge", orders(json!({"proxy": "missing"})), MANAGE),
         ("Seek", orders(json!({"proxy": "missing", "start": "all"})), MANAGE),
         ("ReplayLetters", orders(json!({"sequences": no_letters, "to_all": false})), MANAGE),
+        ("Provenances", orders(json!({"seqs": [1], "stale": true})), CONSUME),
+        ("StartMove", json!({"spec": {"id": 1, "source": source}}), CONSUME),
+        ("MoveTasks", json!({"source": source}), VIEW),
+        ("CancelMove", json!({"source": source, "id": 1}), CONSUME),
         ("DropLetters", orders(json!({"sequences": no_letters})), MANAGE),
         ("Status", json!({"stale": false}), MONITOR),
         ("Status", json!({"stale": true}), MONITOR),

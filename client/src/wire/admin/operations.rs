@@ -542,4 +542,28 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
         -> Answer<DeadLettersFound> = FindLetters {
         kind: Read, on: Leader, since: Some((15, "a selection of dead letters")), needs: of_letters(channel, filter)
     }
+
+    /// Returns the past of events that came from another channel. With `stale`, the receiving node answers.
+    #[doc(hidden)]
+    pub fn provenances(&channel: Name, seqs: Vec<Seq>, stale: bool) -> Provenances = Provenances {
+        kind: Read, on: leader_unless(*stale), since: MOVES, needs: consume(channel)
+    }
+
+    /// Starts a move task. The caller also needs `publish` on each destination.
+    #[doc(hidden)]
+    pub fn start_move(&spec: MoveSpec) -> () = StartMove {
+        kind: Idempotent, on: Leader, since: MOVES, needs: consume(&spec.source.channel)
+    }
+
+    /// Lists the move tasks of a proxy, newest first.
+    #[doc(hidden)]
+    pub fn move_tasks(&source: QueueName) -> Vec<MoveTask> = MoveTasks {
+        kind: Read, on: Leader, since: MOVES, needs: View(&source.channel)
+    }
+
+    /// Cancels a move task unless it has ended, and returns it if it exists.
+    #[doc(hidden)]
+    pub fn cancel_move(&source: QueueName, id: u64) -> Option<MoveTask> = CancelMove {
+        kind: Idempotent, on: Leader, since: MOVES, needs: consume(&source.channel)
+    }
 }}}

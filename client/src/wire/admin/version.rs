@@ -17,6 +17,7 @@ pub(super) const FILTERS: Since = Some((FILTERS_SINCE, "a filter"));
 pub(super) const HOSTS: Since = Some((HOSTS_SINCE, "`hosts`"));
 pub(super) const JOBS: Since = Some((15, "`jobs`"));
 pub(super) const LABELS: Since = Some((14, "a channel's labels"));
+pub(super) const MOVES: Since = Some((15, "a move task"));
 pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
 pub(super) const PROXY_FILTERS: Since = Some((14, "the filters of one proxy"));
 pub(super) const RELAY: Since = Some((15, "the right to relay"));

@@ -45,6 +45,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("PeerLegs UpdateImport RemoveImport", "only the bridges of other clusters make them"),
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
+    ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 
 use super::error::{Error, Kind, missing, no_queue};
 use super::{Call, Result};
-use crate::types::Name;
+use crate::types::{Name, QueueName};
 use crate::wire::admin::Target;
 
 /// The name of the proxy that CreateQueue makes.
@@ -19,6 +19,18 @@ const PROXY: &str = "sqs";
 pub struct Address {
     pub channel: Name,
     pub proxy: Name,
+}
+
+impl From<&QueueName> for Address {
+    fn from(name: &QueueName) -> Address {
+        Address { channel: name.channel.clone(), proxy: name.proxy.clone() }
+    }
+}
+
+impl From<&Address> for QueueName {
+    fn from(address: &Address) -> QueueName {
+        QueueName { channel: address.channel.clone(), proxy: address.proxy.clone() }
+    }
 }
 
 impl Address {

@@ -48,6 +48,7 @@ kinds! {
     AttributeValue = 400 "InvalidAttributeValue",
     MessageContents = 400 "InvalidMessageContents",
     NoQueue = 400 "QueueDoesNotExist" "AWS.SimpleQueueService.NonExistentQueue",
+    NoResource = 404 "ResourceNotFoundException",
     QueueExists = 400 "QueueNameExists" "QueueAlreadyExists",
     PurgeInProgress = 403 "PurgeQueueInProgress" "AWS.SimpleQueueService.PurgeQueueInProgress",
     ReceiptHandle = 400 "ReceiptHandleIsInvalid",

@@ -14,10 +14,10 @@ use super::attributes::{
 use super::error::{Kind, in_range, invalid, missing};
 use super::message_attributes::{self, Attribute, MessageAttributes, check_text, entry};
 use super::queue::Queue;
-use super::{Result, hex, now_ms, sha256_hex};
+use super::{Call, Result, hex, now_ms, sha256_hex};
 use crate::client::Delivery;
 use crate::core::access::random_bytes;
-use crate::types::{DedupKey, Event, EventBytes, OrderKey, Timestamp, Value};
+use crate::types::{DedupKey, Event, EventBytes, OrderKey, Provenance, Seq, Timestamp, Value};
 
 /// Entries of the variable header.
 const ID: &str = "id";
@@ -207,7 +207,9 @@ pub struct View<'a> {
     pub system: &'a [String],
     pub own: &'a [String],
     pub is_fifo: bool,
-    pub account: &'a str,
+    pub call: &'a Call,
+    /// The past of the dead letters and moved messages among them.
+    pub provenances: BTreeMap<Seq, Provenance>,
 }
 
 impl View<'_> {
@@ -215,22 +217,29 @@ impl View<'_> {
         // An event whose header is malformed must not hold up the others.
         let event =
             delivery.event.decode().unwrap_or_else(|_| Event::of_body(delivery.event.body()));
-        let message_id = entry(&event.header, ID).filter(|id| is_uuid(id)).unwrap_or_else(|| {
+        let past = self.provenances.get(&delivery.seq);
+        let own_id = entry(&event.header, ID).filter(|id| is_uuid(id));
+        // A dead letter keeps its id, and a move task makes a new message.
+        let was_moved = past.is_some_and(|past| past.was_moved);
+        let message_id = own_id.clone().filter(|_| !was_moved).unwrap_or_else(|| {
             let Delivery { lane, sequence, accepted, .. } = delivery;
-            uuid(xxh3_128(format!("{lane} {sequence} {}", accepted.0).as_bytes()))
+            let sent = past.map_or(*accepted, |past| past.sent);
+            uuid(xxh3_128(format!("{lane} {sequence} {}", sent.0).as_bytes()))
         });
-        let mut message_attributes = message_attributes::of_event(&event, &message_id);
+        let mut message_attributes =
+            message_attributes::of_event(&event, own_id.as_ref().unwrap_or(&message_id));
         message_attributes.retain(|name, _| name == ENCODING || is_wanted(self.own, name));
         let body = std::str::from_utf8(&event.body).map(String::from).unwrap_or_else(|_| {
             message_attributes.insert(ENCODING.into(), Attribute::string("base64"));
             BASE64_STANDARD.encode(&event.body)
         });
+        let attributes = self.system_attributes(&event, delivery, &message_id);
         Received {
             message_id,
             receipt_handle,
             body_md5: hex(&Md5::digest(&body)),
             body,
-            attributes: self.system_attributes(&event, delivery),
+            attributes,
             attributes_md5: message_attributes::md5(&message_attributes),
             message_attributes,
         }
@@ -240,18 +249,29 @@ impl View<'_> {
         &self,
         event: &Event,
         delivery: &Delivery,
+        message_id: &str,
     ) -> BTreeMap<&'static str, String> {
-        let sent_ms = delivery.accepted.millis_since(Timestamp(0));
+        let past = self.provenances.get(&delivery.seq);
+        let failed_in = past.and_then(|past| past.failed_in.as_ref());
+        let receives = delivery.delivery.saturating_add(past.map_or(0, |past| past.attempts));
+        // As in SQS, the time of a FIFO letter begins anew.
+        let sent = past.filter(|_| !self.is_fifo).map_or(delivery.accepted, |past| past.sent);
+        let sent_ms = sent.millis_since(Timestamp(0));
+        // With its first id, a letter that is sent back would be dropped as a repeat.
+        let has_failed = past.is_some() || delivery.dead_letter.is_some();
+        let deduplication = entry(&event.header, DEDUPLICATION_ID)
+            .map(|id| if has_failed { message_id.into() } else { id });
         // The time of an earlier receive is not recorded. This is the earliest that it can have been.
-        let first_ms = if delivery.delivery == 1 { now_ms() } else { event.start_ms };
+        let first_ms = if receives == 1 { now_ms() } else { event.start_ms };
         let all = [
-            ("ApproximateReceiveCount", Some(delivery.delivery.to_string())),
+            ("ApproximateReceiveCount", Some(receives.to_string())),
             ("ApproximateFirstReceiveTimestamp", Some(first_ms.max(sent_ms).to_string())),
             ("SentTimestamp", Some(sent_ms.to_string())),
-            ("SenderId", Some(self.account.into())),
+            ("SenderId", Some(self.call.account().into())),
+            ("DeadLetterQueueSourceArn", failed_in.map(|queue| self.call.arn(&queue.into()))),
             ("SequenceNumber", self.is_fifo.then(|| delivery.seq.to_string())),
             ("MessageGroupId", entry(&event.header, OrderKey::HEADER)),
-            ("MessageDeduplicationId", entry(&event.header, DEDUPLICATION_ID)),
+            ("MessageDeduplicationId", deduplication),
             (TRACE_HEADER, entry(&event.header, TRACE)),
         ];
         let wanted = all.into_iter().filter(|(name, _)| is_wanted(self.system, name));

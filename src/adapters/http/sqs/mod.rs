@@ -9,7 +9,7 @@
 //! | `error`, `batch` | refusals; the entries of batch requests |
 //! | `address`, `queue`, `attributes` | how requests name a queue, finding it, and its settings |
 //! | `message`, `message_attributes` | messages as events, and events as messages |
-//! | `send`, `receive`, `receipts`, `manage`, `tags` | the actions |
+//! | `send`, `receive`, `receipts`, `manage`, `moves`, `tags` | the actions |
 //!
 //! Source: the Amazon SQS API Reference (2012-11-05), and "Signature Version 4" in the AWS IAM User Guide.
 
@@ -23,6 +23,7 @@ pub mod fuzz;
 mod manage;
 mod message;
 mod message_attributes;
+mod moves;
 mod queue;
 mod receipts;
 mod receive;
@@ -155,11 +156,11 @@ fn begin(action: &str, call: Call, body: &[u8]) -> Result<BoxFuture<'static, Res
         "TagQueue" => tags::add(call, parse(body)?).boxed(),
         "UntagQueue" => tags::remove(call, parse(body)?).boxed(),
         "ListQueueTags" => tags::list(call, parse(body)?).boxed(),
+        "StartMessageMoveTask" => moves::start(call, parse(body)?).boxed(),
+        "ListMessageMoveTasks" => moves::list(call, parse(body)?).boxed(),
+        "CancelMessageMoveTask" => moves::cancel(call, parse(body)?).boxed(),
         "AddPermission" | "RemovePermission" => {
             return unsupported("Give rights with `aqueduct user set`.");
-        }
-        "StartMessageMoveTask" | "CancelMessageMoveTask" | "ListMessageMoveTasks" => {
-            return unsupported("Receive the messages, and send them to their new queue.");
         }
         _ => return Err(Kind::InvalidAction.says(format!("SQS has no action {action:?}."))),
     })

@@ -62,12 +62,15 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
         until: Instant::now() + wait,
     };
     let leased = poll.run().await?.map(|(leased, _)| leased).unwrap_or_default();
+    let deliveries = leased.iter().map(|(_, delivery, _)| delivery).collect();
+    let provenances = call.provenances(&queue.address.channel, deliveries).await?;
     let names = [request.attribute_names, request.message_system_attribute_names];
     let view = View {
         system: &names.into_iter().flatten().flatten().collect::<Vec<_>>(),
         own: &request.message_attribute_names.unwrap_or_default(),
         is_fifo: queue.is_fifo(),
-        account: call.account(),
+        call: &call,
+        provenances,
     };
     let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })

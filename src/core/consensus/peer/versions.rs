@@ -101,6 +101,7 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::RemoveWebhook { .. }
             | Command::SilenceHosts { .. }
             | Command::ExpireHosts { .. }
+| Command::AdvanceMove { .. } | Command::CancelMove { .. }
             | Command::RemoveAccessKey { .. }
             | Command::ConfirmImportUpdate { .. }
             // Before the first one, which creates `@system`, the leader asks every member.
@@ -124,6 +125,7 @@ fn feature(command: &Command) -> &'static str {
         Command::RotateCluster { .. } => "new tokens for member clusters",
         Command::EndDelays { .. } => "the early end of a delay",
         Command::PermitRelay { .. } => "the right to relay",
+        Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",

@@ -62,8 +62,14 @@ impl Machine {
             return;
         };
         let (target, now) = (Arc::make_mut(target), self.stamp);
-        letters.retain(|(slot, kind, _)| {
-            target.append_replayed((slot, kind.borrow()), None, now).is_err()
+        letters.retain_mut(|(slot, kind, _, past)| {
+            let Ok(seq) = target.append_replayed((&*slot, kind.borrow()), None, now) else {
+                return true;
+            };
+            if let Some(past) = past.take().filter(|_| self.needs_version_15) {
+                target.record_provenance(seq, past);
+            }
+            false
         });
         target.trim(now);
         self.touched.insert(target.id());

@@ -138,7 +138,12 @@ impl Machine {
     }
 
     /// With `only`, settles the replayed events as `skipped` for all other proxies.
-    fn settle_replayed(&mut self, id: ChannelId, only: Option<ProxyId>, sequences: &SeqRanges) {
+    pub(super) fn settle_replayed(
+        &mut self,
+        id: ChannelId,
+        only: Option<ProxyId>,
+        sequences: &SeqRanges,
+    ) {
         if let Some(only) = only {
             self.skip(id, sequences, Outcome::Skipped, |proxy| proxy != only);
         }

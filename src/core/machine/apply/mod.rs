@@ -16,6 +16,7 @@ mod labels;
 mod lanes;
 mod loops;
 mod member_clusters;
+mod moves;
 mod protection;
 mod publish;
 mod qos;
@@ -143,6 +144,9 @@ impl Machine {
             Command::DropLetters { channel, sequences } => {
                 self.drop_dead_letters(*channel, sequences)
             }
+            Command::StartMove { channel, end, spec } => self.start_move(*channel, *end, spec),
+            Command::AdvanceMove { channel, id } => self.advance_move(*channel, *id),
+            Command::CancelMove { channel, id } => self.cancel_move(*channel, *id),
             Command::TrimHistory { channels } => self.trim_history(channels),
             Command::Hold { proxy, holder } => self.hold(*proxy, *holder),
             Command::Subscribe { target, add, remove } => self.subscribe(target, add, remove),

@@ -10,15 +10,15 @@ use crate::core::machine::{
 };
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, Delay, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
-    Timestamp, limits,
+    ChannelId, Code, Delay, EventType, Outcome, Provenance, ProxyId, QueueName, Rejection, Seq,
+    SeqRange, SeqRanges, Timestamp, limits,
 };
 
 /// Acks with at least this many ranges are settled in bulk if possible.
 const MANY_RANGES: usize = if cfg!(test) { 2 } else { 8 };
 
-/// A dead letter on its way to its channel, with its type.
-pub(super) type Letter = (Slot, Arc<EventType>, DeadLetter);
+/// A dead letter on its way to its channel, with its type, and its provenance if that is to be recorded.
+pub(super) type Letter = (Slot, Arc<EventType>, DeadLetter, Option<Provenance>);
 
 impl Machine {
     pub(in crate::core::machine) fn settle(&mut self, settle: &Settle) -> Answer {
@@ -85,7 +85,7 @@ impl Machine {
         let now = self.stamp;
         let channel = Arc::make_mut(self.channels.get_mut(&id)?);
         let first = channel.next_seq();
-        for (slot, kind, letter) in letters {
+        for (slot, kind, letter, _) in letters {
             channel.append_dead_letter((&slot, kind.borrow()), letter, now);
         }
         channel.trim(now);
@@ -257,7 +257,17 @@ fn collect_dead_letters(
             attempts: proxy.attempts(seq),
             reason: reason.to_string(),
         };
-        letters.push((slot, channel.type_of(&slot), letter));
+        let earlier = channel.provenance(seq);
+        let past = proxy.qos.dead_letter_channel().map(|_| Provenance {
+            failed_in: Some(QueueName {
+                channel: channel.name().clone(),
+                proxy: proxy.name().clone(),
+            }),
+            sent: earlier.map_or(slot.accepted, |past| past.sent),
+            attempts: letter.attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
+            was_moved: earlier.is_some_and(|past| past.was_moved),
+        });
+        letters.push((slot, channel.type_of(&slot), letter, past));
     }
 }
 

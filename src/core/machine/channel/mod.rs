@@ -9,6 +9,7 @@ pub mod extras;
 pub mod live;
 pub mod loss;
 pub mod offered;
+pub mod provenance;
 mod redefined;
 mod runs;
 pub mod slot;
@@ -507,6 +508,7 @@ impl Channel {
 
     /// Recomputes all cached sums.
     pub(super) fn resum(&mut self) {
+        self.slots.provenances.resum(self.id);
         self.dedup.resum(self.id);
         self.letters.resum();
         self.slots.resum(self.letters.iter_from(0).map(|(seq, _)| seq));
@@ -542,6 +544,7 @@ impl Channel {
             .wrapping_add(admins.fold(0, u64::wrapping_add))
             .wrapping_add(state_hash::of_words(HashKind::ChannelCounters, counters))
             .wrapping_add(self.slots.hash())
+            .wrapping_add(self.slots.provenances.hash())
             .wrapping_add(self.slots.allowance.hash(self.id))
             .wrapping_add(self.letters.hash())
             .wrapping_add(self.dedup.hash())

@@ -17,6 +17,7 @@ use super::allowance::Allowance;
 use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
+use super::provenance::ProvenanceTable;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use crate::core::machine::proxy::sequences::SeqSet;
 use crate::core::machine::shared;
@@ -47,6 +48,9 @@ pub(crate) struct Slots {
     pub offered: Offered,
     /// Serialized in a separate snapshot section.
     #[serde(skip)]
+    pub provenances: ProvenanceTable,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
     pub allowance: Allowance,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, retained until `let_go`.
@@ -67,7 +71,7 @@ pub(crate) struct Slots {
     may_thin: bool,
 }
 
-fn place(seq: Seq) -> (u64, usize) {
+pub(super) fn place(seq: Seq) -> (u64, usize) {
     let zero_based = seq.saturating_sub(1);
     (zero_based / CHUNK_SLOTS, (zero_based % CHUNK_SLOTS) as usize)
 }
@@ -109,6 +113,7 @@ impl Slots {
             history_start: 1,
             chunks: BTreeMap::new(),
             offered: Offered::default(),
+            provenances: ProvenanceTable::default(),
             allowance: Allowance::default(),
             kept: SeqSet::default(),
             first_retained: 1,
@@ -542,6 +547,7 @@ impl Slots {
         if !chunk.is_awaited() {
             self.sum.remove(chunk.sum.value());
             self.chunks.remove(&number);
+            self.provenances.drop_chunk(self.channel, number);
         } else if self.may_thin {
             let thin = chunk.thinned(|place, slot| {
                 let seq = first_of(number) + place as u64;

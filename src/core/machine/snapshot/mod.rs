@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 19 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 20 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -17,7 +17,8 @@
 //!         from version 16: labels, what is left of start delays, and access keys;
 //!         from version 17: changes of bridges, and more about member clusters;
 //!         from version 18: the clusters that accepted the events of a restored channel;
-//!         from version 19: whether protocol version 15 has begun, and the allowances of replays
+//!         from version 19: whether protocol version 15 has begun, and the allowances of replays;
+//!         from version 20: provenances and move tasks
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -25,6 +26,7 @@
 
 mod allowances;
 mod extension;
+mod moves;
 mod sections;
 
 use std::collections::BTreeMap;
@@ -35,6 +37,7 @@ use thiserror::Error;
 
 use self::allowances::AllowanceSection;
 use self::extension::Extension;
+use self::moves::MoveSection;
 use self::sections::{
     BridgeSection, LabelSection, LeaseSection, PredecessorSection, RetrySection, ThinSection,
     UpdateSection, WebhookSection,
@@ -67,6 +70,7 @@ const WITH_LABELS: u8 = 16;
 const WITH_UPDATES: u8 = 17;
 const WITH_PREDECESSORS: u8 = 18;
 const WITH_ALLOWANCES: u8 = 19;
+const WITH_MOVES: u8 = 20;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -74,7 +78,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_ALLOWANCES}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_MOVES}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -111,6 +115,7 @@ impl Machine {
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
         let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if MoveSection::is_needed(self) => WITH_MOVES,
             _ if self.needs_version_15 => WITH_ALLOWANCES,
             _ if self.has_predecessor() => WITH_PREDECESSORS,
             _ if !updates.is_empty() => WITH_UPDATES,
@@ -175,6 +180,9 @@ impl Machine {
         if version >= WITH_ALLOWANCES {
             put(&mut out, &AllowanceSection::of(self));
         }
+        if version >= WITH_MOVES {
+            put(&mut out, &MoveSection::of(self));
+        }
         out
     }
 
@@ -182,7 +190,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_ALLOWANCES).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_MOVES).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -231,6 +239,9 @@ impl Machine {
         }
         if *version >= WITH_ALLOWANCES {
             take::<AllowanceSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_MOVES {
+            take::<MoveSection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

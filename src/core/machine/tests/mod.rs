@@ -8,6 +8,7 @@ mod hosts;
 mod labels_and_keys;
 mod lanes;
 mod model;
+mod moves;
 mod outcomes;
 mod properties;
 mod protection;

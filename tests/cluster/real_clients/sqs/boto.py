@@ -107,4 +107,10 @@ assert last["Attributes"]["ApproximateReceiveCount"] == "3", last
 assert receive(first, jobs, WaitTimeSeconds=1) == []
 (dead,) = receive(second, failed, WaitTimeSeconds=20)
 assert (dead["Body"], dead["MessageId"]) == ("failing", failing["MessageId"]), dead
+assert dead["Attributes"]["ApproximateReceiveCount"] == "4", dead
+first.change_message_visibility(QueueUrl=failed, ReceiptHandle=dead["ReceiptHandle"], VisibilityTimeout=0)
+first.start_message_move_task(SourceArn=policy["deadLetterTargetArn"])
+assert [message["Body"] for message in receive(second, jobs, WaitTimeSeconds=20)] == ["failing"]
+(task,) = second.list_message_move_tasks(SourceArn=policy["deadLetterTargetArn"])["Results"]
+assert task["Status"] == "COMPLETED", task
 print("passed")

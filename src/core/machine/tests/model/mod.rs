@@ -519,6 +519,9 @@ impl Model {
             | Command::BeginProtocol15
             | Command::EndDelays { .. }
             | Command::ChangeLabels { .. }
+            | Command::StartMove { .. }
+            | Command::AdvanceMove { .. }
+            | Command::CancelMove { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),
             Command::TrimHistory { channels } => {

@@ -1,0 +1,114 @@
+//! Admin operations on move tasks and provenances, and the loop in which the leader runs the tasks.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::context::{AdminContext, after_change};
+use super::qos::find_channel;
+use super::rejections::find_proxy;
+use crate::core::access::{Need, Principal};
+use crate::core::machine::{Command, Machine};
+use crate::transport::Net;
+use crate::types::{
+    ChannelId, Code, MoveSpec, MoveTask, Name, Provenances, QueueName, Rejection, Right, Seq,
+    limits,
+};
+
+/// The pause between the steps of a task.
+const STEP_PAUSE: Duration = Duration::from_millis(100);
+
+impl<N: Net> AdminContext<N> {
+    pub(crate) fn provenances(&self, name: &Name, seqs: &[Seq]) -> Result<Provenances, Rejection> {
+        if seqs.len() as u64 > limits::DEAD_LETTERS_PER_COMMAND_MAX {
+            return Err(Rejection::new(Code::BadRequest, "the request names too many events")
+                .hint(format!("name at most {}", limits::DEAD_LETTERS_PER_COMMAND_MAX)));
+        }
+        Ok(self.replica().read(|machine| {
+            // A follower may not have the channel yet.
+            let channel = machine.channel_by_name(name);
+            let events =
+                seqs.iter().filter_map(|seq| Some((*seq, channel?.provenance(*seq)?.clone())));
+            Provenances { known_before: machine.stamp(), events: events.collect() }
+        }))
+    }
+
+    /// Starts a task, if the caller may publish wherever it would move an event.
+    pub(crate) async fn start_move(
+        &self,
+        caller: &Principal,
+        spec: MoveSpec,
+    ) -> Result<(), Rejection> {
+        caller.decide(Need::of_proxy(&spec.source.channel, &spec.source.proxy, None))?;
+        self.linearize().await?;
+        let asked = spec.clone();
+        let (channel, end, destinations) =
+            self.read_copy(move |machines| scope(machines.replicated(), &asked)).await?;
+        for destination in &destinations {
+            caller.decide(Need::Data(Right::Publish, destination))?;
+        }
+        self.propose(Command::StartMove { channel, end, spec: Box::new(spec) }).await.map(drop)
+    }
+
+    pub(crate) fn move_tasks(&self, source: &QueueName) -> Result<Vec<MoveTask>, Rejection> {
+        self.replica().read(|machine| {
+            let channel = find_channel(machine, &source.channel)?;
+            find_proxy(machine, channel, &source.proxy)?;
+            Ok(machine.move_tasks_of(channel.id(), &source.proxy))
+        })
+    }
+
+    pub(crate) async fn cancel_move(
+        &self,
+        source: &QueueName,
+        id: u64,
+    ) -> Result<Option<MoveTask>, Rejection> {
+        let find =
+            || self.move_tasks(source).map(|all| all.into_iter().find(|task| task.spec.id == id));
+        self.linearize().await?;
+        let Some(task) = find()? else { return Ok(None) };
+        self.propose(Command::CancelMove { channel: task.channel, id }).await?;
+        find().map_err(after_change)
+    }
+
+    /// Proposes the steps of the running tasks while this node leads. Never completes.
+    pub(crate) async fn run_move_tasks(self) {
+        loop {
+            tokio::time::sleep(STEP_PAUSE).await;
+            if self.leadership().tenure.is_some() {
+                let now = self.replica().now();
+                let due = self.replica().read(|machine| machine.due_move_tasks(now));
+                join_all(due.into_iter().map(|task| self.advance_move(task))).await;
+            }
+        }
+    }
+
+    async fn advance_move(&self, MoveTask { channel, spec, .. }: MoveTask) {
+        // A step that fails stays due, for this leader or the next.
+        let _ = self.propose(Command::AdvanceMove { channel, id: spec.id }).await;
+        let source =
+            self.replica().read(|machine| machine.channel(channel)?.proxy(&spec.source.proxy));
+        if let Some(proxy) = source {
+            self.delivery().purged(proxy).await;
+        }
+    }
+}
+
+/// The source channel of a new task, its next sequence, and the channels that would get events.
+fn scope(
+    machine: &Machine,
+    spec: &MoveSpec,
+) -> Result<(ChannelId, Seq, BTreeSet<Name>), Rejection> {
+    let channel = find_channel(machine, &spec.source.channel)?;
+    let proxy = find_proxy(machine, channel, &spec.source.proxy)?.id();
+    let destinations: BTreeSet<&QueueName> = match &spec.destination {
+        Some(destination) => [destination].into(),
+        None => {
+            let pending = channel.slots_from(0).filter(|(seq, _)| machine.is_pending(proxy, *seq));
+            pending.filter_map(|(seq, _)| channel.provenance(seq)?.failed_in.as_ref()).collect()
+        }
+    };
+    let names = destinations.into_iter().map(|queue| queue.channel.clone());
+    Ok((channel.id(), channel.next_seq(), names.collect()))
+}
