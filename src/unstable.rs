@@ -13,6 +13,11 @@ pub mod consensus {
     };
 }
 
+pub mod cron {
+    pub use crate::core::cron::set_command;
+    pub use crate::core::machine::Schedule;
+}
+
 pub mod delivery {
     pub use crate::core::delivery::{BestEffort, Handle, ProxyStats, start};
 }

@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
         "trace_context",
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
-    &["consensus", "client", "access", "tls"],
+    &["consensus", "client", "access", "tls", "cron"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],

@@ -8,6 +8,7 @@ mod bench;
 mod bridge;
 mod clusters;
 mod compat;
+mod cron;
 mod dead;
 mod events;
 mod filter;
@@ -29,8 +30,8 @@ use serde::Serialize;
 
 pub use self::compat::Letters;
 pub(crate) use self::{
-    agent::*, bench::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*, receive::*,
-    shell::*, users::*, webhook::*,
+    agent::*, bench::*, cron::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*,
+    receive::*, shell::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -117,6 +118,9 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// List, show, replay and drop dead letters
     #[command(subcommand)]
     Dead(Dead),
+    /// Publish events on a schedule: a cron expression or an interval
+    #[command(subcommand)]
+    Cron(Cron),
     /// Create, list, show and remove channels
     #[command(subcommand)]
     Channel(Channel),

@@ -24,7 +24,7 @@ use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
-    admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump,
+    admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, cron, dead, dump,
     events, explain, filter, hosts, jobs, node, proxies, publish, qos, receive, recover, scheduler,
     serve, shell, status, users, webhook,
 };
@@ -183,6 +183,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Jobs(command) => jobs::run(common, command).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),
+        Command::Cron(command) => cron::run(common, command).boxed_local(),
         Command::Bridge(command) => bridge::run(common, command).boxed_local(),
         Command::Pub(flags) => publish::run(common, flags).boxed_local(),
         Command::Serve(flags) => serve::run(common, flags).boxed_local(),

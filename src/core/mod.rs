@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod consensus;
+pub mod cron;
 pub mod delivery;
 pub mod dispatch;
 pub mod filter;

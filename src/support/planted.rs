@@ -361,6 +361,11 @@ bugs! {
         Test("delivery::tests::filters::an_unreadable_payload_stops_only_the_proxies_that_wait_for_it"),
         "An event that cannot be read has no attributes, so it does not pass.",
         "a consumer gets exactly the events that match";
+
+    // Schedules.
+    ScheduleFiresAgain, "schedule-fires-again", Simulation,
+        "A new leader cannot know whether the last time was published, so it publishes it.",
+        "a schedule accounts for each time once";
 }
 
 impl std::str::FromStr for Bug {

@@ -1,6 +1,6 @@
 //! A backup of a cluster under load, and the cluster that comes of it.
 
-mod copies;
+pub mod copies;
 mod identity;
 mod pipes;
 mod volumes;

@@ -82,6 +82,21 @@ browserTest("a label is set, shown as text, and removed", async (open) => {
   assert.deepEqual(await labels(), {});
 });
 
+browserTest("a schedule is set, paused, resumed and removed", async (open) => {
+  await api("PUT", "channels/timed");
+  const tab = await open("channels/timed");
+  await tab.find("link", "Schedules").click();
+  await tab.find("button", "Set a schedule").click();
+  await tab.answer("Save", { Name: "yearly", Schedule: "@yearly", "Time zone": "Asia/Tokyo", Data: '{"n": 1}' });
+  await tab.row("yearly").getByText("01-01 00:00:00+09:00").first().waitFor();
+  assert.deepEqual((await api("GET", "channels/timed/schedules/yearly")).event.data, { n: 1 });
+  for (const verb of ["Pause", "Resume", "Pause", "Remove"]) {
+    await pressInRow(tab, "yearly", verb);
+    await tab.answer(verb);
+  }
+  await tab.page.getByText("No schedules").waitFor();
+});
+
 browserTest("users and member clusters get a token, and are removed", async (open) => {
   const tab = await open("users");
   await tab.find("button", "New user").click();

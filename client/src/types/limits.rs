@@ -36,6 +36,16 @@ pub const LABELS_MAX: usize = 128;
 pub const LABEL_KEY_BYTES_MAX: usize = 512;
 /// The keys and values of all labels of a channel together.
 pub const LABEL_BYTES_MAX: usize = 32 << 10;
+/// Schedules per cluster. One more is refused with `not_allowed`.
+pub const SCHEDULES_MAX: usize = 10_000;
+/// The events of all schedules together, which every snapshot holds. More is refused with `not_allowed`.
+pub const SCHEDULES_BYTES_MAX: usize = 16 << 20;
+/// The event of one schedule. A larger one is refused with `event_too_large`.
+pub const SCHEDULE_EVENT_BYTES_MAX: usize = 16 << 10;
+/// The longest expression of a schedule.
+pub const SCHEDULE_EXPRESSION_BYTES_MAX: usize = 512;
+/// The times of a cron expression that one outage counts as missed. An interval counts all.
+pub const SCHEDULE_MISSED_MAX: u64 = 100_000;
 /// Access keys per user. One more is refused with `not_allowed`.
 pub const ACCESS_KEYS_PER_USER_MAX: usize = 8;
 /// The longest token in a handshake. A longer one is refused as malformed.

@@ -53,7 +53,8 @@ pub struct Restore {
     /// volume.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// Make a copy that can run beside the original, as for staging: webhooks and bridges start paused.
+    /// Make a copy that can run beside the original, as for staging: webhooks, bridges and schedules
+    /// start paused.
     #[arg(long)]
     pub as_copy: bool,
 }
@@ -72,7 +73,8 @@ pub struct Recover {
     /// Confirm the recovery. Data that only the lost members had is lost permanently.
     #[arg(long)]
     pub yes_data_may_be_lost: bool,
-    /// Make a copy that can run beside the original, as for staging: webhooks and bridges start paused.
+    /// Make a copy that can run beside the original, as for staging: webhooks, bridges and schedules
+    /// start paused.
     #[arg(long)]
     pub as_copy: bool,
 }

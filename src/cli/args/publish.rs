@@ -119,7 +119,7 @@ pub struct Publish {
 }
 
 /// Parses `NAME=VALUE`.
-fn assignment(text: &str) -> Result<(String, Value), String> {
+pub(super) fn assignment(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())

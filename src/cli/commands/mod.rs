@@ -9,6 +9,7 @@ pub mod channel;
 pub mod cluster;
 pub mod clusters;
 pub mod connections;
+pub(crate) mod cron;
 pub mod dead;
 pub mod dedup;
 mod dropping;

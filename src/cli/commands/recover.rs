@@ -128,7 +128,7 @@ pub fn channel(channel: &RecoveredChannel) -> String {
     )
 }
 
-/// The lines about the webhooks and bridges of a recovered or restored cluster.
+/// The lines about the webhooks, bridges and schedules of a recovered or restored cluster.
 pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
     let mut lines = Vec::new();
     for webhook in &outgoing.webhooks {
@@ -151,6 +151,15 @@ pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
         };
         let servers = bridge.servers.join(",");
         lines.push(format!("bridge    {name} to {}: {state}", output::escape(&servers)));
+    }
+    for schedule in &outgoing.schedules {
+        let names = format!("{} {}", schedule.channel, schedule.name);
+        let state = if schedule.paused {
+            format!("paused until `aqueduct cron resume {names}`")
+        } else {
+            "continues when the node starts, and may repeat its latest time".into()
+        };
+        lines.push(format!("schedule  {names}: {state}"));
     }
     if !lines.is_empty() && !outgoing.as_copy {
         lines

@@ -49,6 +49,9 @@ impl DefinitionChange {
         match response {
             Response::CreateProxy(Ok(answer)) => answer.value.created,
             Response::CreateWebhook(Ok(answer)) => answer.value.proxy.created,
+            Response::SetSchedule(Ok(answer)) | Response::PauseSchedule(Ok(answer)) => {
+                answer.value.changed
+            }
             other => other.rejection().is_none(),
         }
     }
@@ -92,6 +95,11 @@ fn describe(request: &Request) -> Option<Description<'_>> {
         Request::RemoveProxy { channel, proxy } | Request::RemoveImport { channel, proxy } => {
             ("proxy", "removed", Some(channel), proxy)
         }
+        Request::SetSchedule { channel, name, .. }
+        | Request::PauseSchedule { channel, name, .. } => {
+            ("schedule", "changed", Some(channel), name)
+        }
+        Request::RemoveSchedule { channel, name } => ("schedule", "removed", Some(channel), name),
         Request::DefineBridge { name, .. } => ("bridge", "created", None, name),
         Request::ChangeBridge { name, .. } | Request::UpdateBridge { name, .. } => {
             ("bridge", "changed", None, name)

@@ -19,6 +19,7 @@ const SHOWN: &[&str] = &[
     "target",
     "proxy",
     "seqs",
+    "paused",
     "node",
     "to",
     "id",

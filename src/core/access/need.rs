@@ -26,6 +26,8 @@ pub enum Need<'a> {
     AnyOf(&'static [Right], &'a Name),
     /// Both `consume` and `manage` on a channel: a webhook sends its events elsewhere.
     Webhook(&'a Name),
+    /// Both `publish` and `manage` on a channel: a schedule publishes to it.
+    Schedule(&'a Name),
     /// The right to report for this host.
     Host(&'a Name),
     /// The role `monitor`.

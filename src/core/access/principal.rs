@@ -134,6 +134,13 @@ impl Principal {
                 refusal.message.push_str("; a webhook needs both `consume` and `manage`");
                 refusal
             }
+            Need::Schedule(channel) => {
+                let publishes = self.meets(Need::Data(Right::Publish, channel));
+                let missing = if publishes { Right::Manage } else { Right::Publish };
+                let mut refusal = lacks_right(&[missing], channel);
+                refusal.message.push_str("; a schedule needs both `publish` and `manage`");
+                refusal
+            }
             Need::View(channel) => {
                 lacks_right(&[Right::Consume, Right::Publish, Right::Manage], channel)
             }
@@ -178,6 +185,9 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Webhook(channel) => {
             rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
         }
+        Need::Schedule(channel) => {
+            rights.allow(Right::Publish, channel) && rights.allow(Right::Manage, channel)
+        }
         Need::Host(host) => is_operator || rights.hosts.has(host),
         Need::Monitor => is_monitor,
         Need::Operator | Need::Report | Need::Proxy(_) => is_operator,
@@ -198,6 +208,7 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
         | Need::View(_)
         | Need::AnyOf(..)
         | Need::Webhook(_)
+        | Need::Schedule(_)
         | Need::Host(_)
         | Need::Monitor
         | Need::Operator

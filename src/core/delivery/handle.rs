@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::consumers::{ConsumerSource, Page};
+use super::cron::BlockedSchedules;
 use super::driver::SessionUser;
 use super::jobs::DispatcherCall;
 use super::outbox::Outbox;
@@ -34,6 +35,7 @@ pub struct Handle {
 pub(super) struct Shared {
     next_session: AtomicU64,
     subscribers: Mutex<BTreeMap<ChannelId, usize>>,
+    pub blocked_schedules: Mutex<Arc<BlockedSchedules>>,
 }
 
 /// An input that is handled in order, through the bounded queue.
@@ -139,6 +141,11 @@ impl Handle {
     /// Queues an input. It is dropped if the delivery task is gone.
     pub(super) async fn enqueue(&self, input: QueuedInput) {
         let _ = self.queued.send(input).await;
+    }
+
+    /// The schedules whose due event could not be published at the last try.
+    pub(crate) fn blocked_schedules(&self) -> Arc<BlockedSchedules> {
+        self.shared.blocked_schedules.lock().clone()
     }
 
     /// Whether the channel has a plain subscriber: one without a durable proxy.

@@ -9,11 +9,11 @@ use tokio::sync::{mpsc, oneshot};
 use super::cluster::{Changes, Cluster};
 use super::consumers::PAGE_ITEMS;
 use super::driver::{Driver, Output, SessionUser};
-use super::filter_job;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
 use super::request::{LeaseRequest, Request, SessionId, SessionKind};
 use super::sweep::Sweep;
+use super::{cron, filter_job};
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply};
@@ -60,6 +60,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         overtaken: false,
         next_token: 1,
         sweep: Sweep::new(Timestamp(0)),
+        has_schedule_timer: false,
     };
     (task, Handle::new(queued_in, urgent_in, shared))
 }
@@ -98,6 +99,8 @@ struct Task<C: Cluster, E> {
     overtaken: bool,
     next_token: u64,
     sweep: Sweep,
+    /// Whether this tenure's timer for schedules runs. The first schedule starts it.
+    has_schedule_timer: bool,
 }
 
 /// The input that starts a round.
@@ -201,6 +204,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.read_pair(|_| ());
         self.sweep = Sweep::new(self.cluster.now());
+        self.has_schedule_timer = false;
         self.shared.set_subscribers(BTreeMap::new());
     }
 
@@ -436,12 +440,24 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             self.check_versions();
         }
         let Some(driver) = &mut self.driver else { return };
+        let mut has_schedules = false;
         let outputs = self.cluster.read_pair(|machines| {
+            has_schedules = machines.replicated().has_schedules();
             let is_current = machines.replicated().tenure() <= driver.tenure();
             is_current.then(|| driver.poll(&machines, now))
         });
         self.overtaken = outputs.is_none();
         let Some(outputs) = outputs else { return };
+        if has_schedules && !self.has_schedule_timer {
+            self.has_schedule_timer = true;
+            let cluster = self.cluster.clone();
+            self.env.spawn(cron::run(
+                cluster,
+                self.env.clone(),
+                driver.tenure(),
+                self.shared.clone(),
+            ));
+        }
         for job in driver.take_filter_jobs() {
             let running = filter_job::run(self.cluster.clone(), self.env.clone(), job);
             let (tenure, completions) = (driver.tenure(), self.completions_in.clone());

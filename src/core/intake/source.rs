@@ -15,6 +15,7 @@ pub enum SourceId {
     Admin,
     Bridges,
     Webhooks,
+    Schedules,
 }
 
 impl From<SourceId> for u64 {
@@ -28,6 +29,7 @@ impl From<SourceId> for u64 {
             SourceId::Admin => (4, 0),
             SourceId::Bridges => (5, 0),
             SourceId::Webhooks => (6, 0),
+            SourceId::Schedules => (7, 0),
         };
         kind << 56 | number & (u64::MAX >> 8)
     }

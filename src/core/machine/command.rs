@@ -6,7 +6,9 @@ use std::slice;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyRecord, ReporterId, RightsChange, Unwanted, WebhookUpdate};
+use super::{
+    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, Unwanted, WebhookUpdate,
+};
 use crate::core::leases::LeaseTable;
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
@@ -431,6 +433,32 @@ pub enum Command {
         channel: ChannelId,
         id: u64,
     },
+    /// Creates or replaces a schedule. `next` applies only to a new expression or zone.
+    SetSchedule {
+        channel: ChannelId,
+        name: Name,
+        definition: Box<ScheduleDefinition>,
+        next: Timestamp,
+    },
+    /// Pauses a schedule, which then has no next time.
+    PauseSchedule {
+        channel: ChannelId,
+        name: Name,
+    },
+    /// Resumes a paused schedule with the time that was computed for this revision.
+    ResumeSchedule {
+        channel: ChannelId,
+        name: Name,
+        revision: u64,
+        next: Option<Timestamp>,
+    },
+    RemoveSchedule {
+        channel: ChannelId,
+        name: Name,
+    },
+    /// Publishes the event of a schedule that is due. Refused with `fenced` if the schedule has another
+    /// revision or next time, or if the time has not come.
+    FireSchedule(Box<Firing>),
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -441,6 +469,7 @@ impl Command {
     pub fn events(&self) -> slice::Iter<'_, Publish> {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
+            Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
             _ => &[],
         }
         .iter()
@@ -450,6 +479,7 @@ impl Command {
     pub(crate) fn events_mut(&mut self) -> &mut [Publish] {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
+            Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
             _ => &mut [],
         }
     }
@@ -510,6 +540,11 @@ impl Command {
             | Command::BeginProtocol15
             | Command::EndDelays { .. }
             | Command::RotateCluster { .. }
+            | Command::SetSchedule { .. }
+            | Command::PauseSchedule { .. }
+            | Command::ResumeSchedule { .. }
+            | Command::RemoveSchedule { .. }
+            | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }

@@ -61,6 +61,7 @@ mod batch;
 mod block;
 mod channel;
 mod command;
+mod cron;
 mod federation;
 mod hosts;
 mod lane;
@@ -95,6 +96,8 @@ pub use command::{
     Batch, BindImport, Command, DeadLetterEffect, DeadLetterRun, FilterResults, LaneTarget,
     Publish, PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
 };
+pub(crate) use cron::unknown_schedule;
+pub use cron::{Firing, Schedule, ScheduleDefinition};
 pub use federation::bridge::Bridge;
 pub(crate) use federation::bridge::is_of_bridge;
 pub(crate) use federation::has_passed;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, Target};
+use super::{Channel, Machine, Schedule, Target};
 use crate::core::filter::Origin;
 use crate::types::{ClusterId, ProxyId, Rejection, Seq};
 
@@ -51,12 +51,13 @@ impl Machine {
         self.channels().any(|channel| !channel.predecessors.is_empty())
     }
 
-    /// Pauses the webhooks and bridges of the new cluster `cluster`, whose original still runs.
+    /// Pauses the webhooks, schedules and bridges of the new cluster `cluster`, whose original still runs.
     pub(crate) fn make_copy(&mut self, cluster: ClusterId) -> Result<(), Rejection> {
         let webhooks: Vec<ProxyId> = self.webhooks.keys().copied().collect();
         for proxy in webhooks {
             self.suspend(&Target::Proxy(proxy), true)?;
         }
+        self.schedules_mut().values_mut().for_each(Schedule::pause);
         for bridge in self.bridges.values_mut().map(Arc::make_mut) {
             bridge.paused = true;
             // The tag names its proxies and lanes at the peer. Those of the old tag are the original's.

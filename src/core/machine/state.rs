@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::access_keys::AccessKeys;
+use super::cron::Schedules;
 use super::federation::members::MemberExtras;
 use super::rejections::{channel_full, unknown_lane};
 use super::state_hash::{self, HashKind};
@@ -34,6 +35,7 @@ pub struct Machine {
     pub(super) hosts: Arc<BTreeMap<Name, Host>>,
     /// The webhooks, by the proxy whose events they post.
     pub(super) webhooks: BTreeMap<ProxyId, Arc<Webhook>>,
+    pub(super) schedules: Arc<Schedules>,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
     pub(super) member_extras: BTreeMap<Name, MemberExtras>,
@@ -85,6 +87,7 @@ impl Machine {
             access_keys: Arc::default(),
             hosts: Arc::default(),
             webhooks: BTreeMap::new(),
+            schedules: Arc::default(),
             member_clusters: BTreeMap::new(),
             member_extras: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
@@ -354,6 +357,7 @@ impl Machine {
             .chain(keys)
             .chain(hosts)
             .chain(webhooks)
+            .chain(self.schedule_terms())
             .chain(clusters)
             .chain(member_extras)
             .chain(cluster_reports)

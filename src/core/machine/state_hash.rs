@@ -58,6 +58,7 @@ pub(super) enum HashKind {
     MoveTask = 54,
     Protocol = 55,
     Allowance = 56,
+    Schedule = 64,
 }
 
 /// The most words in a numeric term.

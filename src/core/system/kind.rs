@@ -21,6 +21,7 @@ pub enum Kind {
     DefinitionChanged,
     NodeStateDiffers,
     SettingDiffers,
+    ScheduleBlocked,
 }
 
 impl Kind {
@@ -41,6 +42,7 @@ impl Kind {
         Kind::DefinitionChanged,
         Kind::NodeStateDiffers,
         Kind::SettingDiffers,
+        Kind::ScheduleBlocked,
     ];
 
     /// The CloudEvents `type`.
@@ -61,6 +63,7 @@ impl Kind {
             Kind::DefinitionChanged => "aqueduct.definition.changed",
             Kind::NodeStateDiffers => "aqueduct.node.state_differs",
             Kind::SettingDiffers => "aqueduct.setting.differs",
+            Kind::ScheduleBlocked => "aqueduct.schedule.blocked",
         }
     }
 

@@ -6,6 +6,7 @@ mod members;
 mod out_of_service;
 mod send;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -44,6 +45,7 @@ async fn watch(admin: &AdminContext<Network>, announcer: &Announcer) {
     let (replica, mut leadership) = (admin.replica(), admin.replica().leadership());
     let (mut members, mut bridges) = (MemberWatch::new(admin.me()), None);
     let mut was_short = false;
+    let mut blocked_schedules = BTreeSet::new();
     loop {
         let (tenure, now, room) = (leadership.get().tenure, Instant::now(), replica.room());
         if !std::mem::replace(&mut was_short, room.short) && room.short {
@@ -52,6 +54,7 @@ async fn watch(admin: &AdminContext<Network>, announcer: &Announcer) {
                 json!({ "node": node, "full": false, "free_bytes": free, "floor_bytes": floor });
             announcer.announce(Kind::NodeDiskShort, &node.to_string(), data);
         }
+        admin.announce_blocked_schedules(&mut blocked_schedules, announcer);
         members.observe(&replica.members(), now, replica.wall());
         bridges.take_if(|(of, _)| Some(*of) != tenure);
         let mut pause = WATCH_EVERY;

@@ -131,6 +131,16 @@ impl<N: Net> Call<'_, N> {
             Labels { channel } => call.read(async { admin.labels(&channel) }).await,
             ChangeLabels { channel, labels } =>
                 call.changed(admin.change_labels(&channel, labels).await),
+            SetSchedule { channel, name, spec } =>
+                call.changed(admin.set_schedule(&channel, &name, spec).await),
+            PauseSchedule { channel, name, paused } =>
+                call.changed(admin.pause_schedule(&channel, &name, paused).await),
+            RemoveSchedule { channel, name } =>
+                call.changed(admin.remove_schedule(&channel, &name).await),
+            Schedule { channel, name } =>
+                call.read(admin.schedule(call.principal, &channel, &name)).await,
+            Schedules { channel } =>
+                call.read(admin.schedules(call.principal, channel.as_ref())).await,
             Backlogs { channel, proxy } =>
                 call.read(admin.backlogs(&channel, proxy.as_ref())).await,
             Jobs { channel, proxy, query } => call.read(admin.jobs(&channel, &proxy, query)).await,

@@ -29,6 +29,7 @@ mod clusters;
 mod connections;
 mod context;
 mod copies;
+mod cron;
 mod dead_letters;
 mod dedup;
 mod dispatch;

@@ -1,5 +1,6 @@
 //! Administration over HTTP.
 
+mod cron;
 mod generated;
 mod jobs;
 mod overview;

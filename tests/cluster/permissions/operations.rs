@@ -45,6 +45,8 @@ const CONSUME_OR_MANAGE: Grant =
 const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
 const CONSUME_AND_MANAGE: Grant =
     Grant { to: &[Owner, Operator, Root, Node], needs: &["consume", "manage"] };
+const PUBLISH_AND_MANAGE: Grant =
+    Grant { to: &[Owner, Operator, Root, Node], needs: &["publish", "manage"] };
 const IMPORT: Grant =
     Grant { to: &[Member, Owner, Operator, Root, Node], needs: &["consume", "manage"] };
 const MONITOR: Grant = Grant { to: &[Monitor, Operator, Root, Node], needs: &["monitor"] };
@@ -77,6 +79,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
     let secret = aqueduct::types::WebhookSecret::from_key([1; 32]);
     let webhook = json!({"url": "http://127.0.0.1:1/", "secret": secret});
     let key = aqueduct::types::AccessKey::of_random([1; 58]);
+    let invalid = aqueduct::wire::admin::ScheduleSpec::new("never", &Default::default()).unwrap();
     vec![
         ("Whoami", none(), USERS),
         ("Channels", none(), USERS),
@@ -100,6 +103,13 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("FindLetters", orders(json!({"filter": {"reason": "x"}, "from": 1, "limit": 1})), CONSUME),
         ("FindProxies", json!({"search": {}}), USERS),
         ("ChangeLabels", orders(json!({"labels": {}})), MANAGE),
+        ("SetSchedule", orders(json!({"name": "missing", "spec": invalid})), PUBLISH_AND_MANAGE),
+        ("PauseSchedule", orders(json!({"name": "missing", "paused": false})), PUBLISH_AND_MANAGE),
+        ("PauseSchedule", orders(json!({"name": "missing", "paused": true})), MANAGE),
+        ("RemoveSchedule", orders(json!({"name": "missing"})), MANAGE),
+        ("Schedule", orders(json!({"name": "missing"})), VIEW),
+        ("Schedules", orders(none()), VIEW),
+        ("Schedules", none(), USERS),
         ("AccessKeys", none(), MONITOR),
         ("AddAccessKey", json!({"name": "missing", "key": key}), OPERATE),
         ("RemoveAccessKey", json!({"id": "missing"}), OPERATE),

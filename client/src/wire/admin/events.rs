@@ -141,11 +141,11 @@ impl RetainedEvent {
     }
 }
 
-fn encode<S: Serializer>(event: &EventBytes, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn encode<S: Serializer>(event: &EventBytes, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&BASE64_STANDARD.encode(event.as_bytes()))
 }
 
-fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventBytes, D::Error> {
+pub(super) fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventBytes, D::Error> {
     let bytes = BASE64_STANDARD.decode(String::deserialize(deserializer)?);
     let bytes = bytes.map_err(de::Error::custom)?;
     EventBytes::check(bytes.into(), limits::FRAME_BYTES_MAX).map_err(de::Error::custom)

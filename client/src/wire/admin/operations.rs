@@ -566,4 +566,30 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn cancel_move(&source: QueueName, id: u64) -> Option<MoveTask> = CancelMove {
         kind: Idempotent, on: Leader, since: MOVES, needs: consume(&source.channel)
     }
+
+    /// Creates or replaces a schedule. Its counts and a pause stay, and so does its next time if
+    /// expression and zone are the same.
+    pub fn set_schedule(&channel: Name, &name: Name, &spec: ScheduleSpec) -> Answer<ScheduleReport> = SetSchedule {
+        kind: Idempotent, on: Leader, since: SCHEDULES, needs: Schedule(channel)
+    }
+
+    /// Pauses a schedule, or resumes it with its next time from now.
+    pub fn pause_schedule(&channel: Name, &name: Name, paused: bool) -> Answer<ScheduleReport> = PauseSchedule {
+        kind: Idempotent, on: Leader, since: SCHEDULES, needs: if *paused { manage(channel) } else { Schedule(channel) }
+    }
+
+    /// Removes a schedule. Its events stay.
+    pub fn remove_schedule(&channel: Name, &name: Name) -> Answer<ScheduleReport> = RemoveSchedule {
+        kind: Change, on: Leader, since: SCHEDULES, needs: manage(channel)
+    }
+
+    /// Reports a schedule, with its event for a caller with `consume`.
+    pub fn schedule(&channel: Name, &name: Name) -> Answer<ScheduleReport> = Schedule {
+        kind: Read, on: Leader, since: SCHEDULES, needs: View(channel)
+    }
+
+    /// Lists the schedules of one channel, or of all that the caller may see.
+    pub fn schedules(channel: Option<Name>) -> Answer<ScheduleList> = Schedules {
+        kind: Read, on: Leader, since: SCHEDULES, needs: channel.as_ref().map_or(AnyUser, View)
+    }
 }}}

@@ -9,6 +9,7 @@ mod admins;
 mod bridges;
 mod channels;
 mod cluster;
+mod cron;
 mod dead_letters;
 mod filters;
 mod hosts;
@@ -48,6 +49,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         channels::routes,
         proxies::routes,
         jobs::routes,
+        cron::routes,
         admins::routes,
         qos::routes,
         filters::routes,

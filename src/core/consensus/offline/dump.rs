@@ -266,6 +266,9 @@ fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     hide_token(&mut command);
+    if let (Command::SetSchedule { definition, .. }, false) = (&mut command, bodies) {
+        definition.template.clear();
+    }
     let Command::Publish(publish) = command else {
         if !bodies {
             command.events_mut().iter_mut().for_each(|publish| publish.events.clear());

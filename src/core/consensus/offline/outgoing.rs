@@ -1,16 +1,17 @@
-//! The webhooks and bridges of a restored or recovered cluster, for its report.
+//! The webhooks, bridges and schedules of a restored or recovered cluster, for its report.
 
 use serde::Serialize;
 
 use crate::core::machine::Machine;
 use crate::types::Name;
 
-/// What the new cluster connects to by itself.
+/// What the new cluster does by itself.
 #[derive(Debug, Serialize)]
 pub(crate) struct Outgoing {
     pub as_copy: bool,
     pub webhooks: Vec<OutgoingWebhook>,
     pub bridges: Vec<OutgoingBridge>,
+    pub schedules: Vec<OutgoingSchedule>,
 }
 
 #[derive(Debug, Serialize)]
@@ -27,6 +28,13 @@ pub(crate) struct OutgoingWebhook {
 pub(crate) struct OutgoingBridge {
     pub name: Name,
     pub servers: Vec<String>,
+    pub paused: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct OutgoingSchedule {
+    pub channel: Name,
+    pub name: Name,
     pub paused: bool,
 }
 
@@ -47,6 +55,16 @@ impl Outgoing {
             servers: bridge.spec().servers.clone(),
             paused: as_copy || bridge.is_paused(),
         });
-        Outgoing { as_copy, webhooks: webhooks.collect(), bridges: bridges.collect() }
+        let schedules = machine.schedules().map(|(channel, name, schedule)| OutgoingSchedule {
+            channel: channel.name().clone(),
+            name: name.clone(),
+            paused: as_copy || schedule.paused,
+        });
+        Outgoing {
+            as_copy,
+            webhooks: webhooks.collect(),
+            bridges: bridges.collect(),
+            schedules: schedules.collect(),
+        }
     }
 }

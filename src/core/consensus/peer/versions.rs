@@ -103,6 +103,9 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::ExpireHosts { .. }
 | Command::AdvanceMove { .. } | Command::CancelMove { .. }
             | Command::RemoveAccessKey { .. }
+            | Command::FireSchedule(_)
+            | Command::PauseSchedule { .. }
+            | Command::RemoveSchedule { .. }
             | Command::ConfirmImportUpdate { .. }
             // Before the first one, which creates `@system`, the leader asks every member.
             | Command::Announce(_)
@@ -127,6 +130,7 @@ fn feature(command: &Command) -> &'static str {
         Command::PermitRelay { .. } => "the right to relay",
         Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",
+        Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",
     }

@@ -55,7 +55,6 @@ pub(super) fn check_ordinary(channel: &Channel) -> Result<(), Rejection> {
 }
 
 /// The QoS under which an ordinary channel takes events without a lane: that of its default supplier admin.
-#[allow(dead_code)]
 pub(super) fn default_supply(channel: &Channel) -> Result<LaneQos, Rejection> {
     check_ordinary(channel)?;
     let unset = Admin::default();

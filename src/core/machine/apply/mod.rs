@@ -5,6 +5,7 @@ mod access_keys;
 mod append;
 mod bridge_updates;
 mod bridges;
+mod cron;
 mod dead_letter_channel;
 mod dead_letters;
 mod define;
@@ -185,6 +186,15 @@ impl Machine {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }
             Command::ChangeLabels { channel, changes } => self.change_labels(*channel, changes),
+            Command::SetSchedule { channel, name, definition, next } => {
+                self.set_schedule(place, *channel, name, definition, *next)
+            }
+            Command::PauseSchedule { channel, name } => self.pause_schedule(*channel, name),
+            Command::ResumeSchedule { channel, name, revision, next } => {
+                self.resume_schedule(*channel, name, *revision, *next)
+            }
+            Command::RemoveSchedule { channel, name } => self.remove_schedule(*channel, name),
+            Command::FireSchedule(firing) => self.fire_schedule(place.payload_key(), firing),
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 20 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 21 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -18,7 +18,8 @@
 //!         from version 17: changes of bridges, and more about member clusters;
 //!         from version 18: the clusters that accepted the events of a restored channel;
 //!         from version 19: whether protocol version 15 has begun, and the allowances of replays;
-//!         from version 20: provenances and move tasks
+//!         from version 20: provenances and move tasks;
+//!         from version 21: schedules
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -71,6 +72,7 @@ const WITH_UPDATES: u8 = 17;
 const WITH_PREDECESSORS: u8 = 18;
 const WITH_ALLOWANCES: u8 = 19;
 const WITH_MOVES: u8 = 20;
+const WITH_SCHEDULES: u8 = 21;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -78,7 +80,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_MOVES}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_SCHEDULES}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -115,6 +117,7 @@ impl Machine {
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
         let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if self.has_schedules() => WITH_SCHEDULES,
             _ if MoveSection::is_needed(self) => WITH_MOVES,
             _ if self.needs_version_15 => WITH_ALLOWANCES,
             _ if self.has_predecessor() => WITH_PREDECESSORS,
@@ -183,6 +186,9 @@ impl Machine {
         if version >= WITH_MOVES {
             put(&mut out, &MoveSection::of(self));
         }
+        if version >= WITH_SCHEDULES {
+            put(&mut out, &*self.schedules);
+        }
         out
     }
 
@@ -190,7 +196,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_MOVES).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_SCHEDULES).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -242,6 +248,9 @@ impl Machine {
         }
         if *version >= WITH_MOVES {
             take::<MoveSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_SCHEDULES {
+            machine.schedules = Arc::new(take(&mut rest)?);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

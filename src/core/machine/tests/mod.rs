@@ -3,6 +3,7 @@
 mod allowance;
 mod bridges;
 mod codec;
+mod cron;
 mod filters;
 mod hosts;
 mod labels_and_keys;

@@ -4,6 +4,7 @@
 //! evaluation of the event (`selection`). `pending`, `settled` and `overview` turn them into
 //! sentences. What the sources do not decide is reported as unknown.
 
+mod cron;
 mod facts;
 mod overview;
 mod pending;
@@ -42,6 +43,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<ExplainReport, Rejection> {
         let reads_events = principal.meets(Need::AnyOf(&[Right::Consume], name));
         let mut report = self.explanation(name, seq, only, reads_events).await?;
+        report.summary += &self.explain_schedules(principal, name, seq).await?;
         if let Some(seq) = seq {
             self.follow_replays(&mut report, seq).await?;
         }

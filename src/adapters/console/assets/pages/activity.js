@@ -21,6 +21,7 @@ const WORDS = {
   "aqueduct.node.disk_short": ["warn", "Node % is short of disk space"],
   "aqueduct.node.state_differs": ["bad", "The state of node % failed the audit"],
   "aqueduct.setting.differs": ["warn", "The setting % differs between nodes"],
+  "aqueduct.schedule.blocked": ["warn", "A schedule of channel % is blocked"],
   "aqueduct.host.up": ["good", "Host % is up"],
   "aqueduct.host.down": ["bad", "Host % is down"],
   "aqueduct.host.draining": ["warn", "Host % is draining"],

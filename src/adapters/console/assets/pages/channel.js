@@ -12,6 +12,7 @@ import { labelsTab } from "./labels.js";
 import { proxiesTab } from "./proxies.js";
 import { publish } from "./publish.js";
 import { qosTab } from "./qos.js";
+import { schedulesTab } from "./schedules.js";
 
 const TABS = [
   { name: "proxies", title: "Proxies", content: proxiesTab, allowed: () => true },
@@ -26,6 +27,12 @@ const TABS = [
     title: "Dead letters",
     content: deadLettersTab,
     allowed: (channel) => channel !== SYSTEM_CHANNEL && mayReadDeadLetters(channel),
+  },
+  {
+    name: "schedules",
+    title: "Schedules",
+    content: schedulesTab,
+    allowed: (channel) => channel !== SYSTEM_CHANNEL && !isDeadLetterChannel(channel),
   },
   { name: "qos", title: "QoS", content: qosTab, allowed: () => true },
   { name: "labels", title: "Labels", content: labelsTab, allowed: () => true },

@@ -522,6 +522,11 @@ impl Model {
             | Command::StartMove { .. }
             | Command::AdvanceMove { .. }
             | Command::CancelMove { .. }
+            | Command::SetSchedule { .. }
+            | Command::PauseSchedule { .. }
+            | Command::ResumeSchedule { .. }
+            | Command::RemoveSchedule { .. }
+            | Command::FireSchedule(_)
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),
             Command::TrimHistory { channels } => {

@@ -1,0 +1,101 @@
+//! Admin values that describe schedules.
+
+use serde::{Deserialize, Serialize};
+
+use super::events::{decode, encode};
+use crate::types::{Event, EventBytes, EventError, Name, Seq};
+
+/// When a schedule publishes, and what.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScheduleSpec {
+    /// A cron expression such as `30 2 * * MON-FRI` or `@daily`, or an interval such as `@every 5m`.
+    pub schedule: String,
+    /// The time zone of the expression, such as `Europe/Berlin`.
+    pub zone: String,
+    /// Whether a time is skipped while the last event is pending.
+    pub no_overlap: bool,
+    /// The event. Its `id` and `time` are replaced each time.
+    #[serde(rename = "event_base64", serialize_with = "encode", deserialize_with = "decode")]
+    pub event: EventBytes,
+}
+
+impl ScheduleSpec {
+    /// A schedule in UTC.
+    ///
+    /// # Errors
+    /// The event cannot be encoded.
+    pub fn new(schedule: &str, event: &Event) -> Result<ScheduleSpec, EventError> {
+        let event = event.encode()?;
+        Ok(ScheduleSpec { schedule: schedule.into(), zone: "UTC".into(), no_overlap: false, event })
+    }
+}
+
+/// A schedule, and what became of its times.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ScheduleReport {
+    pub channel: Name,
+    pub name: Name,
+    /// The cron expression or the interval.
+    pub schedule: String,
+    pub zone: String,
+    /// Whether a time is skipped while the last event is pending.
+    pub no_overlap: bool,
+    pub paused: bool,
+    /// The next three times in RFC 3339, with the zone's offset. Empty if it is paused or has ended.
+    pub next: Vec<String>,
+    /// The times for which an event was published.
+    pub fired: u64,
+    /// The times that had no event yet when the next one came.
+    pub missed: u64,
+    /// The times that were skipped because an earlier event was pending.
+    pub overlapped: u64,
+    /// The sequence of the last event.
+    pub last_seq: Option<Seq>,
+    /// The time for which the last event was published.
+    pub last_time: Option<String>,
+    /// Why the event that is due cannot be published.
+    pub blocked: Option<String>,
+    /// Whether this request has created the schedule.
+    pub created: bool,
+    /// Whether this request has created, changed or removed the schedule.
+    pub changed: bool,
+    /// The next event as a CloudEvent in JSON, if one schedule was read with the right `consume`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub cloud_event: Option<String>,
+}
+
+impl ScheduleReport {
+    /// A report without times and counts.
+    pub fn new(channel: Name, name: Name, schedule: String, zone: String) -> ScheduleReport {
+        ScheduleReport {
+            channel,
+            name,
+            schedule,
+            zone,
+            no_overlap: false,
+            paused: false,
+            next: Vec::new(),
+            fired: 0,
+            missed: 0,
+            overlapped: 0,
+            last_seq: None,
+            last_time: None,
+            blocked: None,
+            created: false,
+            changed: false,
+            cloud_event: None,
+        }
+    }
+}
+
+/// Schedules, sorted by channel and name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ScheduleList {
+    pub schedules: Vec<ScheduleReport>,
+}

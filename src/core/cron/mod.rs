@@ -1,0 +1,140 @@
+//! Schedules: turns what a user writes into the commands that set and fire one.
+//!
+//! `times` evaluates expressions. The machine stores the results, and the leader's timer is in
+//! `delivery`.
+
+#[cfg(test)]
+mod tests;
+mod times;
+
+pub(crate) use self::times::Times;
+use crate::core::filter::{Filter, Origin, Subject};
+use crate::core::machine::{Channel, Command, Firing, Publish, Schedule, ScheduleDefinition};
+use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
+use crate::types::{
+    ChannelId, ClusterId, Code, Event, EventBytes, EventError, Name, Rejection, Side, Timestamp,
+    Value,
+};
+use crate::wire::EventsBlockBuilder;
+use crate::wire::admin::ScheduleSpec;
+
+/// The form in which a schedule is stored and compared.
+pub(crate) fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Rejection> {
+    let mut event = spec.event.decode().map_err(invalid_event)?;
+    if event.start_ms > 0 || event.stop_ms > 0 || event.route.is_some() {
+        let message = "the event of a schedule cannot have a start time, a stop time or a route";
+        return Err(
+            Rejection::new(Code::BadRequest, message).hint("a timeout lets each event expire")
+        );
+    }
+    event.dedup = None;
+    event.header.variable.retain(|(name, _)| name != "id" && name != "time");
+    let template = event.encode().map_err(invalid_event)?.as_bytes().clone();
+    if template.len() > SCHEDULE_EVENT_BYTES_MAX {
+        let message = format!(
+            "the event has {} bytes, and the limit for a schedule is {SCHEDULE_EVENT_BYTES_MAX}",
+            template.len()
+        );
+        return Err(Rejection::new(Code::EventTooLarge, message)
+            .hint("keep the data elsewhere, and name it in the event"));
+    }
+    let expression = spec.schedule.split_whitespace().collect::<Vec<_>>().join(" ");
+    let zone = Times::parse(&expression, spec.zone.trim())?.zone_name().into();
+    Ok(ScheduleDefinition { expression, zone, no_overlap: spec.no_overlap, template })
+}
+
+/// The command that sets a schedule whose times begin after `now`.
+pub fn set_command(
+    channel: ChannelId,
+    name: Name,
+    spec: &ScheduleSpec,
+    now: Timestamp,
+) -> Result<Command, Rejection> {
+    let definition = Box::new(definition(spec)?);
+    let next = Times::of(&definition)?.after(now).ok_or_else(|| {
+        Rejection::new(
+            Code::BadRequest,
+            format!("the schedule '{}' never fires", definition.expression),
+        )
+        .hint("check that its months have that day, and that its year has not passed")
+    })?;
+    Ok(Command::SetSchedule { channel, name, definition, next })
+}
+
+/// The command for the times of a schedule that have come by `now`.
+pub(crate) fn fire_command(
+    target: &Destination,
+    name: &Name,
+    schedule: &Schedule,
+    now: Timestamp,
+) -> Result<Command, Rejection> {
+    let times = Times::of(&schedule.definition)?;
+    let due = schedule.next.unwrap_or(now);
+    let (time, missed) = times.latest(due, now);
+    let mut block = EventsBlockBuilder::new();
+    block.push(&target.admit(&event(name, &schedule.definition, time)?)?);
+    let publish = Publish {
+        channel: target.channel,
+        lane: schedule.lane,
+        epoch: 0,
+        first_sequence: schedule.fired + 1,
+        count: 1,
+        events: block.finish().into_bytes(),
+    };
+    Ok(Command::FireSchedule(Box::new(Firing {
+        name: name.clone(),
+        revision: schedule.revision,
+        due,
+        time,
+        missed,
+        next: times.after(time),
+        publish,
+    })))
+}
+
+/// The event of one time. It has no dedup key, so no supplier can suppress it by using its id first.
+pub(crate) fn event(
+    name: &Name,
+    definition: &ScheduleDefinition,
+    time: Timestamp,
+) -> Result<Event, Rejection> {
+    let template = EventBytes::check(definition.template.clone(), SCHEDULE_EVENT_BYTES_MAX);
+    let mut event = template.and_then(|template| template.decode()).map_err(invalid_event)?;
+    let time = times::instant(time).to_string();
+    event.header.variable.push(("id".into(), Value::Text(format!("{name}@{time}"))));
+    event.header.variable.push(("time".into(), Value::Text(time)));
+    Ok(event)
+}
+
+/// A channel with the filter of its default supplier admin, for use outside the machine's lock.
+pub(crate) struct Destination {
+    pub channel: ChannelId,
+    filter: Option<(String, Origin)>,
+}
+
+impl Destination {
+    pub fn of(channel: &Channel, cluster: ClusterId) -> Destination {
+        let admin = channel.admins().get(Side::Supplier, &Name::default_admin());
+        let text = admin.and_then(|admin| admin.types.filter().map(String::from));
+        let filter = text.map(|text| (text, Origin::new(cluster, channel.name(), channel.id())));
+        Destination { channel: channel.id(), filter }
+    }
+
+    /// Encodes an event that passes the filter. Only the hint of a refusal quotes the event.
+    pub fn admit(&self, event: &Event) -> Result<EventBytes, Rejection> {
+        let event = event.encode().map_err(invalid_event)?;
+        if let Some((text, origin)) = &self.filter
+            && let Some(mismatch) =
+                text.parse::<Filter>()?.explain(&Subject::new(&event, origin, 0))
+        {
+            let message = "the event does not pass the filter of supplier admin 'default'";
+            return Err(Rejection::new(Code::BadRequest, message)
+                .hint(format!("correct the event or the filter: {mismatch}")));
+        }
+        Ok(event)
+    }
+}
+
+fn invalid_event(error: EventError) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("the event of the schedule is invalid: {error}"))
+}

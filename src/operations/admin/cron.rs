@@ -1,0 +1,222 @@
+//! Admin operations on schedules.
+
+use std::collections::BTreeSet;
+use std::iter::successors;
+
+use serde_json::json;
+
+use super::context::{AdminContext, after_change};
+use super::qos::find_channel;
+use super::scan::off_runtime;
+use crate::core::access::{Need, Principal};
+use crate::core::cron::{self, Destination, Times};
+use crate::core::delivery::Blocked;
+use crate::core::machine::{Command, Schedule, unknown_schedule};
+use crate::core::system::{Announcer, Kind};
+use crate::transport::Net;
+use crate::types::{ChannelId, CloudDefaults, Name, Rejection, Right, Seq};
+use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
+
+/// How many of the coming times a report shows.
+const TIMES_SHOWN: usize = 3;
+
+impl<N: Net> AdminContext<N> {
+    pub(crate) async fn set_schedule(
+        &self,
+        channel: &Name,
+        name: &Name,
+        spec: ScheduleSpec,
+    ) -> Result<ScheduleReport, Rejection> {
+        let definition = cron::definition(&spec)?;
+        // Every worker may set it at its start, so an equal schedule is answered without a log entry.
+        self.linearize().await?;
+        let old = self.find_schedule(channel, name).ok().map(|(_, old)| old.definition);
+        let changed = old.as_ref() != Some(&definition);
+        if changed {
+            let target = self.replica().read(|machine| {
+                find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
+            })?;
+            let now = self.replica().now();
+            let name = name.clone();
+            let command = off_runtime(move || {
+                target.admit(&cron::event(&name, &definition, now)?)?;
+                cron::set_command(target.channel, name, &spec, now)
+            });
+            self.propose(command.await??).await?;
+        }
+        let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
+        report.created = old.is_none();
+        report.changed = changed;
+        Ok(report)
+    }
+
+    pub(crate) async fn pause_schedule(
+        &self,
+        channel: &Name,
+        name: &Name,
+        paused: bool,
+    ) -> Result<ScheduleReport, Rejection> {
+        let (id, schedule) = self.find_schedule(channel, name)?;
+        let command = if paused {
+            Command::PauseSchedule { channel: id, name: name.clone() }
+        } else {
+            let times = Times::of(&schedule.definition)?;
+            let now = self.replica().now();
+            let next = off_runtime(move || times.after(now)).await?;
+            Command::ResumeSchedule {
+                channel: id,
+                name: name.clone(),
+                revision: schedule.revision,
+                next,
+            }
+        };
+        self.propose(command).await?;
+        let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
+        report.changed = schedule.paused != paused;
+        Ok(report)
+    }
+
+    pub(crate) async fn remove_schedule(
+        &self,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<ScheduleReport, Rejection> {
+        let (id, schedule) = self.find_schedule(channel, name)?;
+        self.propose(Command::RemoveSchedule { channel: id, name: name.clone() }).await?;
+        let mut report =
+            report(channel.clone(), name.clone(), &Schedule { next: None, ..schedule }, None);
+        report.changed = true;
+        Ok(report)
+    }
+
+    /// Reports one schedule, with its event if the caller may read events.
+    pub(crate) async fn schedule(
+        &self,
+        principal: &Principal,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<ScheduleReport, Rejection> {
+        let mut report = self.schedule_report(channel, name).await?;
+        if principal.meets(Need::AnyOf(&[Right::Consume], channel)) {
+            let (_, schedule) = self.find_schedule(channel, name)?;
+            let origin = self
+                .replica()
+                .read(|machine| find_channel(machine, channel).map(|found| self.origin(found)))?;
+            let time = schedule.next.unwrap_or_else(|| self.replica().now());
+            let event = cron::event(name, &schedule.definition, time)?;
+            let defaults = CloudDefaults::in_channel(&event, 0, origin.source(Seq::MAX));
+            report.cloud_event = Some(event.to_cloud_event_json(defaults));
+        }
+        Ok(report)
+    }
+
+    /// Lists the schedules of one channel, or of all that the caller may see.
+    pub(crate) async fn schedules(
+        &self,
+        principal: &Principal,
+        only: Option<&Name>,
+    ) -> Result<ScheduleList, Rejection> {
+        if let Some(only) = only {
+            self.replica().read(|machine| find_channel(machine, only).map(drop))?;
+        }
+        let mut found: Vec<_> = self.replica().read(|machine| {
+            let chosen =
+                machine.schedules().filter(|(of, ..)| only.is_none_or(|only| only == of.name()));
+            chosen
+                .map(|(of, name, schedule)| (of.name().clone(), name.clone(), schedule.clone()))
+                .collect()
+        });
+        found.retain(|(channel, ..)| principal.meets(Need::View(channel)));
+        let blocked = self.delivery().blocked_schedules();
+        off_runtime(move || {
+            let mut list = ScheduleList::default();
+            for (channel, name, schedule) in found {
+                list.schedules.push(report(
+                    channel,
+                    name,
+                    &schedule,
+                    Blocked::find(&blocked, &schedule),
+                ));
+            }
+            list.schedules.sort_by(|one, other| one.channel.cmp(&other.channel));
+            list
+        })
+        .await
+    }
+
+    /// Announces the blocked schedules whose revisions are not in `announced`, and updates that.
+    pub(crate) fn announce_blocked_schedules(
+        &self,
+        announced: &mut BTreeSet<u64>,
+        announcer: &Announcer,
+    ) {
+        let blocked = self.delivery().blocked_schedules();
+        announced.retain(|revision| blocked.contains_key(revision));
+        if announced.len() == blocked.len() {
+            return;
+        }
+        self.replica().read(|machine| {
+            for (channel, name, schedule) in machine.schedules() {
+                if let Some(Blocked { reason, .. }) = Blocked::find(&blocked, schedule)
+                    && announced.insert(schedule.revision)
+                {
+                    let channel = channel.name();
+                    let data = || json!({ "channel": channel, "schedule": name, "reason": reason });
+                    announcer.announce_with(Kind::ScheduleBlocked, channel.as_str(), &data);
+                }
+            }
+        });
+    }
+
+    async fn schedule_report(
+        &self,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<ScheduleReport, Rejection> {
+        let (_, schedule) = self.find_schedule(channel, name)?;
+        let blocked = self.delivery().blocked_schedules();
+        let channel = channel.clone();
+        let name = name.clone();
+        off_runtime(move || report(channel, name, &schedule, Blocked::find(&blocked, &schedule)))
+            .await
+    }
+
+    fn find_schedule(
+        &self,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<(ChannelId, Schedule), Rejection> {
+        self.replica().read(|machine| {
+            let id = find_channel(machine, channel)?.id();
+            Ok((id, machine.schedule(id, name).ok_or_else(|| unknown_schedule(name))?.clone()))
+        })
+    }
+}
+
+fn report(
+    channel: Name,
+    name: Name,
+    schedule: &Schedule,
+    blocked: Option<&Blocked>,
+) -> ScheduleReport {
+    let definition = &schedule.definition;
+    let mut report =
+        ScheduleReport::new(channel, name, definition.expression.clone(), definition.zone.clone());
+    report.no_overlap = definition.no_overlap;
+    report.paused = schedule.paused;
+    report.fired = schedule.fired;
+    report.missed = schedule.missed;
+    report.overlapped = schedule.overlapped;
+    report.last_seq = schedule.last.map(|(seq, _)| seq);
+    report.blocked = blocked.map(|blocked| blocked.reason.clone());
+    match Times::of(definition) {
+        Ok(times) => {
+            let next = successors(schedule.next, |time| times.after(*time));
+            report.next = next.take(TIMES_SHOWN).map(|time| times.text(time)).collect();
+            report.last_time = schedule.last.map(|(_, time)| times.text(time));
+        }
+        // A later build may have set a zone that this one lacks.
+        Err(unreadable) => report.blocked = Some(unreadable.message),
+    }
+    report
+}
