@@ -366,6 +366,9 @@ bugs! {
     ScheduleFiresAgain, "schedule-fires-again", Simulation,
         "A new leader cannot know whether the last time was published, so it publishes it.",
         "a schedule accounts for each time once";
+    InheritedLeasesUncounted, "inherited-leases-uncounted", Simulation,
+        "The limit of a key counts the deliveries of this leader.",
+        "no key has more running jobs than its limit";
 }
 
 impl std::str::FromStr for Bug {

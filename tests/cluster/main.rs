@@ -31,6 +31,7 @@ mod exclusive;
 mod explain;
 mod failed_attempts;
 mod failover;
+mod fair_keys;
 mod filter_edits;
 mod filtered_client;
 mod filters;

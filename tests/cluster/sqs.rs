@@ -111,7 +111,9 @@ async fn a_fifo_queue_keeps_its_order_when_its_delay_is_lowered() {
         .await;
     ok(&http, "SendMessage", message("second")).await;
     for body in ["first", "second"] {
-        let [message] = &receive(&http, url).await[..] else { panic!("one at a time") };
+        let request = json!({"QueueUrl": url, "WaitTimeSeconds": 20, "AttributeNames": ["All"]});
+        let answer = ok(&http, "ReceiveMessage", request).await;
+        let message = &answer["Messages"][0];
         let times = ["SentTimestamp", "ApproximateFirstReceiveTimestamp"];
         let [sent, received] =
             times.map(|of| message["Attributes"][of].as_str().unwrap().parse::<u64>().unwrap());

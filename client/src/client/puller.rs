@@ -79,14 +79,15 @@ impl Puller {
         attachment.finish_settling().await
     }
 
-    /// Sets the id and the worker of the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
-    /// An older cluster gets neither. Settle the events of a fetch with an id by token.
+    /// Sets these fields for the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
+    /// An older cluster gets none. Settle the events of a fetch with an id by token.
     #[doc(hidden)]
-    pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>) {
+    pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>, key_batches: bool) {
         let attachment = &self.settler.attachment;
         let mut state = attachment.client_guard.shared.lock();
         if let Some(consumer) = state.conversation.consumer(attachment.key) {
             consumer.name_pulls(id, worker);
+            consumer.key_batches = key_batches;
         }
     }
 

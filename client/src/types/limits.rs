@@ -107,8 +107,8 @@ pub const OWN_PROXY_IDLE_MS: u64 = 300_000;
 /// How long a new leader waits for the holder of an exclusive proxy, counted from when a standby
 /// attaches.
 pub const HOLDER_RETURN_MS: u64 = 2_000;
-/// Events per proxy that wait behind an unsettled event with the same ordering key. At the limit
-/// the proxy takes on no new events, of any key, until some are delivered.
+/// Keys with waiting events among which a proxy with `fair_by_key` chooses. At the limit it reads
+/// no further ahead, until the events of some key are delivered.
 pub const WAITING_FOR_KEYS_MAX: usize = 65_536;
 /// A plain subscriber that reconnects is sent the delayed events whose start time passed at most
 /// this long ago, and those among the last [`HISTORY_EVENTS`].

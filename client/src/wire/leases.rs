@@ -117,6 +117,9 @@ pub struct PullNamed {
     pub id: Option<u64>,
     /// Who holds the leases, in words for people.
     pub worker: Option<String>,
+    /// With `order_by_key`, whether the pull takes several events of a key, in their order. No other
+    /// pull gets an event of that key while one of them is in flight. Needs [`LeaseTerms::commit`].
+    pub key_batches: bool,
 }
 
 impl PullNamed {
@@ -125,7 +128,7 @@ impl PullNamed {
 
     /// The message for `leased` with this id and worker.
     pub fn new(leased: PullLeased, id: Option<u64>, worker: Option<String>) -> PullNamed {
-        PullNamed { leased, id, worker }
+        PullNamed { leased, id, worker, key_batches: false }
     }
 }
 

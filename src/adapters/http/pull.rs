@@ -157,7 +157,8 @@ async fn pull(
         Some(true) => Bodies::Both,
         _ => Bodies::Data,
     };
-    let poll = Poll { caller: &caller, channel, proxy, worker, id, max, terms, until };
+    let poll =
+        Poll { caller: &caller, channel, proxy, worker, id, max, terms, key_batches: false, until };
     let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));

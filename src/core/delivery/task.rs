@@ -419,6 +419,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         if let LeaseRequest::NamedPull(named) = &mut request {
             // An older leader would take a recorded id for a consumer that never claims its leases.
             named.id = named.id.filter(|_| self.cluster.common_version() >= PullNamed::SINCE);
+            // It would also give the events of a batch to several consumers.
+            named.key_batches &= self.cluster.common_version() >= PullNamed::SINCE;
         }
         let now = self.cluster.now();
         if self.version_check <= now {

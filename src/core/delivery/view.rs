@@ -213,6 +213,8 @@ impl StateView for MachinePair<'_> {
             channel: proxy.channel(),
             revision: proxy.revision(),
             service: *proxy.service(),
+            fair_by_key: proxy.fair_by_key,
+            max_in_flight_per_key: proxy.max_in_flight_per_key,
             rests: proxy.is_delivery_suspended(),
             picks: proxy.has_patterns() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),

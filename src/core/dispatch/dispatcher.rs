@@ -48,7 +48,7 @@ pub struct Dispatcher {
     by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
     /// The owners that have work.
     pub(super) run_queue: RunQueue,
-    /// Proxies with more to settle than one poll allows.
+    /// Proxies with more to settle or to read than one poll allows.
     unfinished: Vec<ProxyId>,
     /// Extra turns given to such proxies in this poll.
     extra_turns: usize,
@@ -533,6 +533,9 @@ impl Dispatcher {
         }
         self.extra_turns = 0;
         for proxy in std::mem::take(&mut self.unfinished) {
+            if let Some(queue) = self.queues.get_mut(&proxy) {
+                queue.reads_left = limits::DISPATCH_EVENTS_MAX;
+            }
             self.run_queue.wake(Owner::Proxy(proxy));
         }
         self.plan_filter_jobs(view, now);
@@ -629,6 +632,7 @@ impl Dispatcher {
         let more = queue.settle_unattended(view, index, now);
         let context = DispatchContext { view, index, now };
         let given = queue.serve(&context, turn, &mut self.consumers, out);
+        queue.key_order.refresh();
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
         if given > 0 || queue.unproposed.has_acks() {
             self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
@@ -643,6 +647,7 @@ impl Dispatcher {
         self.timers.set(proxy, queue.next_due());
         match queue.is_idle() {
             true => drop(self.forget_queue(proxy)),
+            false if queue.reads_left == 0 => self.unfinished.push(proxy),
             false if more && self.extra_turns < EXTRA_TURNS_MAX => {
                 self.extra_turns += 1;
                 self.run_queue.wake(Owner::Proxy(proxy));

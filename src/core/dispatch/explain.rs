@@ -17,6 +17,10 @@ pub enum Wait {
     Start(Timestamp),
     /// The settlement of this earlier event of its key.
     Key(Seq),
+    /// Its key has as many events in flight as `max_in_flight_per_key`.
+    KeyLimit(u32),
+    /// So many events of its key wait for a redelivery, which is a key's share of `max_in_flight`.
+    KeyRetries(u32),
     /// The end of a redelivery delay.
     Delay(Timestamp),
     /// The proxy or its admin is suspended.
@@ -167,7 +171,7 @@ impl Dispatcher {
             pending: view.pending(proxy),
             in_flight: activity.running,
             delayed: (delayed.count() + inherited.len()) as u64,
-            waiting_for_key: queue.key_order.waiting() as u64,
+            waiting_for_key: queue.key_order.blocked() as u64,
             unstarted: activity.delayed,
             unevaluated: unevaluated.zip(view.next_seq(channel)).map_or(0, |(from, to)| to - from),
         })
@@ -228,7 +232,7 @@ impl Queue {
         }
         let slot = view.slot(self.definition.channel, seq);
         let start = slot.map(|slot| slot.start).filter(|_| service.start_time_supported);
-        let key = slot.map(|slot| slot.order_key).filter(|_| service.by_key);
+        let key = slot.map(|slot| slot.order_key);
         let filter = self.filter.as_ref().filter(|filter| seq >= filter.watermark);
         let blocked = match blocked {
             // Neither stops an event that is evaluated, or that is already in the window.
@@ -241,7 +245,7 @@ impl Queue {
             filter.map(|_| Wait::Evaluation),
             start.filter(|start| *start > now).map(Wait::Start),
             delay.filter(|until| *until > now).map(Wait::Delay),
-            key.and_then(|key| self.key_order.outstanding(key, seq)).map(Wait::Key),
+            key.and_then(|key| self.key_order.obstacle(seq, key, entry.is_some())),
             blocked,
         ];
         EventState::Waiting(obstacles.into_iter().flatten().next().unwrap_or(Wait::Turn))

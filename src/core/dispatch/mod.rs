@@ -20,8 +20,9 @@
 //!   in flight at that moment, it is left to its consumer. No event is delivered before its start
 //!   time.
 //! - With ordering by key, an event is delivered only once the replicated state shows all earlier
-//!   events of its key as settled. It blocks no other key, until [`limits::WAITING_FOR_KEYS_MAX`]
-//!   events wait.
+//!   events of its key as settled. Only a pull that asks for batches gets several together.
+//! - A key at its limit blocks no other key. With `fair_by_key`, keys take turns within a rank: see
+//!   `proxy/key_order.rs`.
 //! - An exclusive proxy delivers only to its committed holder, with the holder's fencing token. A
 //!   settlement made under an earlier token is never proposed under a later one.
 //! - After a poll that leaves no wake-up due, no event waits while an eligible consumer has demand
@@ -58,7 +59,6 @@
 //! - With `order_by_key` the next event of a key waits for the *commit* of the previous ack. An ack
 //!   that is lost with the leader would otherwise let an event come again after its successor.
 //!
-//! [`limits::WAITING_FOR_KEYS_MAX`]: crate::types::limits::WAITING_FOR_KEYS_MAX
 //! [`limits::DISPATCH_EVENTS_MAX`]: crate::types::limits::DISPATCH_EVENTS_MAX
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 

@@ -206,6 +206,9 @@ pub struct ProxyView {
     pub revision: u64,
     /// Its effective QoS, with inherited values.
     pub service: ProxyQos,
+    pub fair_by_key: bool,
+    /// 0: no limit.
+    pub max_in_flight_per_key: u32,
     /// It is suspended: nothing is delivered.
     pub rests: bool,
     /// It has type patterns and no filter: see [`StateView::interest`].

@@ -12,7 +12,16 @@ impl Command {
     pub(super) fn begins_version_15(&self) -> bool {
         match self {
             Command::BeginProtocol15 => true,
-            Command::CreateChannel { .. } | Command::ChangeQos { .. } => self.since() >= 15,
+            Command::CreateChannel { .. }
+            | Command::ChangeQos { .. }
+            | Command::SetDeadLetterChannel { .. } => self.since() >= 15,
+            Command::CreateProxy { qos, .. }
+            | Command::CreateWebhookProxy { qos, .. }
+            | Command::CreateAdmin { qos, .. } => qos.since() >= 15,
+            Command::DefineBridge { wish, .. } => wish.qos.since() >= 15,
+            Command::UpdateBridge { update, .. } => {
+                update.qos.iter().any(|(key, _)| key.since() >= 15)
+            }
             _ => false,
         }
     }

@@ -9,7 +9,8 @@ use crate::core::dispatch::{Attachment, Mode};
 use crate::core::filter;
 use crate::core::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, Rejection, Start, limits,
+    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, QosKey, Rejection, Start,
+    limits,
 };
 use crate::wire::{
     Attach, AttachTarget, Attached, Closed, Credit, FILTERS_SINCE, FlowMode, Moved, Nack, Pull,
@@ -135,12 +136,19 @@ impl Session {
 
     /// Checks a filter, and that the connection and all members know what the target asks for.
     fn check_filter(&self, target: &AttachTarget, view: &impl View) -> Result<(), Rejection> {
-        let (types, qos_since) = match target {
-            AttachTarget::Volatile { types, .. } => (types, 0),
-            AttachTarget::Durable { types, qos, .. } => (types, qos.since()),
+        let (types, newest) = match target {
+            AttachTarget::Volatile { types, .. } => (types, None),
+            AttachTarget::Durable { types, qos, .. } => (
+                types,
+                qos.entries()
+                    .map(|(key, _)| key)
+                    .chain(qos.dead_letter_channel().map(|_| QosKey::DEAD_LETTER_CHANNEL))
+                    .max_by_key(|key| key.since()),
+            ),
         };
+        let property = newest.map_or((0, ""), |key| (key.since(), key.definition().name));
         let filter_since = types.filter().map_or(0, |_| FILTERS_SINCE);
-        for (since, feature) in [(filter_since, "a filter"), (qos_since, "on_filter_error")] {
+        for (since, feature) in [(filter_since, "a filter"), property] {
             if since > 0 {
                 view.check_version(since, feature)?;
                 check_version(self.params.version, since, feature)?;

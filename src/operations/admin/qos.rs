@@ -150,6 +150,15 @@ impl<N: Net> AdminContext<N> {
         let ProxySpec { name, start, admin, qos, types } = requested;
         let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         self.check_filter_of(&types)?;
+        // SQS sets this unasked, which must not lock out an older member that is down.
+        if settings.iter().any(|entry| entry.key() == QosKey::FAIR_BY_KEY)
+            && !self.replica().may_log_version_15()
+        {
+            let message =
+                "fair_by_key cannot be used yet: the leader does not know every member's version";
+            return Err(Rejection::new(Code::VersionMismatch, message)
+                .hint("start the members that are down"));
+        }
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         // A proxy that exists keeps its position.
         if self

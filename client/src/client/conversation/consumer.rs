@@ -101,6 +101,7 @@ pub struct Consumer {
     terms: LeaseTerms,
     /// The id and the worker of its pulls.
     pull_id: Option<u64>,
+    pub(in crate::client) key_batches: bool,
     worker: Option<String>,
     /// Buffered sequences from an earlier connection, which the server may send again.
     stale: BTreeSet<Seq>,
@@ -159,6 +160,7 @@ impl Consumer {
             fetch: None,
             terms: LeaseTerms::default(),
             pull_id: None,
+            key_batches: false,
             worker: None,
             stale: BTreeSet::new(),
             had_unconfirmed: false,

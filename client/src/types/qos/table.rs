@@ -177,4 +177,8 @@ table! {
         "maximum number of the channel's dead letters; above it, a new one pushes the oldest out";
     MAX_DEAD_LETTER_BYTES = 43, since 15, "max_dead_letter_bytes" "MaxDeadLetterBytes", number(1, BYTES_MAX, "bytes"), default limits::DEAD_LETTER_BYTES_MAX as i64, CHANNEL,
         "maximum total size of the channel's dead letters; above it, a new one pushes the oldest out";
+    FAIR_BY_KEY = 44, since 15, "fair_by_key" "FairByKey", Domain::Flag, default 0, ABOVE_EVENT,
+        "whether the key with the fewest events in flight is served first";
+    MAX_IN_FLIGHT_PER_KEY = 45, since 15, "max_in_flight_per_key" "MaxInFlightPerKey", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,
+        "maximum number of events of one key in flight, across all clients of the proxy; 0: no limit";
 }

@@ -25,6 +25,8 @@ pub struct Poll<'a> {
     pub id: Option<u64>,
     pub max: u32,
     pub terms: LeaseTerms,
+    /// Whether several events of an ordered key may come together.
+    pub key_batches: bool,
     pub until: Instant,
 }
 
@@ -103,7 +105,8 @@ impl Poll<'_> {
             turn.consumer = Box::pin(self.attach(known)).await?;
         }
         let Some(consumer) = &mut turn.consumer else { return Ok(None) };
-        consumer.puller.name_pulls(self.id, Some(self.caller.worker(self.worker.as_ref())));
+        let worker = self.caller.worker(self.worker.as_ref());
+        consumer.puller.name_pulls(self.id, Some(worker), self.key_batches);
         let wait = until.saturating_duration_since(Instant::now());
         let deliveries = match consumer.puller.fetch_with(self.max, wait, self.terms).await {
             Ok(deliveries) => deliveries,

@@ -146,6 +146,16 @@ async fn make(
     change(call, address, Changes { channel, labels, ..Changes::default() }).await?;
     let (start, types) = (Start::New, Subscription::default());
     let spec = ProxySpec { name: address.proxy.clone(), start, admin: None, qos: proxy, types };
+    if !is_fifo {
+        let mut fair = spec.clone();
+        fair.qos.insert(QosKey::FAIR_BY_KEY.to_string(), true.to_string());
+        match admin.create_proxy(name, &fair).await {
+            // A member cannot read the property yet, or the leader does not know it.
+            Err(AdminError::Refused(why))
+                if matches!(why.code, Code::VersionMismatch | Code::InvalidQos) => {}
+            created => return Ok(created.map(drop)?),
+        }
+    }
     admin.create_proxy(name, &spec).await?;
     Ok(())
 }

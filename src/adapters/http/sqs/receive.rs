@@ -59,6 +59,7 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
         id: attempt.map(attempt_id).transpose()?.or(call.request_id),
         max: max.unwrap_or(1) as u32,
         terms,
+        key_batches: queue.is_fifo(),
         until: Instant::now() + wait,
     };
     let leased = poll.run().await?.map(|(leased, _)| leased).unwrap_or_default();

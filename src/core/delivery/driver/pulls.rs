@@ -25,10 +25,12 @@ impl Driver {
         }
         let deadline = now.plus_millis(wait_ms);
         let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
+        // The next leader learns of a batch from its records.
+        let key_batches = named.key_batches && terms.commit;
         let commit = terms.commit || named.id.is_some();
         // The session has checked that the length is within its limit, which fits.
         let length_ms = terms.length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
-        let terms = Terms { length_ms, commit, id: named.id };
+        let terms = Terms { length_ms, commit, id: named.id, key_batches };
         self.pull(state, (consumer, request), (pull, terms), now);
     }
 

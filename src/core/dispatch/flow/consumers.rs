@@ -148,6 +148,14 @@ impl Consumers {
         Ok(())
     }
 
+    /// Whether the consumer's first pull has events, and room for more.
+    pub fn is_filling_pull(&self, key: ConsumerKey) -> bool {
+        self.all
+            .get(&key)
+            .and_then(|c| c.demand.pulls().next())
+            .is_some_and(|open| open.delivered > 0)
+    }
+
     /// Whether this pull is waiting.
     pub fn has_pull(&self, key: ConsumerKey, request: u64) -> bool {
         let is_it = |open: &OpenPull| open.pull.request == request;

@@ -26,6 +26,8 @@ pub(crate) struct Terms {
     pub commit: bool,
     /// The id under which the pull can be repeated.
     pub id: Option<u64>,
+    /// It takes several events of an ordered key.
+    pub key_batches: bool,
 }
 
 /// A pull request under way.

@@ -14,6 +14,7 @@ use super::records::Protected;
 use super::window::{State, WindowEntry};
 use crate::core::dispatch::channel::index::rank;
 use crate::core::dispatch::{ConsumerKey, Departure, ProxyView, StateView, UserKey, WorkerKey};
+use crate::support::planted::{Bug, planted};
 use crate::types::{ConsumerIdentity, Lease, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The keys of the holders of inherited leases begin here, far above those of attached consumers.
@@ -67,6 +68,7 @@ impl Queue {
             }
             self.register_absent(consumer, by);
         }
+        self.inherit_batches(view);
     }
 
     /// Handles the claim of a consumer that is about to attach as `consumer`.
@@ -130,7 +132,9 @@ impl Queue {
         let service = self.definition.service;
         let is_full =
             self.window.len() >= service.max_in_flight as usize && !self.window.holds(seq);
-        if service.exclusive || is_full || self.settling.contains(seq) {
+        let key = view.slot(self.definition.channel, seq).map(|slot| slot.order_key);
+        let is_key_full = key.is_some_and(|key| self.key_order.reached_limit(key).is_some());
+        if service.exclusive || is_full || is_key_full || self.settling.contains(seq) {
             return;
         }
         let due = now.plus_millis(service.ack_wait_ms);
@@ -271,6 +275,7 @@ impl Queue {
         let failed = recorded.max(delayed).max(attempts.saturating_sub(1)).min(earlier);
         Some(WindowEntry {
             seq,
+            key: slot.order_key,
             tenure: lease.tenure,
             delivery: lease.delivery,
             failed,
@@ -290,6 +295,9 @@ impl Queue {
             self.lease_until(due);
         }
         self.window.add(entry);
+        if !planted(Bug::InheritedLeasesUncounted) {
+            self.count_for_key((entry.rank, entry.seq), entry.key, State::Vacant, entry.state);
+        }
         self.block_keys(view, SeqRange::one(entry.seq), true);
     }
 }

@@ -102,10 +102,11 @@ impl Progress {
         }
     }
 
-    /// In deadline order, the deadline of the next event.
-    pub fn next_end(&self) -> Option<Timestamp> {
-        let by_end = self.order == Order::Deadline && self.found.1 < Rank::MAX;
-        by_end.then_some(Timestamp(self.found.1.unsigned_abs()))
+    /// In deadline order, the deadline of the next event. `waiting` is the lowest rank that was read ahead.
+    pub fn next_end(&self, waiting: Option<Rank>) -> Option<Timestamp> {
+        let rank = self.found.1.min(waiting.unwrap_or(Rank::MAX));
+        let by_end = self.order == Order::Deadline && rank < Rank::MAX;
+        by_end.then_some(Timestamp(rank.unsigned_abs()))
     }
 
     /// Whether the FIFO cursor has passed this event, so that no new event can precede it.
@@ -295,7 +296,7 @@ fn timeout_of(service: &ProxyQos) -> u64 {
 pub(crate) struct PassedEvents {
     /// Their settlement failed.
     returned: SeqRanges,
-    /// Their start time came, their key became free, or they match a changed filter. They come in
+    /// Their start time came, or they match a changed filter. They come in
     /// any order and can be millions, which a list of ranges would shift at every change.
     released: RoaringTreemap,
     /// All of them in the order of their ranks; only for orders that have ranks.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::exclusive::HolderState;
 use super::failures::{Failure, Failures, Reasons};
-use super::key_order::KeyOrder;
+use super::key_order::{KeyOrder, KeyRules};
 use super::progress::{PassedEvents, Progress};
 use super::records::Records;
 use super::retries::Retries;
@@ -36,7 +36,7 @@ const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 /// - in `settling`: its settlement waits to be proposed or applied;
 /// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
 /// - in the channel's index: skipped because its start time has not come;
-/// - in `key_order`: skipped because another event of its key is outstanding;
+/// - in `key_order`: read ahead, or skipped because of other events of its key;
 /// - in `filter`: skipped because it did not pass.
 #[derive(Debug)]
 pub(crate) struct Queue {
@@ -47,7 +47,7 @@ pub(crate) struct Queue {
     pub(crate) window: Window,
     /// If set, no event in the window was delivered to another user than this one.
     pub(crate) sole_user: Option<UserKey>,
-    /// The slots of the window in state `Ready`, in order, except those in `retries`.
+    /// The slots of the window in state `Ready`, in order, except those in `retries` and the parked ones.
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
     pub(crate) retries: Retries,
     pub(crate) failures: Failures,
@@ -58,14 +58,16 @@ pub(crate) struct Queue {
     delayed: BTreeSet<(Timestamp, Seq)>,
     pub(crate) passed: PassedEvents,
     pub(crate) key_order: KeyOrder,
+    /// How many more events may move into `key_order` in this poll.
+    pub(crate) reads_left: usize,
     pub(crate) type_filter: TypeFilter,
     pub(crate) filter: Option<Box<ProxyFilter>>,
     pub(crate) settling: SeqRanges,
     /// A search hint: the position of the last lookup in `settling`.
     pub(crate) near_settling: usize,
-    /// Events settled by policy after a delivery. If that fails, their next delivery is not the
-    /// first.
-    had: SeqRanges,
+    /// Events that were delivered, and then settled by policy or left to wait for their key. Their next
+    /// delivery is not the first.
+    pub(super) had: SeqRanges,
     /// Events in `settling` that reached `max_deliveries`; they are not delivered again in this
     /// tenure.
     pub(crate) exhausted: SeqRanges,
@@ -108,6 +110,7 @@ impl Queue {
             pacing: Pacing::default(),
             rate: Rate::default(),
             heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
+            key_order: KeyOrder::new(KeyRules::of(&definition)),
             definition,
             window: Window::default(),
             sole_user: None,
@@ -118,7 +121,7 @@ impl Queue {
             seek_end: 0,
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),
-            key_order: KeyOrder::default(),
+            reads_left: limits::DISPATCH_EVENTS_MAX,
             type_filter,
             filter: None,
             settling: SeqRanges::new(),
@@ -141,7 +144,7 @@ impl Queue {
     /// The proxy's claim in its channel's scheduler.
     pub fn claim(&self) -> Claim {
         let service = &self.definition.service;
-        let deadline = self.progress.next_end();
+        let deadline = self.progress.next_end(self.key_order.first_rank());
         Claim { weight: service.weight, priority: service.urgency, deadline }
     }
 
@@ -323,6 +326,8 @@ impl Queue {
         seqs.retain(|seq| !view.is_pending(self.id, *seq));
         seqs.sort_unstable();
         self.settled(&seqs.into_iter().collect());
+        let first_pending = view.next_unsettled(self.id, 0).unwrap_or(Seq::MAX);
+        self.key_order.forget(SeqRange { first: 0, last: first_pending.saturating_sub(1) });
         self.filter.iter_mut().for_each(|filter| filter.request_report());
     }
 
@@ -364,7 +369,12 @@ impl Queue {
     ) {
         let (ready, delayed) = (&mut self.ready, &mut self.delayed);
         let retries = &mut self.retries.ready;
+        let rules = self.key_order.rules;
+        let mut keyed = Vec::new();
         self.window.vacate(ranges, |slot| {
+            if rules.apply_to(slot.key) {
+                keyed.push(((slot.rank, slot.seq), slot.key, slot.state));
+            }
             match slot.state {
                 State::Ready => {
                     ready.remove(&(slot.rank, slot.seq));
@@ -377,6 +387,9 @@ impl Queue {
             }
             visit(slot.seq);
         });
+        for (place, key, state) in keyed {
+            self.count_for_key(place, key, state, State::Vacant);
+        }
     }
 
     /// Takes a range out of the window.
@@ -427,7 +440,7 @@ impl Queue {
     /// The number of events that are at consumers.
     pub fn in_flight(&self) -> u64 {
         let returned = self.ready.len() + self.retries.ready.len() + self.delayed.len();
-        self.window.len().saturating_sub(returned) as u64
+        self.window.len().saturating_sub(returned + self.key_order.parked.len()) as u64
     }
 
     /// Restarts the leases of these events, each with its own length.
@@ -544,6 +557,7 @@ impl Queue {
         if let State::Delayed { until } = slot.state {
             self.delayed.remove(&(until, seq));
         }
+        let before = slot.state;
         let ends_record = slot.has_record && matches!(slot.state, State::InFlight { .. });
         match until {
             Some(until) => {
@@ -565,6 +579,8 @@ impl Queue {
                 self.given_back.insert(seq);
             }
         }
+        let WindowEntry { key, rank, state, .. } = *slot;
+        self.count_for_key((rank, seq), key, before, state);
         if ends_record {
             self.record(seq);
         }

@@ -4,15 +4,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use crate::core::dispatch::channel::index::Rank;
+use super::place_set::Place;
 use crate::types::{ProxyQos, Seq};
 
 /// After this many failed attempts an event takes turns. One failure, as when a consumer crashes, leaves
 /// the order as it is.
 const FAILURES: u32 = 2;
-
-/// An event's place in the order of its proxy.
-type Place = (Rank, Seq);
 
 /// The events that have failed repeatedly, and are ready to go again.
 #[derive(Debug, Default)]

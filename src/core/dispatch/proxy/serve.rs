@@ -1,10 +1,9 @@
-//! Chooses a durable proxy's next event and the consumer that gets it.
+//! Gives a durable proxy's events to its consumers.
 //!
-//! Only [`Queue::next`] chooses events. [`Queue::serve`] applies suspension, pacing and the rate
+//! Only the module `next` chooses events. [`Queue::serve`] applies suspension, pacing and the rate
 //! limit before it.
 
-use std::cell::Cell;
-
+use super::next::Next;
 use super::progress::Scope;
 use super::queue::Queue;
 use super::retries::Retries;
@@ -17,26 +16,7 @@ use crate::core::dispatch::{
     Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey,
 };
 use crate::support::planted::{Bug, planted};
-use crate::types::{Lease, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
-
-/// The next event in order, not yet checked for being deliverable.
-#[derive(Default)]
-struct Next {
-    seq: Seq,
-    rank: Rank,
-    /// Number of its latest delivery, if it is or was in the window; otherwise 0.
-    delivered: u32,
-    /// Its latest delivery, if that was in an earlier tenure and has a record.
-    earlier: Option<Lease>,
-    /// See [`WindowEntry::has_record`].
-    has_record: bool,
-    /// Attempts that failed in this tenure.
-    failed: u32,
-    /// See [`WindowEntry::counted`].
-    counted: bool,
-    /// See [`WindowEntry::unrecorded`].
-    unrecorded: u8,
-}
+use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
 /// A deliverable event.
 struct Candidate {
@@ -70,6 +50,10 @@ impl Queue {
         out: &mut Vec<Action>,
     ) -> usize {
         let mut given = 0;
+        // Once the reads are used up, only the end of the poll renews them.
+        if self.reads_left > 0 {
+            self.reads_left = limits::DISPATCH_EVENTS_MAX;
+        }
         let may_deliver = self.may_deliver();
         if self.filter.is_some() {
             let has_demand = may_deliver && self.receivers().any(|key| consumers.wants(key));
@@ -78,6 +62,9 @@ impl Queue {
             }
         }
         self.count_arrivals(context);
+        if self.key_order.rules.is_fair {
+            self.find_keys(context);
+        }
         let settled = self.settled_unreported(context);
         if may_deliver && self.paces_beside_pulls(consumers) {
             let allowed = self.rate.allows(self.definition.service.rate, context.now);
@@ -92,7 +79,11 @@ impl Queue {
             let gone = self.deliver(context, (batch, Recipients::All), consumers, out);
             self.rate.spend(gone as u64);
             self.pacing.spend(gone as u64);
-            if gone < batch && self.turns.front().is_some() && self.may_grow() {
+            if gone < batch
+                && self.turns.front().is_some()
+                && self.may_grow()
+                && self.reads_left > 0
+            {
                 // The rest of the batch is not deliverable yet; it will be collected into a new
                 // batch.
                 self.pacing.spend(u64::MAX);
@@ -125,7 +116,11 @@ impl Queue {
         !self.is_halted()
     }
 
-    fn scope<'a, F>(&self, context: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
+    pub(super) fn scope<'a, F>(
+        &self,
+        context: &DispatchContext<'a, F>,
+        service: &'a ProxyQos,
+    ) -> Scope<'a> {
         let DispatchContext { index, now, .. } = *context;
         let (channel, end) = (self.definition.channel, self.watermark());
         Scope { proxy: self.id, channel, service, index, end, now }
@@ -167,8 +162,9 @@ impl Queue {
             self.pacing = Pacing::default();
             return u64::MAX;
         }
+        self.key_order.refresh();
         let ready = self.ready.len() + self.retries.ready.len();
-        let out = self.window.len() - ready + self.key_order.waiting();
+        let out = self.window.len() - ready + self.key_order.blocked();
         let unwanted = self.unwanted_at_most(context.view);
         let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {
@@ -190,6 +186,8 @@ impl Queue {
         let mut given = 0;
         // The first consumer that was passed over since the last delivery.
         let mut passed = None;
+        // The key of which the pull at the front has just got an event, and takes more.
+        let mut batch_key: Option<OrderKey> = None;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
             let demand = consumers.demand(consumer);
@@ -206,7 +204,21 @@ impl Queue {
                 continue;
             }
             passed = None;
-            let Some(candidate) = self.candidate(context) else { break };
+            let takes_batches = terms.key_batches && self.key_order.rules.is_ordered;
+            self.key_order.has_batches |= takes_batches;
+            let candidate = if let Some(key) = batch_key.take() {
+                let next = self.next_of_batch(context, key);
+                let Some(candidate) = next.and_then(|next| self.check_deliverable(context, next))
+                else {
+                    self.turns.rotate();
+                    continue;
+                };
+                candidate
+            } else {
+                let Some(candidate) = self.candidate(context) else { break };
+                candidate
+            };
+            let key = candidate.event.order_key;
             let Next { seq, rank, failed, .. } = candidate.next;
             let goes_alone = self.is_suspect(seq, failed) && consumers.pulls(consumer);
             if goes_alone && consumers.end_pull(consumer, out) {
@@ -221,7 +233,11 @@ impl Queue {
                 consumers.end_pull(consumer, out);
             }
             given += 1;
-            self.turns.rotate();
+            if takes_batches && consumers.is_filling_pull(consumer) {
+                batch_key = Some(key);
+            } else {
+                self.turns.rotate();
+            }
         }
         given
     }
@@ -246,97 +262,8 @@ impl Queue {
         }
     }
 
-    /// Takes the first event in order, whether a redelivery or a new one.
-    fn next<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Next> {
-        let grows = self.may_grow();
-        let service = self.definition.service;
-        let (view, scope) = (context.view, self.scope(context, &service));
-        let ready = self.ready.first().copied();
-        let passed = grows.then(|| self.next_passed(view, scope)).flatten();
-        let again = ready.into_iter().chain(passed).min();
-        let fresh = match again {
-            Some((_, seq)) if self.progress.is_past(seq) => None,
-            _ => grows.then(|| self.next_new(view, scope)).flatten(),
-        };
-        // After a change of the filter, even an event that was delivered must pass again.
-        let first = again.into_iter().chain(fresh).min();
-        let first = first.filter(|(_, seq)| *seq < scope.end);
-        let retry = self.retries.take(first, scope.end);
-        let (rank, seq) = retry.or(first)?;
-        if retry.is_some() || ready == Some((rank, seq)) {
-            self.ready.remove(&(rank, seq));
-            let slot = self.window.get(seq)?;
-            let WindowEntry {
-                delivery: delivered, failed, counted, unrecorded, has_record, ..
-            } = *slot;
-            let earlier = Some(slot.lease()).filter(|lease| lease.tenure < self.tenure);
-            return Some(Next {
-                seq,
-                rank,
-                delivered,
-                earlier,
-                has_record,
-                failed,
-                counted,
-                unrecorded,
-            });
-        }
-        let delivered = u32::from(self.was_delivered(seq));
-        match passed == Some((rank, seq)) {
-            true => self.passed.remove(SeqRange::one(seq)),
-            false => self.progress.pass(seq),
-        }
-        Some(Next { seq, rank, delivered, ..Next::default() })
-    }
-
-    /// The first of the passed events. Those found to be settled release their keys.
-    fn next_passed(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
-        loop {
-            let first = self.passed.first(view, scope);
-            let settled = self.passed.take_settled();
-            if settled.is_empty() {
-                return first;
-            }
-            settled.iter().for_each(|range| self.release_keys(range));
-        }
-    }
-
-    /// The next event not delivered in this tenure. Its settlement may be on the way already, when
-    /// a consumer repeats acks after a failover.
-    fn next_new(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
-        if self.key_order.is_full() {
-            return None;
-        }
-        let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
-        let key_order = &self.key_order;
-        let excluded = self.filter.as_ref().map(|filter| &filter.excluded);
-        let tenure = self.tenure.0;
-        let near = Cell::new(self.near_settling);
-        let skip = |seq: Seq| {
-            let mut at = near.get();
-            let range = settling.next_near(seq, &mut at);
-            near.set(at);
-            if let Some(range) = range.filter(|range| range.first <= seq) {
-                return Some(range.last + 1);
-            }
-            if let Some(range) = excluded.and_then(|excluded| excluded.around(seq)) {
-                return Some(range.last + 1);
-            }
-            if planted(Bug::InFlightSkipped)
-                && view.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure)
-            {
-                return Some(seq + 1);
-            }
-            let known = window.holds(seq) || passed.contains(seq) || key_order.waits(seq);
-            known.then_some(seq + 1)
-        };
-        let next = self.progress.next(view, scope, skip);
-        self.near_settling = near.get();
-        next
-    }
-
     /// Whether the window has room for one more event.
-    fn may_grow(&self) -> bool {
+    pub(super) fn may_grow(&self) -> bool {
         // Acks must leave room for policy settlements, and must not pile up while the log refuses
         // them.
         let most = match self.definition.acts_alone() || self.proposals.pause.until().is_some() {
@@ -382,7 +309,8 @@ impl Queue {
             self.end(view, SeqRange::one(seq), Outcome::Expired);
             return None;
         }
-        if !self.is_in_turn((next.rank, seq), slot.order_key, next.delivered > 0) {
+        if !next.is_admitted && self.must_wait((next.rank, seq), slot.order_key) {
+            self.wait_for_key((next.rank, seq), slot.order_key, next.delivered > 0);
             return None;
         }
         let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
@@ -417,14 +345,23 @@ impl Queue {
             return Some(Candidate { next, event: slot });
         }
         if delay.until > context.now {
-            self.keep_delay(&next, &slot, delay.until);
+            self.enter_window(&next, &slot);
+            self.requeue(seq, Some(delay.until));
+            return None;
+        }
+        if !next.is_admitted && self.must_park(seq, slot.order_key) {
+            if !self.window.holds(seq) {
+                self.enter_window(&next, &slot);
+            }
+            let parked = self.key_order.parked_as(slot.order_key, (next.rank, seq));
+            self.key_order.parked.insert(parked);
             return None;
         }
         Some(Candidate { next, event: slot })
     }
 
-    /// Honours a delay that an earlier leader recorded.
-    fn keep_delay(&mut self, next: &Next, event: &SlotView, until: Timestamp) {
+    /// Puts an event that was delivered before into the window, to be delayed or parked.
+    fn enter_window(&mut self, next: &Next, event: &SlotView) {
         let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
         if self.definition.service.by_key {
             self.key_order.mark_outstanding(seq, event.order_key);
@@ -434,6 +371,7 @@ impl Queue {
         let (user, state, length_ms) = (UserKey::UNKNOWN, State::Ready, None);
         self.window.put(WindowEntry {
             seq,
+            key: event.order_key,
             tenure,
             delivery,
             failed,
@@ -446,7 +384,7 @@ impl Queue {
             worker: WorkerKey::UNKNOWN,
             state,
         });
-        self.requeue(seq, Some(until));
+        self.count_for_key((rank, seq), event.order_key, State::Vacant, state);
     }
 
     /// Puts the event in flight.
@@ -454,11 +392,12 @@ impl Queue {
         &mut self,
         candidate: Candidate,
         (consumer, user, worker): (ConsumerKey, UserKey, WorkerKey),
-        Terms { length_ms, commit, id }: Terms,
+        Terms { length_ms, commit, id, .. }: Terms,
         now: Timestamp,
     ) -> Delivery {
         let Candidate { next, event } = candidate;
-        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded } = next;
+        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded, .. } =
+            next;
         let mut earlier_tenure = event.key.index < self.tenure.0;
         let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
         let before = earlier.map_or(0, |lease| lease.delivery);
@@ -470,6 +409,7 @@ impl Queue {
         let (tenure, state) = (self.tenure, State::InFlight { consumer, since: now, due });
         let slot = WindowEntry {
             seq,
+            key: event.order_key,
             tenure,
             delivery,
             failed,
@@ -483,6 +423,9 @@ impl Queue {
             state,
         };
         self.note_user(user);
+        let is_retry = delivered > 0 && self.window.holds(seq);
+        let former = if is_retry { State::Ready } else { State::Vacant };
+        self.count_for_key((rank, seq), slot.key, former, state);
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),

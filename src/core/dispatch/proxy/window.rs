@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use super::ring::Ring;
 use crate::core::dispatch::channel::index::Rank;
 use crate::core::dispatch::{ConsumerKey, UserKey, WorkerKey};
-use crate::types::{Lease, Seq, SeqRange, Tenure, Timestamp};
+use crate::types::{Lease, OrderKey, Seq, SeqRange, Tenure, Timestamp};
 
 /// One delivered, unsettled event.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WindowEntry {
     pub seq: Seq,
+    pub key: OrderKey,
     /// The tenure of its latest delivery.
     pub tenure: Tenure,
     /// Number of its latest delivery.
@@ -186,6 +187,7 @@ mod tests {
     fn slot(seq: Seq) -> WindowEntry {
         WindowEntry {
             seq,
+            key: OrderKey::default(),
             tenure: Tenure(1),
             delivery: 1,
             length_ms: None,

@@ -20,7 +20,9 @@ impl Queue {
         index: &EventIndex,
         now: Timestamp,
     ) -> bool {
-        if !self.progress.fits(&self.definition.service) {
+        if !self.progress.fits(&self.definition.service)
+            || self.key_order.needs_rebuild(&self.definition)
+        {
             self.reorder(view);
         }
         let unfiltered = self.apply_filter(view, index);

@@ -5,8 +5,8 @@ use crate::core::dispatch::proxy::queue::Queue;
 use crate::core::dispatch::proxy::window::{State, WindowEntry};
 use crate::core::dispatch::*;
 use crate::types::{
-    ConsumerIdentity, Discard, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Tenure, Timestamp,
-    limits,
+    ConsumerIdentity, Discard, OrderKey, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Tenure,
+    Timestamp, limits,
 };
 
 const PROXY: ProxyId = ProxyId(1);
@@ -112,6 +112,7 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let state =
         State::InFlight { consumer: ConsumerKey(1), since: Timestamp(0), due: Timestamp(9) };
     queue.window.add(WindowEntry {
+        key: OrderKey::default(),
         worker: Default::default(),
         seq: 1,
         tenure: Tenure(1),

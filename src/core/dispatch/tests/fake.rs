@@ -110,6 +110,8 @@ impl FakeFacts {
             channel: CHANNEL,
             revision: 1,
             service,
+            fair_by_key: false,
+            max_in_flight_per_key: 0,
             rests: false,
             picks: false,
             holder: None,

@@ -5,6 +5,7 @@ mod discards;
 mod failures;
 mod fake;
 mod history;
+mod keys;
 mod model;
 mod property;
 mod scripts;

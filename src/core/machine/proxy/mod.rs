@@ -36,6 +36,11 @@ pub struct Proxy {
     /// The effective QoS, derived from the proxy, its admin and its channel.
     #[serde(skip)]
     pub(super) service: ProxyQos,
+    /// Derived likewise. `ProxyQos` is released, and cannot grow.
+    #[serde(skip)]
+    pub(crate) fair_by_key: bool,
+    #[serde(skip)]
+    pub(crate) max_in_flight_per_key: u32,
     /// Whether the proxy or its admin is suspended.
     #[serde(skip)]
     pub(super) delivery_suspended: bool,
@@ -102,6 +107,8 @@ impl Proxy {
             suspended: false,
             types: Subscription::default(),
             service: ProxyQos::default(),
+            fair_by_key: false,
+            max_in_flight_per_key: 0,
             delivery_suspended: false,
             selection: Arc::default(),
             holder: None,

@@ -147,6 +147,14 @@ impl Case<'_> {
                 "key",
                 format!("event {seq}, which has the same key and is not settled: see {}.", explain(seq)),
             ),
+            Wait::KeyLimit(max) => (
+                "key_limit",
+                format!("other events of its key: the key has reached max_in_flight_per_key={max}."),
+            ),
+            Wait::KeyRetries(max) => (
+                "key_limit",
+                format!("failed events of its key: they fill the key's share of max_in_flight, which is {max}."),
+            ),
             Wait::Delay(at) => {
                 ("delay", format!("the end of a delay after a failed delivery, at {}.", when(at)))
             }

@@ -148,6 +148,8 @@ fn each_wait_has_its_sentence() {
         (Wait::Start(at(160)), "start_time: 1970-01-01T00:02:40Z, in 1m."),
         (Wait::Start(Timestamp(u64::MAX)), "start_time: 9999-12-31T23:59:59Z"),
         (Wait::Key(4), "key: `aqueduct explain c 4 --proxy p`"),
+        (Wait::KeyLimit(2), "key_limit: max_in_flight_per_key=2"),
+        (Wait::KeyRetries(8), "key_limit: share of max_in_flight, which is 8"),
         (Wait::Delay(at(105)), "delay: in 5s."),
         (Wait::Resume, "suspended: `aqueduct admin resume c a`"),
         (Wait::Consumer, "no_consumer: `aqueduct sub c --name p`"),

@@ -43,11 +43,13 @@ impl Consumer {
     }
 
     pub(in crate::client) fn names_pulls(&self) -> bool {
-        self.pull_id.is_some() || self.worker.is_some()
+        self.pull_id.is_some() || self.worker.is_some() || self.key_batches
     }
 
     pub(in crate::client) fn named(&self, pull: Pull) -> PullNamed {
-        PullNamed::new(PullLeased::new(pull, self.terms), self.pull_id, self.worker.clone())
+        let named =
+            PullNamed::new(PullLeased::new(pull, self.terms), self.pull_id, self.worker.clone());
+        PullNamed { key_batches: self.key_batches, ..named }
     }
 
     /// Drops what has arrived of an unfinished pull with an id, so that the pull is sent again. No
