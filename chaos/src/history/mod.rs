@@ -136,6 +136,20 @@ pub enum What {
         delivery: u32,
         kind: LeaseKind,
     },
+    /// A worker has pulled these keys and sequences, and certainly holds them for `leased_ms`.
+    KeysTaken {
+        consumer: String,
+        jobs: Vec<(String, u64)>,
+        limit: u32,
+        is_ordered: bool,
+        leased_ms: u64,
+    },
+    /// It is about to acknowledge one of them, or to give it back.
+    KeyJobEnded {
+        consumer: String,
+        seq: u64,
+        is_done: bool,
+    },
     /// A client of a consumer has a connection again, after so long without one.
     Reconnected {
         consumer: String,

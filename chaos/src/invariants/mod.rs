@@ -21,6 +21,7 @@ mod failed_sync_final;
 mod filter_exact;
 mod judged_rightly;
 mod keeps_pace;
+mod key_rules_kept;
 mod lane_once;
 mod leader_stays;
 mod lease_kept;
@@ -115,6 +116,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(ack_settled::AckSettled::new(rules)),
         Box::new(duplicates_justified::DuplicatesJustified::new(rules)),
         Box::new(lease_kept::LeaseKept::new(rules)),
+        Box::new(key_rules_kept::KeyRulesKept::default()),
         Box::new(order_at_dequeue::OrderAtDequeue::default()),
         Box::new(within_its_time::WithinItsTime::new(rules)),
         Box::new(suspended_silent::SuspendedSilent::default()),

@@ -66,6 +66,8 @@ const MUST_HAPPEN: &[&str] = &[
     "filter_edits_before_failover",
     "settlements_joined",
     "thin_chunks",
+    "key_jobs_side_by_side",
+    "key_jobs_batched",
     "start_delays",
     "letters_diverted",
     "holders",

@@ -142,6 +142,7 @@ impl Cluster {
         let keys = retained.iter().map(|(_, _, key)| *key).collect();
         for ((channel, seq, _), found) in retained.into_iter().zip(replica.payloads(keys).await) {
             let (event, digest, problem) = match found {
+                Ok(_) if channel == crate::workloads::keys::CHANNEL => continue,
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

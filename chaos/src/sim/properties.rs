@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use aqueduct::types::{ChannelId, Name, Outcome, Qos, QosKey, Start, Subscription};
+use aqueduct::types::{ChannelId, Code, Name, Outcome, Qos, QosKey, Start, Subscription};
 use aqueduct::unstable::machine::{Channel, Command, Machine, Target};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
 use super::plan::{Plan, pick};
+use crate::workloads::keys::{self, KeysSpec};
 
 /// The channel of the load, and the `dead_letter_channel` of its consumers.
 const CHANNEL: &str = "default";
@@ -28,7 +29,7 @@ pub struct Properties {
     pub diverting: Vec<String>,
 }
 
-/// Gives each property to a quarter of the seeds. Uses separate random numbers, so the rest of the plan
+/// Gives each property to a quarter of the seeds, and jobs with keys to a fifth. Uses separate random numbers, so the rest of the plan
 /// is unaffected.
 pub fn add_properties(mut plan: Plan) -> Plan {
     let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0x9e_0b_e7_15);
@@ -41,6 +42,9 @@ pub fn add_properties(mut plan: Plan) -> Plan {
     if rng.u8(..4) == 0 {
         let names = plan.load.consumers.iter().map(|consumer| consumer.name.clone());
         plan.properties.diverting = names.filter(|_| rng.u8(..4) > 0).collect();
+    }
+    if plan.seed % 5 == 1 {
+        plan.load.keys = Some(KeysSpec { fair: rng.u8(..4) > 0, limit: rng.u32(2..4) });
     }
     plan
 }
@@ -89,6 +93,15 @@ impl Properties {
             cluster.propose_until_answered(divert, CHANGE_MAX).await?;
         }
         Ok(())
+    }
+}
+
+/// Creates the channel for jobs with keys.
+pub(super) async fn create_keys_channel(cluster: &Cluster) -> anyhow::Result<()> {
+    let create = Command::CreateChannel { name: Name::new(keys::CHANNEL)?, qos: Qos::default() };
+    match cluster.propose_until_answered(create, CHANGE_MAX).await {
+        Err(refusal) if refusal.code != Code::ChannelExists => Err(refusal.into()),
+        _ => Ok(()),
     }
 }
 

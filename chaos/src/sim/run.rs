@@ -233,6 +233,10 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
     };
     plan.properties.set_on_channel(cluster).await?;
     let running = plan.load.clone().start(load, plan.seed).await?;
+    if let Some(spec) = plan.load.keys {
+        super::properties::create_keys_channel(cluster).await?;
+        running.begin_keys(spec).await?;
+    }
     plan.properties.set_on_consumers(cluster).await?;
     Ok(running)
 }

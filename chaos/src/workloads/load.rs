@@ -18,6 +18,9 @@ pub struct Load {
     pub consumers: Vec<ConsumerSpec>,
     /// Ephemeral consumers.
     pub listeners: Vec<ListenerSpec>,
+    /// Jobs with keys. Their channel must exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<super::keys::KeysSpec>,
     /// Somebody who changes the durable consumers while they work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorSpec>,
@@ -37,6 +40,7 @@ impl Default for Load {
         Load {
             suppliers: vec![SupplierSpec::default(), SupplierSpec::default(), crashing],
             consumers: vec![ConsumerSpec::new("worker"), audit],
+            keys: None,
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,
             patience: ClientTimeouts::default(),

@@ -32,6 +32,7 @@ mod consumer;
 mod dead_letters;
 mod http;
 mod journal;
+pub mod keys;
 mod listener;
 mod load;
 mod observer;

@@ -14,6 +14,7 @@ use super::actor::{Actor, LoadPhase};
 use super::attachment::Attachment;
 use super::consumer::ConsumerClient;
 use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
+use super::keys::{self, KeysSpec};
 use super::listener::Listener;
 use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::operator::{Control, Operator};
@@ -190,6 +191,22 @@ impl<N: Net, E: Runtime> Running<N, E> {
         opened.map(|_| ()).context("attach")
     }
 
+    /// Starts the jobs with keys.
+    ///
+    /// # Errors
+    /// Their consumers cannot be created.
+    pub async fn begin_keys(&self, spec: KeysSpec) -> anyhow::Result<()> {
+        for consumer in spec.consumers() {
+            self.create("setup", &consumer).await?;
+            for client in 1..=consumer.clients {
+                let actor = self.actor(format!("{}/{client}", consumer.name));
+                self.spawn(keys::work(actor, consumer.name.clone(), spec));
+            }
+        }
+        self.spawn_in(&self.suppliers, keys::supply(self.actor("keys".into())));
+        Ok(())
+    }
+
     fn begin(&mut self) {
         let load = self.load.clone();
         for spec in load.consumers.iter().filter(|c| matches!(c.mode, Mode::Push | Mode::Pull)) {
@@ -294,7 +311,8 @@ impl<N: Net, E: Runtime> Running<N, E> {
     }
 
     fn is_drained(&self, view: &ClusterView) -> bool {
-        self.load.consumers.iter().all(|spec| {
+        let keyed = self.load.keys.map(KeysSpec::consumers);
+        self.load.consumers.iter().chain(keyed.iter().flatten()).all(|spec| {
             let channel = view.channels.iter().find(|channel| channel.name == spec.channel);
             let proxies = channel.map(|channel| &channel.proxies[..]).unwrap_or_default();
             proxies.iter().any(|proxy| proxy.name == spec.name && proxy.pending == 0)
