@@ -58,7 +58,7 @@ pub mod local {
 
 pub mod machine {
     pub use crate::core::machine::{
-        Batch, Bridge, Channel, Command, Machine, Proxy, Reply, Target,
+        Batch, Bridge, Channel, Command, Machine, Proxy, Reply, SubjectKey, Target,
     };
 
     /// Whether some chunk has dropped the slots that nobody waits for.

@@ -20,6 +20,7 @@ mod publish;
 mod qos;
 mod receive;
 mod shell;
+mod subjects;
 mod users;
 mod webhook;
 
@@ -31,7 +32,7 @@ use serde::Serialize;
 pub use self::compat::Letters;
 pub(crate) use self::{
     agent::*, bench::*, cron::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*,
-    receive::*, shell::*, users::*, webhook::*,
+    receive::*, shell::*, subjects::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -104,6 +105,9 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// List and show a channel's retained events without consuming them
     #[command(subcommand)]
     Events(Events),
+    /// Read, await and list the last events of subjects; cancel a delayed event
+    #[command(subcommand)]
+    Subjects(Subjects),
     /// Show the outcome of an event for each proxy, or why a proxy is idle or behind
     #[command(after_help = "Examples:
   aqueduct explain orders 4211

@@ -26,7 +26,7 @@ use self::args::{Cli, Command, Common, Format};
 use self::commands::{
     admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, cron, dead, dump,
     events, explain, filter, hosts, jobs, node, proxies, publish, qos, receive, recover, scheduler,
-    serve, shell, status, users, webhook,
+    serve, shell, status, subjects, users, webhook,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
@@ -180,6 +180,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Filter(command) => filter::run(common, command).boxed_local(),
         Command::Webhook(command) => webhook::run(common, command).boxed_local(),
         Command::Events(command) => events::run(common, command).boxed_local(),
+        Command::Subjects(command) => subjects::run(common, command).boxed_local(),
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Jobs(command) => jobs::run(common, command).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),

@@ -230,6 +230,9 @@ bugs! {
     StatusWithoutReadIndex, "status-without-read-index", Simulation,
         "A linearizable read is answered from what this node has applied.",
         "status that claims to be linearizable is";
+    StaleSubjectRead, "stale-subject-read", Simulation,
+        "A subject's last event is read without asking a majority: a leader has applied all that it acknowledged.",
+        "a read of a subject is linearizable";
     ServesBeforeTenure, "serves-before-tenure", Simulation,
         "A leader serves at once, from a machine that has not applied what was committed before.",
         "a confirmed ack stays settled, one sequence per event";

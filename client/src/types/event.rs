@@ -67,7 +67,7 @@ pub struct Header {
     pub domain: String,
     /// The event type within its domain (OMG `type_name`).
     pub kind: String,
-    /// The name of this particular event (OMG `event_name`).
+    /// The name of this particular event (OMG `event_name`), which is its CloudEvents `subject`.
     pub name: String,
     /// Named values that affect how the event is handled (OMG variable header). The entry `key` is
     /// the event's [ordering key](OrderKey).

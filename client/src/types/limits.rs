@@ -99,6 +99,8 @@ pub const PROXY_IN_FLIGHT: u32 = 32_768;
 pub const NACK_DELAY_MS_MAX: u64 = 3_600_000;
 /// The longest wait of one pull request. The client repeats the request to wait longer.
 pub const PULL_WAIT_MS_MAX: u64 = 60_000;
+/// The longest wait of one admin request for a subject. The client repeats the request to wait longer.
+pub const SUBJECT_WAIT_MS_MAX: u64 = 5_000;
 /// Waiting pull requests per consumer. One more is refused with `overloaded`.
 pub const PULLS_PER_CONSUMER_MAX: usize = 64;
 /// The private proxy of an unnamed consumer is deleted after its client has been gone for this

@@ -39,6 +39,7 @@ mod route;
 mod schemas;
 mod side;
 mod start;
+pub(crate) mod subject;
 mod subscription;
 mod transaction;
 mod user;

@@ -1,6 +1,7 @@
 //! Reading a channel's retained events without consuming them.
 
 pub(super) mod selection;
+mod subjects;
 
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -23,7 +24,7 @@ use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
-    OpenApiRouter::new().routes(routes!(events)).routes(routes!(event))
+    OpenApiRouter::new().routes(routes!(events)).routes(routes!(event)).merge(subjects::routes())
 }
 
 /// One page of a channel's events.
@@ -91,13 +92,18 @@ async fn events(
     if wants_stream(&headers) {
         return stream::open(caller, channel, selection, warnings, &headers).await;
     }
+    let query = page_query(selection)?;
+    let page = caller.admin().events(&channel, &query).await?.value;
+    Ok(Json(EventListing { warnings, ..listing(page) }).into_response())
+}
+
+fn page_query(selection: Selection) -> Result<EventQuery, ApiError> {
     let max = selection.max.unwrap_or(EVENTS_DEFAULT.into());
     let mut query = EventQuery::default();
     query.max = Some(in_range("max", max, 1, EVENTS_MAX.into())?);
     query.from = selection.from.unwrap_or(Start::All);
     (query.types, query.filter) = (selection.types, selection.filter);
-    let page = caller.admin().events(&channel, &query).await?.value;
-    Ok(Json(EventListing { warnings, ..listing(page) }).into_response())
+    Ok(query)
 }
 
 /// One event, with the exact bytes of its body.
@@ -106,6 +112,9 @@ struct EventView {
     #[serde(flatten)]
     listed: ListedEvent,
     body_base64: String,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[schema(required = false)]
+    warnings: Warnings,
 }
 
 /// Read one event
@@ -137,11 +146,19 @@ async fn event(
         _ if seq >= page.end => format!("channel '{channel}' has no event {seq} yet"),
         _ => format!("channel '{channel}' no longer retains event {seq}"),
     };
-    let body = page.events.last().map(|retained| body_base64(&retained.event));
-    let view = |(listed, body_base64)| Json(EventView { listed, body_base64 });
-    listing(page).events.pop().zip(body).map(view).ok_or_else(|| {
+    single(page).map(Json).ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
             .hint(format!("GET /v1/channels/{channel}/events lists the retained events"))
+    })
+}
+
+/// The event of a page that has at most one.
+fn single(page: EventPage) -> Option<EventView> {
+    let body_base64 = body_base64(&page.events.last()?.event);
+    Some(EventView {
+        listed: listing(page).events.pop()?,
+        body_base64,
+        warnings: Warnings::default(),
     })
 }
 

@@ -59,6 +59,7 @@ const PARAMETERS: &[(&str, &str, &str, &str)] = &[
     ("lane", "Name", "The named lane.", "checkout"),
     ("schedule", "Name", "The schedule.", "nightly"),
     ("seq", "u64", "The sequence.", "1"),
+    ("subject", "String", "The subject of events, percent-encoded.", "cart-7"),
     ("node", "u64", "The node's id.", "3"),
     ("user", "Name", "The user.", "shop"),
     ("key", "String", "The access key's id.", "AQ7EXAMPLE234567ABCD"),

@@ -76,8 +76,8 @@ pub struct Publish {
     /// Event type (OMG type_name).
     #[arg(long = "type", default_value = "")]
     pub kind: String,
-    /// Event name (OMG event_name).
-    #[arg(long, value_name = "NAME", default_value = "")]
+    /// Event name (OMG event_name), which is the subject in CloudEvents and in `subjects`.
+    #[arg(long, visible_alias = "subject", value_name = "NAME", default_value = "")]
     pub event_name: String,
     /// Add an entry to the variable header; repeatable. VALUE is a boolean if true or false, a
     /// number if it prints back unchanged (7 and 1.5, but not 007 or 1.50), and otherwise text.

@@ -28,29 +28,7 @@ async fn list(common: &Common, flags: &EventsLs) -> Result<(), Failure> {
     let mut query = query(&flags.selection, flags.from)?;
     query.max = Some(*max);
     let printer = Printer { common, flags: &flags.format, channel, single: *max == 1 };
-    let mut pages = Pages::new(common, channel, query)?;
-    let (mut listed, mut rest) = (0, 0..0);
-    while let Some(page) = pages.next().await? {
-        (listed, rest) = (listed + page.events.len(), page.next..page.end);
-        if !printer.print(page)? {
-            return Ok(());
-        }
-    }
-    if pages.filter_errors.count > 0 {
-        let errors = errors_text(&pages.filter_errors);
-        say(format_args!("warning: the filter failed for {errors}; such events are not listed"));
-    }
-    if !rest.is_empty() {
-        say(format_args!(
-            "note: stopped at --max {max}, and the channel goes on to sequence {}; continue with \
-             --from {}",
-            rest.end - 1,
-            rest.start
-        ));
-    } else if listed == 0 {
-        say(format_args!("note: channel '{channel}' retains no such events"));
-    }
-    Ok(())
+    printer.print_all(Pages::new(common, channel, query)?, *max).await
 }
 
 async fn show(common: &Common, flags: &EventsShow) -> Result<(), Failure> {
@@ -86,17 +64,46 @@ fn query(selection: &EventSelection, from: Start) -> Result<EventQuery, Failure>
 }
 
 /// Prints events in the format that the flags select.
-struct Printer<'a> {
-    common: &'a Common,
-    flags: &'a EventOutput,
-    channel: &'a Name,
+pub(super) struct Printer<'a> {
+    pub common: &'a Common,
+    pub flags: &'a EventOutput,
+    pub channel: &'a Name,
     /// At most one event will be printed.
-    single: bool,
+    pub single: bool,
 }
 
 impl Printer<'_> {
+    /// Prints the pages of a query for `max` events, and notes on stderr what is left out.
+    pub async fn print_all(&self, mut pages: Pages, max: u64) -> Result<(), Failure> {
+        let channel = self.channel;
+        let (mut listed, mut rest) = (0, 0..0);
+        while let Some(page) = pages.next().await? {
+            (listed, rest) = (listed + page.events.len(), page.next..page.end);
+            if !self.print(page)? {
+                return Ok(());
+            }
+        }
+        if pages.filter_errors.count > 0 {
+            let errors = errors_text(&pages.filter_errors);
+            say(format_args!(
+                "warning: the filter failed for {errors}; such events are not listed"
+            ));
+        }
+        if !rest.is_empty() {
+            say(format_args!(
+                "note: stopped at --max {max}, and the channel goes on to sequence {}; continue with \
+                 --from {}",
+                rest.end - 1,
+                rest.start
+            ));
+        } else if listed == 0 {
+            say(format_args!("note: channel '{channel}' retains no such events"));
+        }
+        Ok(())
+    }
+
     /// Returns whether stdout still has a reader.
-    fn print(&self, page: EventPage) -> Result<bool, Failure> {
+    pub fn print(&self, page: EventPage) -> Result<bool, Failure> {
         let format = match self.common.output {
             _ if self.flags.raw => OutputFormat::Raw { line_end: !self.single },
             _ if self.flags.cloud_events => OutputFormat::CloudEvents {

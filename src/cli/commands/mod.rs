@@ -32,5 +32,6 @@ pub mod scheduler;
 pub mod serve;
 pub mod shell;
 pub mod status;
+pub(crate) mod subjects;
 pub mod users;
 pub mod webhook;

@@ -19,6 +19,7 @@ mod failover;
 mod filters;
 mod leases;
 mod refused;
+mod subjects;
 mod users;
 
 const SESSION: SessionId = SessionId(1);
@@ -60,6 +61,10 @@ impl Rig {
     }
 
     fn publish(&mut self, bodies: &[&str]) {
+        self.publish_block(bodies.len() as u32, block(bodies));
+    }
+
+    fn publish_block(&mut self, count: u32, events: bytes::Bytes) {
         let channel = self.cluster.read(default_channel);
         if self.lane.is_none() {
             let opener = Opener::default();
@@ -69,9 +74,8 @@ impl Rig {
             self.lane = Some((lane, epoch));
         }
         let (lane, epoch) = self.lane.unwrap();
-        let (first_sequence, count) = (self.sequence + 1, bodies.len() as u32);
+        let first_sequence = self.sequence + 1;
         self.sequence += u64::from(count);
-        let events = block(bodies);
         let publish = Publish { channel, lane, epoch, first_sequence, count, events };
         self.cluster.apply(Command::Publish(publish));
         self.driver.changed(&[channel].into());

@@ -104,8 +104,22 @@ impl StateView for MachinePair<'_> {
     }
 
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
-        let seq = self.channel(channel)?.next_retained(from)?;
-        Some((seq, self.slot(channel, seq)?))
+        let found = self.channel(channel)?;
+        let seq = found.next_retained(from)?;
+        let mut slot = self.slot(channel, seq)?;
+        if found.is_cancelled(seq) {
+            slot.stop = Timestamp(1);
+        }
+        Some((seq, slot))
+    }
+
+    fn cancellations(&self, channel: ChannelId) -> u64 {
+        self.channel(channel).map_or(0, Channel::cancellations)
+    }
+
+    fn last_events_end(&self, channel: ChannelId, from: Seq) -> Seq {
+        let channel = self.channel(channel).filter(|channel| channel.keeps_last());
+        channel.filter(|channel| channel.first_retained() == from).map_or(0, Channel::history_start)
     }
 
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {

@@ -126,6 +126,9 @@ impl Dispatcher {
                 let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
                 let next = next_seq.min(end).max(1);
                 let mut cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
+                if resumes.is_none() {
+                    cursor.gaps_from = view.last_events_end(channel, next);
+                }
                 if types.filter().is_some() {
                     let filter = SubscriberFilter::new(types, view.on_filter_error(channel));
                     cursor.filter = Some(Box::new(filter));
@@ -625,6 +628,7 @@ impl Dispatcher {
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
+        queue.forget_cancelled(view);
         queue.pass_time(view, now);
         self.failure_counts.collect(view, queue, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();

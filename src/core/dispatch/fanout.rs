@@ -27,6 +27,8 @@ pub(super) struct Cursor {
     resumes: Option<Seq>,
     /// Events before this sequence may have been delivered on an earlier connection.
     fresh_from: Seq,
+    /// Missing events before this sequence are no gap: they lie between the last events of subjects.
+    pub(super) gaps_from: Seq,
     /// Wanted events that were skipped because their start time has not come.
     early: SeqRanges,
     /// Such events whose start time has come since.
@@ -57,6 +59,7 @@ impl Cursor {
             known,
             resumes,
             fresh_from,
+            gaps_from: 0,
             early,
             started,
             filter,
@@ -313,6 +316,7 @@ impl Cursor {
 
     /// Reports everything before `seq` as missed, after what was delivered.
     fn skip_to(&mut self, seq: Seq, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        self.next = self.next.max(seq.min(self.gaps_from));
         if self.next < seq {
             self.report(SeqRange { first: self.next, last: seq - 1 }, consumers, out);
             (self.next, self.known) = (seq, seq);

@@ -47,7 +47,7 @@ pub trait StateView {
     /// An event that is pending somewhere or retained as history.
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
 
-    /// The first retained event at or after `from`.
+    /// The first retained event at or after `from`. A cancelled one has a stop time that is long past.
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)>;
 
     /// The retained events at or after `from` that have a delivery attribute, ascending.
@@ -141,6 +141,17 @@ pub trait StateView {
     /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
     fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
         None
+    }
+
+    /// A number that changes whenever an event of the channel is cancelled.
+    fn cancellations(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    /// For a new subscriber that begins at `from` with the last events of all subjects: the sequence at
+    /// which the history follows them. Otherwise 0.
+    fn last_events_end(&self, _channel: ChannelId, _from: Seq) -> Seq {
+        0
     }
 
     /// The sequence before which a proxy's events may have been delivered before a seek.

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, Unwanted, WebhookUpdate,
+    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Unwanted,
+    WebhookUpdate,
 };
 use crate::core::leases::LeaseTable;
 use crate::types::{
@@ -459,6 +460,12 @@ pub enum Command {
     /// Publishes the event of a schedule that is due. Refused with `fenced` if the schedule has another
     /// revision or next time, or if the time has not come.
     FireSchedule(Box<Firing>),
+    /// Cancels the latest event of a subject if its start time has not come, and stops keeping it as the
+    /// subject's last.
+    CancelSubject {
+        channel: ChannelId,
+        subject: SubjectKey,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -534,6 +541,7 @@ impl Command {
                 update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
             }
             Command::ConfirmImportUpdate { .. }
+            | Command::CancelSubject { .. }
             | Command::StartMove { .. }
             | Command::AdvanceMove { .. }
             | Command::CancelMove { .. }
@@ -722,6 +730,13 @@ pub enum Reply {
     Expired(Vec<(ProxyId, ChannelId, Name)>),
     BridgeDefined {
         bridge: BridgeId,
+    },
+    SubjectCancelled {
+        cancelled: Option<Seq>,
+        /// The event that is no longer kept as the subject's last.
+        forgotten: Option<Seq>,
+        /// If this time came before the command was applied, the cancelled event may have been delivered.
+        deliverable_from: Timestamp,
     },
 }
 

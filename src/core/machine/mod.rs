@@ -13,8 +13,8 @@
 //! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.
 //! - *The ledger adds up.* For each proxy, `next_seq − start_seq` equals its outcome counters plus
 //!   its pending events, and all three are kept independently: [`Machine::check_ledger`].
-//! - *Dropped events stay dropped.* An event that is not in the history, pending or a kept dead
-//!   letter is never retained again. A new proxy that starts before such holes settles them as
+//! - *Dropped events stay dropped.* An event that is not in the history, pending, a subject's kept last event or a
+//!   kept dead letter is never retained again. A new proxy that starts before such holes settles them as
 //!   `skipped`.
 //! - *Every dead letter is accounted for.* It is kept, or counted as replayed, dropped, pushed out
 //!   or lost. A dead-letter channel retains only the kept ones.
@@ -92,6 +92,7 @@ pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
 pub use channel::live::LiveRun;
 pub use channel::loss::Loss;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
+pub use channel::subjects::table::SubjectKey;
 pub use command::{
     Batch, BindImport, Command, DeadLetterEffect, DeadLetterRun, FilterResults, LaneTarget,
     Publish, PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
@@ -109,8 +110,8 @@ pub use lane::Lane;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
+pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
 pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
-pub(crate) use rejections::{no_webhook, unknown_access_key, unknown_user};
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;

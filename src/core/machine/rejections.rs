@@ -8,6 +8,18 @@ pub(super) fn unknown_channel() -> Rejection {
         .hint("it was removed; create it again")
 }
 
+/// The rejection for a name that no channel has.
+pub(crate) fn no_such_channel(name: &Name) -> Rejection {
+    Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
+        .hint("list them with `aqueduct channel ls`")
+}
+
+pub(super) fn keeps_no_last_events(name: &Name) -> Rejection {
+    let message = format!("channel '{name}' does not keep the last event of each subject");
+    Rejection::new(Code::BadRequest, message)
+        .hint(format!("`aqueduct qos set {name} keep_last=true` keeps them from then on"))
+}
+
 pub(super) fn unknown_admin(channel: &Channel, side: Side, name: &Name) -> Rejection {
     let message = format!("channel '{}' has no {side} admin '{name}'", channel.name());
     Rejection::new(Code::UnknownAdmin, message).hint("create it, or leave it out for the default")

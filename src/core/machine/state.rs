@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::access_keys::AccessKeys;
 use super::cron::Schedules;
 use super::federation::members::MemberExtras;
-use super::rejections::{channel_full, unknown_lane};
+use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unknown_lane};
 use super::state_hash::{self, HashKind};
 use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, Proxy, ReporterId};
@@ -136,6 +136,12 @@ impl Machine {
     /// The channel of this name.
     pub fn channel_by_name(&self, name: &Name) -> Option<&Channel> {
         self.channel(*self.names.get(name)?)
+    }
+
+    /// The channel of this name. Refused unless it exists and has `keep_last`.
+    pub(crate) fn channel_with_last_events(&self, name: &Name) -> Result<&Channel, Rejection> {
+        let channel = self.channel_by_name(name).ok_or_else(|| no_such_channel(name))?;
+        if channel.keeps_last() { Ok(channel) } else { Err(keeps_no_last_events(name)) }
     }
 
     /// All channels, by id.

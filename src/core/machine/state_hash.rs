@@ -54,6 +54,8 @@ pub(super) enum HashKind {
     BridgeChanges = 47,
     MemberExtras = 48,
     Predecessor = 49,
+    Subject = 50,
+    Cancelled = 51,
     Provenance = 53,
     MoveTask = 54,
     Protocol = 55,

@@ -40,6 +40,8 @@ pub(super) fn metrics(
         ("max_suppliers", share(suppliers, qos.max_suppliers)),
         ("max_dead_letters", share(letters.events, letters_max.events)),
         ("max_dead_letter_bytes", share(letters.bytes, letters_max.bytes)),
+        ("max_subjects", share(channel.subject_usage().events, channel.subject_limit().events)),
+        ("keep_last_bytes", share(channel.subject_usage().bytes, channel.subject_limit().bytes)),
         ("proxies", share(proxies, limits::PROXIES_PER_CHANNEL_MAX as u64)),
         ("types", share(types, limits::TYPES_PER_CHANNEL_MAX as u64)),
     ] {

@@ -18,24 +18,29 @@ impl<N: Net> AdminContext<N> {
         query: &EventQuery,
     ) -> Result<EventPage, Rejection> {
         let mut criteria = criteria(query)?;
-        let (mut page, candidates) = self.read_state(|machines| {
+        let (page, candidates) = self.read_state(|machines| {
             let machine = machines.of(find_channel(machines.replicated(), name)?.id());
             let channel = find_channel(machine, name)?;
             let proxy = query.proxy.as_ref().map(|proxy| find_proxy(machine, channel, proxy));
             let proxy = proxy.transpose()?;
             criteria.subscription = proxy.map(|proxy| subscription(machine, proxy));
-            let mut page = EventPage::new(self.cluster(), name.clone(), channel.id());
-            page.predecessors = channel.predecessors().to_vec();
-            page.first_retained = channel.first_retained();
+            let mut page = self.empty_page(channel);
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
             let range = position(channel, query.from)..page.end;
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
             Ok::<_, Rejection>((page, candidates))
         })?;
-        let selected = self.scan(candidates, criteria).await?;
-        (page.events, page.unreadable) = (selected.events, selected.unreadable);
-        (page.filter_errors, page.next) = (selected.filter_errors, selected.next);
-        Ok(page)
+        Ok(self.scan(candidates, criteria).await?.fill(page))
+    }
+
+    /// A last page of a channel, without events.
+    pub(super) fn empty_page(&self, channel: &Channel) -> EventPage {
+        let mut page = EventPage::new(self.cluster(), channel.name().clone(), channel.id());
+        page.predecessors = channel.predecessors().to_vec();
+        page.first_retained = channel.first_retained();
+        page.end = channel.next_seq();
+        page.next = page.end;
+        page
     }
 
     /// Returns one retained event.
@@ -55,7 +60,7 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
+pub(super) fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
     if query.types.len() > limits::PATTERNS_MAX {
         let (has, max) = (query.types.len(), limits::PATTERNS_MAX);
         let message = format!("the query has {has} type patterns, and the limit is {max}");

@@ -55,6 +55,7 @@ mod report;
 mod scan;
 mod state;
 mod status;
+mod subjects;
 mod system;
 mod unavailable;
 mod users;

@@ -1,14 +1,9 @@
 //! Rejections that several admin operations share.
 
+pub(crate) use crate::core::machine::no_such_channel as unknown_channel;
 use crate::core::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{Code, Name, Rejection};
 use crate::wire::admin::UnreadableEvent;
-
-/// The rejection for a channel that does not exist.
-pub fn unknown_channel(name: &Name) -> Rejection {
-    Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
-        .hint("list them with `aqueduct channel ls`")
-}
 
 /// The rejection for a proxy that does not exist.
 pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {

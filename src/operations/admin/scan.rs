@@ -14,7 +14,7 @@ use crate::types::{
     Subscription, limits,
 };
 use crate::wire::DeadLetter;
-use crate::wire::admin::{RetainedEvent, UnreadableEvent};
+use crate::wire::admin::{EventPage, RetainedEvent, UnreadableEvent};
 
 /// The most events that one page considers.
 const PAGE_EVENTS_MAX: usize = 4096;
@@ -105,6 +105,17 @@ impl Candidates {
             Some(proxy) => machine.next_unsettled(proxy.id(), from.max(proxy.start_seq())),
             None => channel.next_retained(from),
         };
+        Candidates::among(machine, channel, origin, &after, range)
+    }
+
+    /// The first page of some events in `range`. `after` gives the first of them from a sequence on.
+    pub fn among(
+        machine: &Machine,
+        channel: &Channel,
+        origin: Origin,
+        after: &dyn Fn(Seq) -> Option<Seq>,
+        range: std::ops::Range<Seq>,
+    ) -> Candidates {
         let (mut events, mut bytes) = (Vec::new(), 0);
         let mut next = after(range.start).unwrap_or(range.end);
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
@@ -156,6 +167,17 @@ pub(super) struct Selected {
     pub filter_errors: FilterErrors,
     /// Where the next page begins.
     pub next: Seq,
+}
+
+impl Selected {
+    /// Puts the result into an empty page.
+    pub fn fill(self, mut page: EventPage) -> EventPage {
+        page.events = self.events;
+        page.unreadable = self.unreadable;
+        page.filter_errors = self.filter_errors;
+        page.next = self.next;
+        page
+    }
 }
 
 impl<N: Net> AdminContext<N> {

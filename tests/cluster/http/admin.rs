@@ -6,6 +6,7 @@ mod jobs;
 mod overview;
 mod parameters;
 mod script;
+mod subjects;
 
 use std::time::Instant;
 

@@ -39,6 +39,7 @@ const VIEW: Grant = Grant {
     to: &[Publisher, Consumer, Manager, Owner, Monitor, Operator, Root, Node],
     needs: &["consume"],
 };
+const PUBLISH: Grant = Grant { to: &[Publisher, Owner, Operator, Root, Node], needs: &["publish"] };
 const CONSUME: Grant = Grant { to: &[Consumer, Owner, Operator, Root, Node], needs: &["consume"] };
 const CONSUME_OR_MANAGE: Grant =
     Grant { to: &[Consumer, Manager, Owner, Operator, Root, Node], needs: &["consume"] };
@@ -121,6 +122,9 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Events", orders(json!({"query": {}})), CONSUME),
         ("Events", json!({"channel": "orders.dead", "query": {}}), CONSUME),
         ("Event", orders(json!({"seq": 1})), CONSUME),
+        ("Subjects", orders(json!({"query": {}})), CONSUME),
+        ("LastOfSubject", orders(json!({"subject": "s", "after": 0, "wait_ms": 0})), CONSUME),
+        ("CancelSubject", orders(json!({"subject": "s"})), PUBLISH),
         ("DeadLetter", orders(json!({"seq": 1})), CONSUME),
         ("DeadLetters", orders(json!({"from": 1, "limit": 1})), CONSUME_OR_MANAGE),
         ("CreateProxy", orders(json!({"wish": {"name": "billing"}})), CONSUME_OR_MANAGE),

@@ -38,6 +38,7 @@ mod following;
 mod generated;
 mod qos;
 mod repair;
+mod subjects;
 mod system;
 mod users;
 mod watchdog;

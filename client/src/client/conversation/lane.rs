@@ -403,6 +403,8 @@ impl Lane {
         let count = match hindrance.code {
             // Events of other types can still be accepted.
             Code::TooManyTypes => self.queue.len().min(1),
+            // A limit on subjects names its event. Those of other subjects can still be accepted.
+            Code::ChannelFull if hindrance.expected.is_some() => self.queue.len().min(1),
             Code::ChannelFull | Code::Overloaded | Code::StorageFailed | Code::Suspended => {
                 self.queue.len()
             }

@@ -181,4 +181,14 @@ table! {
         "whether the key with the fewest events in flight is served first";
     MAX_IN_FLIGHT_PER_KEY = 45, since 15, "max_in_flight_per_key" "MaxInFlightPerKey", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,
         "maximum number of events of one key in flight, across all clients of the proxy; 0: no limit";
+    ON_SAME_SUBJECT = 46, since 15, "on_same_subject" "OnSameSubject", Domain::Word(&["keep_all", "keep_first", "replace"]), default 0, CHANNEL,
+        "keep_first: an event is a duplicate while one of its subject is pending; replace: it cancels its subject's delayed event";
+    KEEP_LAST = 47, since 15, "keep_last" "KeepLast", Domain::Flag, default 0, CHANNEL,
+        "whether each subject's last event is retained";
+    KEEP_LAST_AGE = 48, since 15, "keep_last_age" "KeepLastAge", number(0, AGE_MS, "ms"), default 0, CHANNEL,
+        "age at which a last event is forgotten; 0: never";
+    KEEP_LAST_BYTES = 49, since 15, "keep_last_bytes" "KeepLastBytes", number(1, BYTES_MAX, "bytes"), default 1 << 30, CHANNEL,
+        "maximum total size of the last events; more is refused";
+    MAX_SUBJECTS = 50, since 15, "max_subjects" "MaxSubjects", number(1, 10_000_000, "subjects"), default 2_000_000, CHANNEL,
+        "maximum number of kept or pending subjects; more are refused";
 }

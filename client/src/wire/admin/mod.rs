@@ -32,6 +32,7 @@ mod repair;
 pub(crate) mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
+mod subjects;
 mod system;
 mod transport;
 mod users;
@@ -59,6 +60,7 @@ pub use repair::*;
 pub(crate) use server::mismatched_response;
 pub(crate) use service::Kind;
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+pub use subjects::*;
 pub use system::*;
 pub use transport::{client_transport, server_transport};
 pub use users::*;

@@ -592,4 +592,20 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn schedules(channel: Option<Name>) -> Answer<ScheduleList> = Schedules {
         kind: Read, on: Leader, since: SCHEDULES, needs: channel.as_ref().map_or(AnyUser, View)
     }
+
+    /// Like `events`, for the last event of each subject in a channel with `keep_last`. Every page reaches
+    /// to the channel's current end, so a subject that changes between two pages is listed again.
+    pub fn subjects(&channel: Name, &query: EventQuery) -> Answer<EventPage> = Subjects {
+        kind: Read, on: Leader, since: SUBJECTS, needs: consume(channel)
+    }
+
+    /// Returns the last event of a subject once it is above `after`, or no event after `wait_ms`.
+    priv fn last_of_subject(channel: Name, subject: String, after: Seq, wait_ms: u64) -> Answer<EventPage> = LastOfSubject {
+        kind: Read, on: Leader, since: SUBJECTS, needs: consume(channel)
+    }
+
+    /// Cancels the delayed event of a subject, and forgets its last one.
+    priv fn cancel_subject(channel: Name, subject: String) -> Answer<SubjectCancelled> = CancelSubject {
+        kind: Change, on: Leader, since: SUBJECTS, needs: AnyOf(&[Right::Publish], channel)
+    }
 }}}

@@ -22,6 +22,7 @@ pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
 pub(super) const PROXY_FILTERS: Since = Some((14, "the filters of one proxy"));
 pub(super) const RELAY: Since = Some((15, "the right to relay"));
 pub(super) const SCHEDULES: Since = Some((15, "a schedule"));
+pub(super) const SUBJECTS: Since = Some((15, "`subjects`"));
 pub(super) const SYSTEM: Since = Some((SYSTEM_SINCE, "the channel `@system`"));
 pub(super) const USERS: Since = Some((USERS_SINCE, "`user`"));
 pub(super) const WEBHOOKS: Since = Some((WEBHOOKS_SINCE, "a webhook"));

@@ -45,7 +45,8 @@ pub struct Accepted {
     #[schema(required)]
     seq: Option<u64>,
     /// Whether the channel had the event's id already: from an earlier request, or from this one
-    /// before a failover. `seq` is then that of the first.
+    /// before a failover. With `on_same_subject=keep_first`, also whether an event of its subject is
+    /// pending. `seq` is then that of the first.
     duplicate: bool,
     /// Present if the event's stop time had passed when it arrived.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -14,6 +14,7 @@ pub struct Pages {
     channel: Name,
     /// The query for the next page.
     query: Option<EventQuery>,
+    is_of_subjects: bool,
     /// The errors of the query's filter on all pages so far.
     pub filter_errors: FilterErrors,
 }
@@ -22,15 +23,31 @@ impl Pages {
     /// Prepares the query; nothing is requested yet.
     pub fn new(common: &Common, channel: &Name, query: EventQuery) -> Result<Pages, Failure> {
         let (admin, filter_errors) = (connect::admin(common)?, FilterErrors::default());
-        Ok(Pages { admin, channel: channel.clone(), query: Some(query), filter_errors })
+        Ok(Pages {
+            admin,
+            channel: channel.clone(),
+            query: Some(query),
+            is_of_subjects: false,
+            filter_errors,
+        })
+    }
+
+    /// Selects only the last event of each subject, up to the newest at the last page.
+    pub fn of_subjects(self) -> Pages {
+        Pages { is_of_subjects: true, ..self }
     }
 
     /// The next page, which may be empty; `None` after the last one.
     pub async fn next(&mut self) -> Result<Option<EventPage>, Failure> {
         let Some(query) = self.query.take() else { return Ok(None) };
-        let page = self.admin.events(&self.channel, &query).await?.value;
+        let page = if self.is_of_subjects {
+            self.admin.subjects(&self.channel, &query).await?.value
+        } else {
+            self.admin.events(&self.channel, &query).await?.value
+        };
         // What a proxy has pending is always retained.
         if let (Start::Seq(from), None) = (query.from, &query.proxy)
+            && !self.is_of_subjects
             && from.max(1) < page.first_retained
         {
             let first = page.first_retained;

@@ -5,3 +5,4 @@ pub mod lookup;
 pub mod repair;
 pub mod scrub;
 pub mod spilling;
+mod subjects;

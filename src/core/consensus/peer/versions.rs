@@ -131,6 +131,7 @@ fn feature(command: &Command) -> &'static str {
         Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",
         Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
+        Command::CancelSubject { .. } => "subjects",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",
     }

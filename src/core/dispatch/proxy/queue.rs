@@ -54,6 +54,8 @@ pub(crate) struct Queue {
     pub(crate) records: Records,
     /// Events before this sequence may have been delivered before a seek.
     pub(crate) seek_end: Seq,
+    /// The channel's count of cancellations when the window was last checked for them.
+    cancellations: u64,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
     pub(crate) passed: PassedEvents,
@@ -119,6 +121,7 @@ impl Queue {
             failures: Failures::default(),
             records: Records::default(),
             seek_end: 0,
+            cancellations: 0,
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),
             reads_left: limits::DISPATCH_EVENTS_MAX,
@@ -329,6 +332,14 @@ impl Queue {
         let first_pending = view.next_unsettled(self.id, 0).unwrap_or(Seq::MAX);
         self.key_order.forget(SeqRange { first: 0, last: first_pending.saturating_sub(1) });
         self.filter.iter_mut().for_each(|filter| filter.request_report());
+    }
+
+    /// Forgets the events that were delivered while their cancellation was being committed.
+    pub fn forget_cancelled(&mut self, view: &impl StateView) {
+        let count = view.cancellations(self.definition.channel);
+        if std::mem::replace(&mut self.cancellations, count) != count && !self.window.is_empty() {
+            self.forget_purged(view);
+        }
     }
 
     /// The events that are pending but will not be delivered: those being settled, and those that

@@ -22,7 +22,8 @@ impl Machine {
         for (i, event) in (0..).zip(events(publish)) {
             let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
             let dedup = DedupKey::read(&event);
-            if let Some(seq) = dedup.and_then(|dedup| channel.seen(dedup, now)) {
+            let seen = dedup.and_then(|dedup| channel.seen(dedup, now));
+            if let Some(seq) = seen.or_else(|| channel.pending_of_subject(&event)) {
                 placements.push(Placement::new(seq, true));
                 continue;
             }
@@ -36,6 +37,7 @@ impl Machine {
             if let Some(dedup) = dedup {
                 channel.remember(dedup, seq, now);
             }
+            self.skip_cancelled(publish.channel);
             self.touched.insert(publish.channel);
             placements.push(Placement::new(seq, false));
         }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::qos::check_qos;
 use super::step::Answer;
+use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
 use crate::core::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::core::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
-    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection, Side,
-    Start, Subscription, limits,
+    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection,
+    SeqRange, Side, Start, Subscription, limits,
 };
 
 /// The arguments of a request to create a proxy.
@@ -24,6 +25,7 @@ pub(super) struct ProxyRequest<'a> {
 impl Machine {
     pub(super) fn create_channel(&mut self, name: &Name, qos: &Qos) -> Answer {
         check_qos(qos, Level::Channel, &format!("channel '{name}'"))?;
+        check_channel_qos(name, qos)?;
         if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
             return Err(Rejection::new(
                 Code::NotAllowed,
@@ -92,6 +94,7 @@ impl Machine {
             return Err(unknown_admin(found, Side::Consumer, admin));
         }
         check_proxy_limit(found)?;
+        check_proxy_qos(found.qos(), request.name, request.qos)?;
         if let Some(target) = request.qos.dead_letter_channel() {
             self.check_dead_letter_channel(channel, target)?;
         }
@@ -103,13 +106,19 @@ impl Machine {
     }
 
     /// Adds a new proxy, which waits for every retained event from its floor on. Later events that
-    /// are gone already end as `skipped`.
+    /// are gone already or cancelled end as `skipped`.
     pub(super) fn add_proxy(&mut self, mut proxy: Proxy) -> Answer {
         let (id, channel, start_seq) = (proxy.id(), proxy.channel(), proxy.start_seq());
         let host = Arc::make_mut(self.channels.get_mut(&channel).ok_or_else(unknown_channel)?);
         proxy.last_active = self.stamp;
         for hole in host.slots.holes(proxy.floor()) {
             proxy.settled.settle(hole, Outcome::Skipped);
+        }
+        for run in host.slots.subjects.cancelled().runs() {
+            let first = run.first.max(proxy.floor());
+            if first <= run.last {
+                proxy.settled.settle(SeqRange { first, ..run }, Outcome::Skipped);
+            }
         }
         for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
             if self.needs_version_15 {

@@ -25,6 +25,7 @@ mod revise;
 mod seek;
 mod settle;
 mod step;
+mod subjects;
 mod subscribe;
 mod system;
 mod users;
@@ -199,6 +200,7 @@ impl Machine {
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
+            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
             Command::ChangeUser { name, change } => self.change_user(name, change, None),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::lanes::fenced;
 use super::step::Answer;
+use super::subjects::subjects_full;
 use crate::core::machine::block::Lengths;
 use crate::core::machine::channel::slot::ExceededLimit;
 use crate::core::machine::lane::seq_after;
@@ -12,7 +13,7 @@ use crate::core::machine::rejections::{channel_full, unknown_channel, unknown_la
 use crate::core::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    Code, DedupKey, EventBytes, LaneQos, PayloadKey, Rejection, Route, Seq, Timestamp,
+    Code, DedupKey, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
 };
 
 impl Machine {
@@ -57,6 +58,7 @@ impl Machine {
             accept(lane, channel, publish, repeated, (place, supply), &mut answer);
             if answer.runs.iter().any(|run| !run.duplicate) {
                 self.touched.insert(publish.channel);
+                self.skip_cancelled(publish.channel);
                 self.skip_loops(publish, &answer);
             }
         }
@@ -70,7 +72,7 @@ fn needs_dedup(publish: &Publish) -> bool {
     events.any(|(start, _)| publish.events.get(start..).is_some_and(EventBytes::tells_repeats))
 }
 
-/// Appends events one by one, deduplicating across lanes. A duplicate by key is answered with the
+/// Appends events one by one, deduplicating across lanes. A duplicate by key or subject is answered with the
 /// original's sequence, a duplicate by route with 0.
 fn accept_once<'a>(
     lane: &mut Lane,
@@ -89,6 +91,7 @@ fn accept_once<'a>(
             true => Some(0),
             false => dedup.and_then(|dedup| channel.seen(dedup, now)),
         };
+        let seen = seen.or_else(|| channel.pending_of_subject(event));
         let seq = match seen {
             Some(seq) => seq,
             None => {
@@ -102,7 +105,12 @@ fn accept_once<'a>(
                 }
                 let passed = route.as_ref().map_or(0, |route| route.path.len());
                 if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), one) {
-                    answer.refused = Some(limit_rejection(channel, exceeded));
+                    let mut rejection = limit_rejection(channel, exceeded);
+                    if matches!(exceeded, ExceededLimit::Subjects | ExceededLimit::KeptBytes) {
+                        // This tells the client that only this event is concerned.
+                        rejection.expected = Some(lane.next_sequence());
+                    }
+                    answer.refused = Some(rejection);
                     return;
                 }
                 if let Some(dedup) = dedup {
@@ -171,7 +179,7 @@ fn accept(
     let events = lengths.take(offered as usize).map(|(start, length)| {
         (length, publish.events.get(start..start + length as usize).unwrap_or_default())
     });
-    if needs_dedup(publish) {
+    if channel.tracks_subjects() || needs_dedup(publish) {
         return accept_once(lane, channel, (place, &supply), events, answer);
     }
     let first_seq = channel.next_seq();
@@ -195,6 +203,12 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
                 .hint("the publish would not fit even if all consumers had caught up")
         }
         ExceededLimit::Room => channel_full(channel),
+        ExceededLimit::Subjects => {
+            subjects_full(channel, QosKey::MAX_SUBJECTS, channel.subject_limit().events)
+        }
+        ExceededLimit::KeptBytes => {
+            subjects_full(channel, QosKey::KEEP_LAST_BYTES, channel.subject_limit().bytes)
+        }
         ExceededLimit::Types => {
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =

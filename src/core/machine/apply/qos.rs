@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use super::subjects::check_start_times;
 use super::subscribe::check_types;
 use crate::core::machine::rejections::{
     unknown_admin, unknown_channel, unknown_lane, unknown_proxy,
@@ -14,7 +15,12 @@ use crate::types::{
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
-const OF_SUPPLIERS: [QosKey; 18] = [
+const OF_SUPPLIERS: [QosKey; 23] = [
+    QosKey::ON_SAME_SUBJECT,
+    QosKey::KEEP_LAST,
+    QosKey::KEEP_LAST_AGE,
+    QosKey::KEEP_LAST_BYTES,
+    QosKey::MAX_SUBJECTS,
     QosKey::HISTORY_EVENTS,
     QosKey::HISTORY_BYTES,
     QosKey::HISTORY_AGE,
@@ -52,6 +58,7 @@ impl Machine {
             let message = format!("{level} '{name}' exists in channel '{}'", channel.name());
             return Err(Rejection::new(Code::AdminExists, message));
         }
+        check_start_times(channel.qos(), "admin", name, qos)?;
         // Admins of member clusters are created automatically and have a limit of their own.
         let is_member_admin = MemberCluster::has_admin(name);
         let alike = |(other, _): &(Name, Admin)| MemberCluster::has_admin(other) == is_member_admin;
@@ -114,7 +121,7 @@ impl Machine {
             self.check_dead_letters(*id, changes)?;
             self.check_reliability(*id, changes)?;
         }
-        Ok(())
+        self.check_subject_settings(found.channel, target, changes)
     }
 
     pub(super) fn set_qos(&mut self, target: &Target, changes: &[QosSetting]) -> Answer {

@@ -19,8 +19,14 @@ pub const SYSTEM_BYTES: i64 = 16 << 20;
 const DEDUP_WINDOW_MS: i64 = 3_600_000;
 
 /// The properties by which it never refuses, loses or repeats an announcement.
-const FIXED: [QosKey; 4] =
-    [QosKey::EVENT_RELIABILITY, QosKey::REJECT_NEW_EVENTS, QosKey::DEDUP_WINDOW, QosKey::DEDUP_IDS];
+const FIXED: [QosKey; 6] = [
+    QosKey::EVENT_RELIABILITY,
+    QosKey::REJECT_NEW_EVENTS,
+    QosKey::DEDUP_WINDOW,
+    QosKey::DEDUP_IDS,
+    QosKey::ON_SAME_SUBJECT,
+    QosKey::KEEP_LAST,
+];
 
 impl Machine {
     /// The channel `@system`, once the cluster has announced something.

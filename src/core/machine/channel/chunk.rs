@@ -3,7 +3,7 @@
 //! Consecutive positions of one log entry are stored as one run, and a column of equal values as
 //! one value. So a million pending events of one size cost little more than one record per entry.
 //!
-//! A *thin* chunk has dropped the slots that nobody waits for. The others keep their *places*, but lie at
+//! A *thin* chunk has dropped the slots that are neither awaited nor kept. The others keep their *places*, but lie at
 //! lower *rows* of the columns. In any other chunk a slot's row is its place.
 
 use std::ops::Range;
@@ -94,15 +94,20 @@ impl Chunk {
         self.awaited as usize == self.len()
     }
 
-    /// Whether somebody waits for at most one of `ratio` rows.
-    pub fn is_sparse(&self, ratio: u32) -> bool {
-        self.awaited <= self.rows / ratio
+    /// Whether the awaited rows and `kept` more are at most one of `ratio` rows.
+    pub fn is_sparse(&self, kept: u32, ratio: u32) -> bool {
+        self.awaited + kept <= self.rows / ratio
     }
 
-    /// This chunk without the slots that nobody waits for. `term` gives the hash term of a slot.
-    pub fn thinned(&self, term: impl Fn(usize, &Slot) -> u64) -> Chunk {
+    /// This chunk with only the awaited and the kept slots. `term` gives the hash term of a slot.
+    pub fn thinned(
+        &self,
+        is_kept: impl Fn(usize) -> bool,
+        term: impl Fn(usize, &Slot) -> u64,
+    ) -> Chunk {
         let (mut chunk, mut places, mut dropped) = (Chunk::default(), Vec::new(), self.sum);
-        for row in (0..self.rows()).filter(|row| self.waiting.get(*row) > 0) {
+        let stays = |row: &usize| self.waiting.get(*row) > 0 || is_kept(self.place_of(*row));
+        for row in (0..self.rows()).filter(stays) {
             let (place, Some(slot)) = (self.place_of(row), self.at_row(row)) else { continue };
             dropped.remove(term(place, &slot));
             places.push(place as u16);
@@ -292,7 +297,7 @@ mod tests {
 
     /// A thin chunk has exactly the awaited slots, at their places.
     fn check_thinned(chunk: &Chunk, model: &[Slot]) {
-        let mut thin = chunk.thinned(|_, _| 0);
+        let mut thin = chunk.thinned(|_| false, |_, _| 0);
         let awaited = model.iter().copied().enumerate().filter(|(_, slot)| slot.waiting > 0);
         assert!(thin.is_sound() && thin.len() == model.len());
         for from in 0..=model.len() {

@@ -1,7 +1,7 @@
 //! Deduplication by key: a channel remembers recent dedup keys and does not accept their repeats as
 //! new events.
 
-mod index;
+pub(super) mod index;
 mod queue;
 #[cfg(test)]
 mod tests;

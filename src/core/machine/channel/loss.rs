@@ -44,7 +44,7 @@ impl Machine {
         }
         match self.channel(id)?.is_dead_letters() {
             true => self.lose_dead_letters(id, &sequences),
-            false => self.begin_history_after(id, last),
+            false => self.lose_events(id, &sequences, last),
         }
         Some(Loss { channel: id, name, sequences, waited })
     }
@@ -72,9 +72,12 @@ impl Machine {
         channel.letters.counts.lost += sequences.count();
     }
 
-    fn begin_history_after(&mut self, id: ChannelId, last: Seq) {
+    fn lose_events(&mut self, id: ChannelId, sequences: &SeqRanges, last: Seq) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let channel = Arc::make_mut(channel);
+        for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
+            channel.forget_last(seq);
+        }
         channel.slots.begin_history_after(last);
     }
 }

@@ -14,6 +14,7 @@ mod redefined;
 mod runs;
 pub mod slot;
 pub mod slots;
+pub mod subjects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ use self::extras::Extras;
 use self::redefined::Redefined;
 use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use self::slots::Slots;
+use self::subjects::table::SubjectKey;
+use self::subjects::{EXPIRED_PER_SWEEP, SubjectCounts};
 use super::admin::Admins;
 use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
@@ -61,6 +64,8 @@ pub struct Channel {
     pub(super) slots: Slots,
     pub(super) letters: DeadLetters,
     pub(super) dedup: Dedup,
+    #[serde(skip)]
+    subject_counts: SubjectCounts,
     /// The clusters that this one was restored from, oldest first, each after the last sequence that it
     /// gave out. A restore adds at most one. Serialized in a separate snapshot section.
     #[serde(skip)]
@@ -99,6 +104,7 @@ impl Channel {
             slots: Slots::new(id),
             letters: DeadLetters::new(id),
             dedup: Dedup::default(),
+            subject_counts: SubjectCounts::default(),
             predecessors: Vec::new(),
             hop_dedup: HopDedup::default(),
             extras: Arc::default(),
@@ -188,7 +194,7 @@ impl Channel {
         self.slots.history_start()
     }
 
-    /// Events in history or waited for, or dead letters that are kept.
+    /// Events in history or waited for, and the dead letters and last events that are kept.
     pub fn retained(&self) -> Tally {
         self.slots.retained()
     }
@@ -339,13 +345,20 @@ impl Channel {
         events: impl Iterator<Item = (u32, &'a [u8])>,
     ) -> (u64, Option<ExceededLimit>) {
         let (waiting, earliest) = (self.proxies.len() as u32, self.earliest_start(now));
-        let arrivals = events.map(|(size, bytes)| Arrival {
+        let arrival = |(size, bytes): (u32, &'a [u8])| Arrival {
             size,
             mark: DeliveryAttributes::new(EventQos::read(bytes), supply, now).not_before(earliest),
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
-        });
-        let (count, exceeded) = self.slots.append((key, now), waiting, self.room(passed), arrivals);
+        };
+        let room = self.room(passed);
+        let (count, exceeded) = if self.tracks_subjects() {
+            let mut arrivals =
+                events.map(|(size, bytes)| (arrival((size, bytes)), SubjectKey::read(bytes)));
+            self.append_by_subject(key, now, room, &mut arrivals)
+        } else {
+            self.slots.append((key, now), waiting, room, events.map(arrival))
+        };
         self.accepted += count;
         if waiting == 0 {
             self.no_interest += count;
@@ -494,16 +507,18 @@ impl Channel {
         self.slots.trim(&self.admission.history, now);
     }
 
-    /// Forgets old history and dedup keys, which no publish has displaced.
+    /// Forgets old history, last events and dedup keys, which no publish has displaced.
     pub(super) fn sweep(&mut self, now: Timestamp) {
         self.trim(now);
         self.dedup.sweep(self.id, self.dedup_retention(), now);
+        self.expire_last(now, EXPIRED_PER_SWEEP);
     }
 
-    /// Whether some of its history is too old, or many of its dedup keys are to be forgotten.
+    /// Whether some of its history or a last event is too old, or many of its dedup keys are to be forgotten.
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
             || self.dedup.needs_sweep(self.dedup_retention(), now)
+            || self.expired_last(now).is_some()
     }
 
     /// Recomputes all cached sums.
@@ -512,6 +527,7 @@ impl Channel {
         self.dedup.resum(self.id);
         self.letters.resum();
         self.slots.resum(self.letters.iter_from(0).map(|(seq, _)| seq));
+        self.resum_subjects();
     }
 
     /// Whether a decoded channel has a shape that this code can have written.
@@ -544,6 +560,7 @@ impl Channel {
             .wrapping_add(admins.fold(0, u64::wrapping_add))
             .wrapping_add(state_hash::of_words(HashKind::ChannelCounters, counters))
             .wrapping_add(self.slots.hash())
+            .wrapping_add(self.slots.subjects.hash(self.id))
             .wrapping_add(self.slots.provenances.hash())
             .wrapping_add(self.slots.allowance.hash(self.id))
             .wrapping_add(self.letters.hash())

@@ -86,6 +86,10 @@ pub(crate) enum ExceededLimit {
     Room,
     /// The number of distinct types.
     Types,
+    /// `max_subjects`.
+    Subjects,
+    /// `keep_last_bytes`.
+    KeptBytes,
 }
 
 impl QueueLimit {

@@ -1,8 +1,8 @@
 //! The retained events of one channel: where their payloads are and how many proxies wait for them.
 //!
 //! An event is *retained* while it is in the history (the newest events, up to the channel's
-//! limits), or is *kept* (a dead letter not yet replayed or dropped), or a durable proxy waits for
-//! it. An event never becomes retained again, so storage may then delete its payload.
+//! limits), or is *kept* (a dead letter not yet replayed or dropped, or a subject's last event), or a durable
+//! proxy waits for it. An event never becomes retained again, so storage may then delete its payload.
 //!
 //! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. One with few
 //! retained events is thinned to these. Clones share chunks, which are copied on write.
@@ -19,6 +19,7 @@ use super::live::LiveRun;
 use super::offered::Offered;
 use super::provenance::ProvenanceTable;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use super::subjects::table::SubjectTable;
 use crate::core::machine::proxy::sequences::SeqSet;
 use crate::core::machine::shared;
 use crate::core::machine::state_hash::{self, HashKind, HashSum};
@@ -52,8 +53,11 @@ pub(crate) struct Slots {
     /// Serialized in a separate snapshot section.
     #[serde(skip)]
     pub allowance: Allowance,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub subjects: SubjectTable,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
-    /// Dead letters, retained until `let_go`.
+    /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
     kept: SeqSet,
     #[serde(skip)]
@@ -115,6 +119,7 @@ impl Slots {
             offered: Offered::default(),
             provenances: ProvenanceTable::default(),
             allowance: Allowance::default(),
+            subjects: SubjectTable::default(),
             kept: SeqSet::default(),
             first_retained: 1,
             history_bytes: 0,
@@ -383,6 +388,7 @@ impl Slots {
                 self.history_start += 1;
                 self.history_bytes -= u64::from(slot.size);
                 if slot.waiting == 0 && !self.kept.contains(self.history_start - 1) {
+                    self.subjects.drop_event(self.history_start - 1);
                     self.retained.remove(slot.size);
                     gone.extend((slot.kind != TypeId::default()).then_some(place));
                 }
@@ -398,6 +404,11 @@ impl Slots {
         self.kept.insert(SeqRange::one(seq));
     }
 
+    /// The events that are kept.
+    pub fn kept(&self) -> &SeqSet {
+        &self.kept
+    }
+
     /// Stops keeping an event.
     pub fn let_go(&mut self, seq: Seq) {
         let (number, offset) = place(seq);
@@ -405,6 +416,7 @@ impl Slots {
         let slot = self.chunks.get(&number).and_then(|chunk| chunk.get(offset));
         if let Some(slot) = slot.filter(|slot| slot.waiting == 0 && seq < self.history_start) {
             self.retained.remove(slot.size);
+            self.subjects.drop_event(seq);
             self.forget_kinds(number, &[offset]);
         }
         self.shrink(number);
@@ -444,6 +456,7 @@ impl Slots {
             self.allowance.release(seq, size);
             if seq < self.history_start && !self.kept.contains(seq) {
                 self.retained.remove(size);
+                self.subjects.drop_event(seq);
                 gone.extend((chunk.kind(place) != TypeId::default()).then_some(place));
             }
         }
@@ -541,15 +554,19 @@ impl Slots {
     /// Drops a chunk that has no retained event, or thins one that has few.
     fn shrink(&mut self, number: u64) {
         let is_past = last_of(number) < self.history_start;
-        let sparse =
-            self.chunks.get(&number).filter(|chunk| is_past && chunk.is_sparse(THIN_RATIO));
-        let Some(chunk) = sparse.filter(|_| !self.keeps_in(number)) else { return };
-        if !chunk.is_awaited() {
+        let Some(chunk) = self.chunks.get(&number).filter(|_| is_past) else { return };
+        let kept = self.kept_in(number);
+        // Chunks of dead letters stay whole, as the builds before protocol version 15 expect.
+        if !chunk.is_sparse(kept, THIN_RATIO) || (kept > 0 && self.subjects.is_empty()) {
+            return;
+        }
+        if kept == 0 && !chunk.is_awaited() {
             self.sum.remove(chunk.sum.value());
             self.chunks.remove(&number);
             self.provenances.drop_chunk(self.channel, number);
         } else if self.may_thin {
-            let thin = chunk.thinned(|place, slot| {
+            let is_kept = |place: usize| self.kept.contains(first_of(number) + place as u64);
+            let thin = chunk.thinned(is_kept, |place, slot| {
                 let seq = first_of(number) + place as u64;
                 let of_type = type_term(self.channel, seq, self.offered.hash(slot.kind));
                 slot_term(self.channel, seq, slot).wrapping_add(of_type)
@@ -588,10 +605,10 @@ impl Slots {
         }
     }
 
-    /// Whether something in this chunk is kept.
-    fn keeps_in(&self, number: u64) -> bool {
+    /// How many events of this chunk are kept.
+    fn kept_in(&self, number: u64) -> u32 {
         let range = SeqRange { first: first_of(number), last: last_of(number) };
-        self.kept.intersects(range)
+        self.kept.count_in(range) as u32
     }
 
     /// Moves the cursor of the earliest retained event forward over those that are not.
@@ -599,7 +616,7 @@ impl Slots {
         while self.first_retained < self.history_start && self.get(self.first_retained).is_none() {
             let (number, _) = place(self.first_retained);
             self.first_retained = match self.chunks.get(&number) {
-                Some(_) if self.keeps_in(number) => self.first_retained + 1,
+                Some(_) if self.kept_in(number) > 0 => self.first_retained + 1,
                 Some(chunk) if chunk.is_awaited() => {
                     let next = chunk.next_awaited(place(self.first_retained).1);
                     self.history_start.min(first_of(number) + next as u64)
@@ -635,7 +652,9 @@ impl Slots {
     /// called. `letters` are the kept dead letters.
     pub fn resum(&mut self, letters: impl Iterator<Item = Seq>) {
         self.kept = SeqSet::default();
-        letters.for_each(|seq| self.kept.insert(SeqRange::one(seq)));
+        self.subjects.resum();
+        let last = self.subjects.entries().filter(|entry| entry.is_kept).map(|entry| entry.seq);
+        letters.chain(last).for_each(|seq| self.kept.insert(SeqRange::one(seq)));
         (self.sum, self.history_bytes) = (HashSum::default(), 0);
         (self.pending, self.retained) = (Tally::default(), Tally::default());
         self.allowance.tally = Tally::default();

@@ -26,6 +26,7 @@ impl Machine {
         }
         check_dead_letters(channel)?;
         check_types(channel)?;
+        channel.check_subjects()?;
         let mut waits = Waits::default();
         for proxy in self.proxies(channel.id()) {
             self.check_proxy(channel, proxy, &mut waits)?;

@@ -49,10 +49,25 @@ impl SeqSet {
         self.0.optimize();
     }
 
-    /// Whether a member is in `range`.
-    pub fn intersects(&self, range: SeqRange) -> bool {
-        let before = range.first.checked_sub(1).map_or(0, |before| self.0.rank(before));
-        self.0.rank(range.last) > before
+    /// How many members are in `range`. The cost does not grow with the set.
+    pub fn count_in(&self, range: SeqRange) -> u64 {
+        let count = |(high, bitmap): (u32, &RoaringBitmap)| {
+            let base = u64::from(high) << 32;
+            let first = u32::try_from(range.first.saturating_sub(base)).ok()?;
+            let last = u32::try_from(range.last.checked_sub(base)?).unwrap_or(u32::MAX);
+            Some(bitmap.range_cardinality(first..=last))
+        };
+        self.0.bitmaps().filter_map(count).sum()
+    }
+
+    /// The first member at or after `from`.
+    pub fn first_from(&self, from: Seq) -> Option<Seq> {
+        self.0.bitmaps().find_map(|(high, bitmap)| {
+            let base = u64::from(high) << 32;
+            let mut members = bitmap.iter();
+            members.advance_to(u32::try_from(from.saturating_sub(base)).ok()?);
+            members.next().map(|low| base + u64::from(low))
+        })
     }
 
     /// Whether every member is in `other`.
@@ -189,6 +204,9 @@ mod tests {
         ] {
             let expected = run.map(|(first, last)| SeqRange { first, last });
             assert_eq!(set.run_from(from), expected, "from {from}");
+            assert_eq!(set.first_from(from), expected.map(|run| run.first));
+            let count = (from..=from + 4).filter(|seq| set.contains(*seq)).count() as u64;
+            assert_eq!(set.count_in(SeqRange { first: from, last: from + 4 }), count);
         }
         for (last, first) in [
             (4, None),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 21 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 22 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -19,7 +19,8 @@
 //!         from version 18: the clusters that accepted the events of a restored channel;
 //!         from version 19: whether protocol version 15 has begun, and the allowances of replays;
 //!         from version 20: provenances and move tasks;
-//!         from version 21: schedules
+//!         from version 21: schedules;
+//!         from version 22: the latest events of subjects, and cancelled events
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -29,6 +30,7 @@ mod allowances;
 mod extension;
 mod moves;
 mod sections;
+mod subjects;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,6 +45,7 @@ use self::sections::{
     BridgeSection, LabelSection, LeaseSection, PredecessorSection, RetrySection, ThinSection,
     UpdateSection, WebhookSection,
 };
+use self::subjects::SubjectSection;
 use super::federation::hop_dedup::Dated;
 use super::{Channel, Lane, Machine, Proxy};
 use crate::support::planted::{Bug, planted};
@@ -73,6 +76,7 @@ const WITH_PREDECESSORS: u8 = 18;
 const WITH_ALLOWANCES: u8 = 19;
 const WITH_MOVES: u8 = 20;
 const WITH_SCHEDULES: u8 = 21;
+const WITH_SUBJECTS: u8 = 22;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -80,7 +84,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_SCHEDULES}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_SUBJECTS}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -117,6 +121,7 @@ impl Machine {
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
         let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if self.channels().any(Channel::has_subjects) => WITH_SUBJECTS,
             _ if self.has_schedules() => WITH_SCHEDULES,
             _ if MoveSection::is_needed(self) => WITH_MOVES,
             _ if self.needs_version_15 => WITH_ALLOWANCES,
@@ -189,6 +194,9 @@ impl Machine {
         if version >= WITH_SCHEDULES {
             put(&mut out, &*self.schedules);
         }
+        if version >= WITH_SUBJECTS {
+            put(&mut out, &SubjectSection::of(self));
+        }
         out
     }
 
@@ -196,7 +204,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_SCHEDULES).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_SUBJECTS).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -251,6 +259,9 @@ impl Machine {
         }
         if *version >= WITH_SCHEDULES {
             machine.schedules = Arc::new(take(&mut rest)?);
+        }
+        if *version >= WITH_SUBJECTS {
+            take::<SubjectSection>(&mut rest)?.restore(&mut machine)?;
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -21,6 +21,7 @@ mod restored;
 mod scattered;
 mod scripts;
 mod stored;
+mod subjects;
 mod system;
 mod users;
 mod webhooks;

@@ -20,6 +20,10 @@ pub(super) struct ChannelFacts {
     pub proxies: usize,
     /// The event, if it is retained.
     pub slot: Option<Slot>,
+    /// Whether it was cancelled or replaced before its start time.
+    pub is_cancelled: bool,
+    /// Whether it is kept as the last of its subject.
+    pub is_last: bool,
     pub now: Timestamp,
 }
 
@@ -34,6 +38,8 @@ impl ChannelFacts {
             next_seq: channel.next_seq(),
             proxies: channel.proxies().count(),
             slot: seq.and_then(|seq| channel.slot(seq)),
+            is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),
+            is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),
             now,
         }
     }

@@ -122,7 +122,17 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
         (None, _) if next == channel.first_seq => format!("Channel '{name}' has no events yet."),
         (None, _) => format!("The newest event of channel '{name}' is {}.", next - 1),
         (Some(seq), Some(slot)) => {
-            format!("Event {seq} of channel '{name}' was accepted at {}.", time(slot.accepted))
+            let note = if channel.is_cancelled {
+                " It was cancelled or replaced."
+            } else if channel.is_last {
+                " It is kept as the last of its subject."
+            } else {
+                ""
+            };
+            format!(
+                "Event {seq} of channel '{name}' was accepted at {}.{note}",
+                time(slot.accepted)
+            )
         }
         (Some(seq), None) if seq >= next => {
             format!("Channel '{name}' has no event {seq} yet; its next event is {next}.")

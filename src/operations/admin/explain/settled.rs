@@ -176,6 +176,11 @@ impl Case<'_> {
     }
 
     fn skipped(&self, seq: Seq) -> ProxyExplanation {
+        if self.channel.is_cancelled {
+            let reason = "The event was cancelled before its start time, or a later event of its \
+                          subject replaced it.";
+            return self.say(EventState::Skipped, "cancelled", reason.into());
+        }
         let by = match self.channel.slot {
             Some(slot) if slot.mark.again => {
                 "It is a dead letter that was replayed for another proxy, or a purge or a seek \
@@ -186,8 +191,8 @@ impl Case<'_> {
             }
             Some(_) => "A purge or a seek passed over it.",
             None => {
-                "A purge or a seek passed over it, it was a replay for another proxy, or it was \
-                 gone before the proxy could get it."
+                "A purge or a seek passed over it, it was cancelled or replaced, it was a replay for \
+                 another proxy, or it was gone before the proxy could get it."
             }
         };
         let reason = format!("The event was skipped. {by}{}", self.how_to_seek(seq));
@@ -212,7 +217,8 @@ impl Case<'_> {
     /// A sentence on how to get the event after all, if a seek can do that.
     fn how_to_seek(&self, seq: Seq) -> String {
         let (channel, proxy) = (&self.channel.name, &self.proxy.name);
-        if self.channel.slot.is_none() || self.channel.best_effort || is_of_bridge(proxy) {
+        let is_gone = self.channel.slot.is_none() || self.channel.is_cancelled;
+        if is_gone || self.channel.best_effort || is_of_bridge(proxy) {
             return String::new();
         }
         format!(

@@ -47,6 +47,8 @@ impl Facts {
             waiting: 1,
         };
         let channel = ChannelFacts {
+            is_cancelled: false,
+            is_last: false,
             name: name("c"),
             best_effort: false,
             keeps_no_dead_letters: false,

@@ -10,7 +10,7 @@ use crate::types::{DedupKey, Seq};
 const MERGED_PER_CHANGE: usize = 2;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Index {
+pub(crate) struct Index {
     map: Arc<BTreeMap<DedupKey, Seq>>,
     /// Changes that were made while `map` was shared. `None` removes a key.
     deferred: BTreeMap<DedupKey, Option<Seq>>,

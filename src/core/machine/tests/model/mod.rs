@@ -527,6 +527,7 @@ impl Model {
             | Command::ResumeSchedule { .. }
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
+            | Command::CancelSubject { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),
             Command::TrimHistory { channels } => {

@@ -1,0 +1,75 @@
+//! The admin client's operations on the event of one subject.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::call::{Link, request};
+use super::{AdminClient, AdminError};
+use crate::transport::Net;
+use crate::types::{Name, Seq};
+use crate::wire::admin::{Answer, EventPage, RetainedEvent, SubjectCancelled};
+
+/// Subjects. An event's subject is [`Header::name`](crate::types::Header::name).
+impl<N: Net> AdminClient<N> {
+    /// Returns the last event of a subject, in a channel with `keep_last`. The read is linearizable.
+    pub async fn last_event(
+        &self,
+        channel: &Name,
+        subject: &str,
+    ) -> Result<Option<RetainedEvent>, AdminError> {
+        self.wait_for_subject(channel, subject, 0, Duration::ZERO).await
+    }
+
+    /// Like [`Self::last_event`], but waits for up to `wait` until the last event has a sequence above
+    /// `after`; with 0 any event will do. A wait has its own connection, and lasts through failovers.
+    pub async fn wait_for_subject(
+        &self,
+        channel: &Name,
+        subject: &str,
+        after: Seq,
+        wait: Duration,
+    ) -> Result<Option<RetainedEvent>, AdminError> {
+        Ok(self.subject_page(channel, subject, after, wait).await?.events.pop())
+    }
+
+    /// Like [`Self::wait_for_subject`], as a page, which also has the event's default `source`.
+    #[doc(hidden)]
+    pub async fn subject_page(
+        &self,
+        channel: &Name,
+        subject: &str,
+        after: Seq,
+        wait: Duration,
+    ) -> Result<EventPage, AdminError> {
+        let began = Instant::now();
+        let mut client = self.clone();
+        if !wait.is_zero() {
+            // A connection runs few requests at a time, so waits would hold up all others.
+            client.link = Arc::new(Mutex::new(Link::new(self.options.servers.len())));
+        }
+        loop {
+            // The rest of the patience is for a failover.
+            let part = wait.saturating_sub(began.elapsed()).min(self.options.patience / 4);
+            let wait_ms = u64::try_from(part.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
+            let answer: Answer<EventPage> = request!(
+                client,
+                LastOfSubject { channel: channel.clone(), subject: subject.into(), after, wait_ms }
+            )?;
+            if !answer.value.events.is_empty() || began.elapsed() >= wait {
+                return Ok(answer.value);
+            }
+        }
+    }
+
+    /// Cancels the subject's latest event if its start time has not come, and stops keeping it as the
+    /// last. The channel must have `on_same_subject` or `keep_last`.
+    pub async fn cancel_subject(
+        &self,
+        channel: &Name,
+        subject: &str,
+    ) -> Result<Answer<SubjectCancelled>, AdminError> {
+        request!(self, CancelSubject { channel: channel.clone(), subject: subject.into() })
+    }
+}

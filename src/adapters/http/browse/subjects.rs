@@ -1,0 +1,95 @@
+//! The last event of each subject: reading, awaiting, listing and cancelling it.
+
+use std::time::Duration;
+
+use axum::http::{StatusCode, Uri};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::selection::Selection;
+use super::{EventListing, EventView, listing, page_query, single};
+use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
+use crate::adapters::http::pull::in_range;
+use crate::adapters::http::warning::Warnings;
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::types::{Name, limits};
+use crate::wire::admin::SubjectCancelled;
+
+pub(super) fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::new().routes(routes!(list_subjects)).routes(routes!(get_subject, cancel_subject))
+}
+
+/// List the last event of each subject
+///
+/// The channel must have `keep_last`. A subject that changes between two pages is listed again. The events
+/// from the last page's `end` on are all changes since.
+#[utoipa::path(get, path = "/v1/channels/{channel}/subjects", tag = "events",
+    params(
+        ("channel" = Name, Path, description = "The channel's name"),
+        ("from" = Option<String>, Query, example = "all", description = "`all` (the default), a sequence, or `time:T`"),
+        ("max" = Option<u64>, Query, minimum = 1, description = "Events per page: at most 1,000, and 100 by default"),
+        ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
+        ("filter" = Option<String>, Query, example = "subject LIKE 'web%'", description = "An expression in CloudEvents SQL"),
+    ),
+    responses((status = 200, description = "One page", body = EventListing)))]
+async fn list_subjects(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    uri: Uri,
+) -> Result<Json<EventListing>, ApiError> {
+    let mut warnings = Warnings::default();
+    let query = page_query(Selection::parse(&uri, &mut warnings)?)?;
+    let page = caller.admin().subjects(&channel, &query).await?.value;
+    Ok(Json(EventListing { warnings, ..listing(page) }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct WaitQuery {
+    /// How long to wait for the event: 0 by default.
+    #[param(maximum = 60000)]
+    wait_ms: Option<u64>,
+    /// Only an event above this sequence, to wait for a change.
+    after: Option<u64>,
+}
+
+/// Read the last event of a subject, or wait for it
+///
+/// The channel must have `keep_last`. Answers 404 with the code `not_found` if there is no such event.
+#[utoipa::path(get, path = "/v1/channels/{channel}/subjects/{subject}", tag = "events",
+    params(WaitQuery),
+    responses((status = 200, description = "The event", body = EventView)))]
+async fn get_subject(
+    caller: Caller,
+    Path((channel, subject)): Path<(Name, String)>,
+    Query(query, warnings): Query<WaitQuery>,
+) -> Result<Json<EventView>, ApiError> {
+    let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
+    let wait = Duration::from_millis(wait_ms);
+    let admin = caller.admin();
+    let page = tokio::select! {
+        page = admin.subject_page(&channel, &subject, query.after.unwrap_or(0), wait) => page?,
+        reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
+    };
+    single(page).map(|view| Json(EventView { warnings, ..view })).ok_or_else(|| {
+        let which = query.after.map(|seq| format!(" after sequence {seq}")).unwrap_or_default();
+        let message = format!("channel '{channel}' has no event of this subject{which}");
+        ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
+            .hint(format!("wait_ms waits for one; GET /v1/channels/{channel}/subjects lists all"))
+    })
+}
+
+/// Cancel the delayed event of a subject, and forget its last one
+///
+/// The channel must have `on_same_subject` or `keep_last`. The status is 200 even if there was no such event.
+#[utoipa::path(delete, path = "/v1/channels/{channel}/subjects/{subject}", tag = "events",
+    responses((status = 200, description = "What was cancelled and forgotten", body = SubjectCancelled)))]
+async fn cancel_subject(
+    caller: Caller,
+    Path((channel, subject)): Path<(Name, String)>,
+    _: NoOptions,
+) -> Result<Json<SubjectCancelled>, ApiError> {
+    Ok(Json(caller.admin().cancel_subject(&channel, &subject).await?.value))
+}

@@ -1,0 +1,109 @@
+//! Admin operations that read, await, list and cancel the events of subjects.
+
+use std::time::{Duration, Instant};
+
+use super::context::AdminContext;
+use super::events::{criteria, position};
+use super::qos::find_channel;
+use super::rejections::unexpected_reply;
+use super::scan::Candidates;
+use crate::core::machine::{Channel, Command, Machine, Reply, SubjectKey};
+use crate::transport::Net;
+use crate::types::{Code, Name, Payload, Rejection, Seq, limits};
+use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
+
+/// The bounds of the pause between two lookups of an awaited subject. It grows with the time waited.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+impl<N: Net> AdminContext<N> {
+    /// Returns a page with the subject's last event if that is above `after`, or else an empty page.
+    pub(crate) async fn last_of_subject(
+        &self,
+        name: &Name,
+        subject: &str,
+        after: Seq,
+        wait_ms: u64,
+    ) -> Result<Answer<EventPage>, Rejection> {
+        let wait = Duration::from_millis(wait_ms.min(limits::SUBJECT_WAIT_MS_MAX));
+        self.await_subject(name, subject_key(subject)?, after, wait).await;
+        let last = self.replica().last_of_subject(name, subject).await?;
+        let (mut page, origin, applied) = self.replica().read(|machine| {
+            find_channel(machine, name)
+                .map(|channel| (self.empty_page(channel), self.origin(channel), machine.applied()))
+        })?;
+        if let Some((seq, payload)) = last.filter(|(seq, _)| *seq > after) {
+            let event = origin.delivered(payload.event, seq, None);
+            page.events.push(RetainedEvent::new(seq, Payload { event, ..payload }));
+        }
+        Ok(self.answer(Some(applied), page))
+    }
+
+    /// Waits until a read would find an event above `after`, or would fail. It polls, because
+    /// notifications would make every log entry pay for every waiting request.
+    async fn await_subject(&self, name: &Name, subject: SubjectKey, after: Seq, wait: Duration) {
+        let began = Instant::now();
+        let is_missing = |machine: &Machine| {
+            let channel = machine.channel_with_last_events(name);
+            channel.is_ok_and(|channel| channel.last_of_subject(subject).unwrap_or(0) <= after)
+        };
+        while began.elapsed() < wait
+            && self.leadership().tenure.is_some()
+            && self.replica().read(is_missing)
+        {
+            tokio::time::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
+    }
+
+    /// Returns one page of the last events that `query` selects. It ignores `query.end`, which would hide a
+    /// subject that changes between two pages.
+    pub(crate) async fn subjects(
+        &self,
+        name: &Name,
+        query: &EventQuery,
+    ) -> Result<EventPage, Rejection> {
+        if query.proxy.is_some() {
+            return Err(Rejection::new(Code::BadRequest, "subjects cannot be listed by proxy")
+                .hint("`aqueduct events ls --proxy` lists a proxy's pending events"));
+        }
+        let criteria = criteria(query)?;
+        let (page, candidates) = self.replica().read(|machine| {
+            let channel = machine.channel_with_last_events(name)?;
+            let range = position(channel, query.from)..channel.next_seq();
+            let next = |from| channel.next_last_of_subject(from);
+            let candidates =
+                Candidates::among(machine, channel, self.origin(channel), &next, range);
+            Ok::<_, Rejection>((self.empty_page(channel), candidates))
+        })?;
+        Ok(self.scan(candidates, criteria).await?.fill(page))
+    }
+
+    /// Cancels the subject's delayed event, and forgets its last one.
+    pub(crate) async fn cancel_subject(
+        &self,
+        name: &Name,
+        subject: &str,
+    ) -> Result<SubjectCancelled, Rejection> {
+        let subject = subject_key(subject)?;
+        let channel =
+            self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
+        let reply = self.propose(Command::CancelSubject { channel, subject }).await?;
+        let Reply::SubjectCancelled { cancelled, forgotten, deliverable_from } = reply else {
+            return Err(unexpected_reply(&reply));
+        };
+        let mut result = SubjectCancelled::default();
+        result.cancelled = cancelled;
+        result.forgotten = forgotten;
+        result.may_have_been_delivered =
+            cancelled.is_some() && deliverable_from <= self.replica().now();
+        Ok(result)
+    }
+}
+
+fn subject_key(subject: &str) -> Result<SubjectKey, Rejection> {
+    if subject.is_empty() {
+        return Err(Rejection::new(Code::BadRequest, "the subject is empty")
+            .hint("give the subject that the event was published with"));
+    }
+    Ok(SubjectKey::of(subject))
+}
