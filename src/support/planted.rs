@@ -345,6 +345,9 @@ bugs! {
     HolderIgnored, "holder-ignored", Simulation,
         "An exclusive proxy gives events to whoever of its consumers wants some.",
         "one consumer holds an exclusive proxy";
+    TransactionUnfenced, "transaction-unfenced", Simulation,
+        "A second ack does no harm, so a transaction need not check that its event is pending.",
+        "a pipeline has exactly one result for each input";
     StaleTokenTaken, "stale-token-taken",
         Test("machine::tests::properties::behaves_like_the_naive_model"),
         "What an earlier holder of an exclusive proxy says of its events counts all the same.",

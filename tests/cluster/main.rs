@@ -65,6 +65,7 @@ mod system;
 mod tls;
 mod tls_clients;
 mod traffic;
+mod transactions;
 mod types;
 mod upgrade;
 mod users;

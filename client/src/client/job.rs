@@ -2,10 +2,14 @@
 
 use std::error::Error;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Delivery;
-use crate::types::Event;
+use parking_lot::Mutex;
+
+use super::{Delivery, Transaction};
+use crate::types::{Code, Event, Name, Rejection};
+use crate::wire::Transact;
 
 /// One attempt at an event.
 #[derive(Debug, Clone)]
@@ -15,6 +19,29 @@ pub struct Job {
     pub event: Event,
     /// The event's sequence, the attempt's number, and whether it may be a repeat.
     pub delivery: Delivery,
+    /// What the handler has published. `None` once it has ended.
+    pub(super) transaction: Arc<Mutex<Option<Transaction>>>,
+}
+
+impl Job {
+    /// Publishes an event in one [`Transaction`] with the job's acknowledgement, when the handler returns
+    /// `Ok`. Nothing is published if the handler fails, or if another worker has finished the job. If the
+    /// cluster refuses the event, or has no room for 30 s, the attempt fails.
+    ///
+    /// # Errors
+    /// `bad_request` if the event is invalid, the job has too many, or its handler has ended.
+    pub fn publish(&self, channel: Name, event: &Event) -> Result<(), Rejection> {
+        let event =
+            event.encode().map_err(|why| Rejection::new(Code::BadRequest, why.to_string()))?;
+        let mut transaction = self.transaction.lock();
+        let transaction = transaction.as_mut().ok_or_else(|| {
+            Rejection::new(Code::BadRequest, "the job has ended")
+                .hint("publish before the handler returns")
+        })?;
+        Transact::check_counts(1, transaction.events.len() + 1)?;
+        transaction.publish(channel, event);
+        Ok(())
+    }
 }
 
 /// Why a job has failed. `?` makes one of any error or text; the event then comes again after a delay.

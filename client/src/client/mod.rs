@@ -84,6 +84,7 @@ mod switch;
 mod tests;
 mod tls_failures;
 mod token;
+mod transaction;
 mod worker;
 
 #[cfg(feature = "admin")]
@@ -100,6 +101,7 @@ pub use pull_supplier::{PullSupplier, Source};
 pub use puller::Puller;
 pub use subscriber::{LeaseGuard, Settler, Subscriber};
 pub use token::{DeliveryToken, TokenError};
+pub use transaction::{Committed, Transaction, TransactionError};
 pub use worker::Worker;
 
 /// An event delivered to a consumer.

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::job::{Job, JobError, Reaction};
-use super::{Client, Delivery, LeaseTerms, Puller, Settler, SubscribeOptions};
+use super::transaction::{Transaction, commit};
+use super::{Client, Delivery, DeliveryToken, LeaseTerms, Puller, Settler, SubscribeOptions};
 use crate::types::{Code, Name, Rejection, Seq};
 use crate::wire::RECORDED_LEASES_SINCE;
 
@@ -27,7 +29,7 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 ///
 /// | the handler | the event |
 /// |---|---|
-/// | returns `Ok` | is acknowledged |
+/// | returns `Ok` | is acknowledged, together with what it has [published](Job::publish) |
 /// | returns [`JobError::retry`] | comes again after that time |
 /// | returns [`JobError::give_up`] | becomes a dead letter |
 /// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay`. Without one, the delay doubles from 1 s to 60 s |
@@ -192,19 +194,48 @@ fn with_causes(error: &dyn Error) -> String {
     })
 }
 
+/// Acknowledges a job together with its events. `Ok` means that the job needs no further verdict.
+async fn commit_job(
+    settler: &Settler,
+    token: Option<DeliveryToken>,
+    mut transaction: Transaction,
+) -> Result<(), JobError> {
+    let token = token.ok_or("the consumer has ended")?;
+    transaction.ack(token).wait_for_room();
+    let Err(error) = commit(&settler.attachment.client_guard.shared, &transaction).await else {
+        return Ok(());
+    };
+    match error.rejection.code {
+        Code::AlreadySettled | Code::Fenced | Code::LeaseEnded | Code::UnknownProxy => {
+            tracing::warn!(seq = token.seq, %error, "a job is no longer this worker's, so it publishes nothing");
+            Ok(())
+        }
+        _ => Err(error.into()),
+    }
+}
+
 /// Runs the handler for one delivery, and queues the verdict.
 async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, limit: Duration) {
     let (seq, attempt) = (delivery.seq, delivery.delivery);
+    let token = settler.token(&delivery);
+    let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
     let handled = async {
         let event = delivery.event.decode().map_err(JobError::give_up)?;
-        handler(Job { event, delivery }).await
+        handler(Job { event, delivery, transaction: transaction.clone() }).await
     };
-    let outcome = match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await
-    {
-        Ok(Ok(outcome)) => outcome,
-        Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
-        Err(_) => Err(format!("the handler ran for {limit:?}").into()),
-    };
+    let mut outcome =
+        match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
+            Err(_) => Err(format!("the handler ran for {limit:?}").into()),
+        };
+    let published = transaction.lock().take().filter(|published| !published.events.is_empty());
+    if let (Ok(()), Some(published)) = (&outcome, published) {
+        outcome = commit_job(&settler, token, published).await;
+        if outcome.is_ok() {
+            return;
+        }
+    }
     // A verdict is refused only when the consumer has ended, which the worker reports.
     let _ = match outcome.map_err(|error| error.0) {
         Ok(()) => settler.ack(&[seq]).await,

@@ -26,6 +26,10 @@ pub const NAME_BYTES_MAX: usize = 128;
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
 /// The highest event size limit that a node can be configured with.
 pub const EVENT_BYTES_CEILING: usize = 8 << 20;
+/// The events of one transaction, and likewise its acknowledgements. More are refused.
+pub const TRANSACTION_ITEMS_MAX: usize = 1000;
+/// The bytes of one transaction, which travels in one frame. A larger one is refused.
+pub const TRANSACTION_BYTES_MAX: usize = EVENT_BYTES_CEILING + 1024;
 /// The largest header section of an event: names, variable header and fields.
 pub const EVENT_HEADER_BYTES_MAX: usize = 64 << 10;
 /// The longest domain or type of an event or a pattern. An event with a longer one is refused.

@@ -8,6 +8,7 @@ use super::codec::{Payload, WireError, messages, put_head, take_head};
 use super::failures::SettleReported;
 use super::leases::{Claim, Hangup, PullLeased, PullNamed, TouchDelivery};
 use super::notices::WatchMembers;
+use super::transact::Transact;
 use crate::types::{
     LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
 };
@@ -34,6 +35,7 @@ messages! {
         0x24 WatchMembers head,
         0x25 PullNamed head,
         0x26 SettleReported head,
+        0x27 Transact tail,
     }
 }
 

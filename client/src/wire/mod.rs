@@ -39,6 +39,7 @@ mod ranges;
 mod server;
 #[cfg(test)]
 mod tests;
+mod transact;
 
 pub use block::{EventsBlock, EventsBlockBuilder};
 pub use client::{
@@ -61,5 +62,6 @@ pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
+pub use transact::{Transact, Transacted};
 
 pub use compat::*;

@@ -8,6 +8,7 @@ use super::deliver::Deliver;
 use super::failures::Suspect;
 use super::notices::{ExpiredOnArrival, MemberAddresses};
 use super::predecessors::Predecessors;
+use super::transact::Transacted;
 use crate::types::{
     FilterErrors, LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp,
 };
@@ -35,6 +36,7 @@ messages! {
         0x53 ExpiredOnArrival head,
         0x54 Predecessors head,
         0x55 Suspect head,
+        0x56 Transacted head,
     }
 }
 

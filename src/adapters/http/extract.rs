@@ -76,7 +76,7 @@ impl<T: DeserializeOwned> FromRequest<Api> for Json<T> {
     async fn from_request(request: Request, api: &Api) -> Result<Json<T>, ApiError> {
         let (head, body) = request.into_parts();
         let body = Body::read(&head.headers, body, limits::JSON_BYTES_MAX, api).await?;
-        serde_json::from_slice(json_object(&body.bytes)?).map(Json).map_err(not_understood)
+        parse_json(&body.bytes).map(Json)
     }
 }
 
@@ -86,6 +86,11 @@ pub type NoOptions = Json<Option<NoFields>>;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NoFields {}
+
+/// Reads a body as [`Json`] does.
+pub fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(json_object(body)?).map_err(not_understood)
+}
 
 fn json_object(body: &[u8]) -> Result<&[u8], ApiError> {
     let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);

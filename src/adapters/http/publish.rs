@@ -9,6 +9,7 @@
 //! | `dedup_ids` | makes a busy channel remember more ids |
 //! | `event_warnings` | warns of priorities and times that have no effect |
 //! | `answer` | turns the outcome of each event into a status and a body |
+//! | `transactions` | the route that publishes and acknowledges in one step |
 
 pub(super) mod answer;
 mod dedup_ids;
@@ -19,6 +20,7 @@ mod mode;
 mod options;
 mod plain;
 pub(super) mod publishers;
+mod transactions;
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -37,7 +39,10 @@ use crate::core::access::Need;
 use crate::types::{Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
-    OpenApiRouter::new().routes(routes!(publish)).routes(routes!(publish_batch))
+    OpenApiRouter::new()
+        .routes(routes!(publish))
+        .routes(routes!(publish_batch))
+        .merge(transactions::routes())
 }
 
 /// Any bytes.

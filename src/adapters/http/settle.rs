@@ -224,9 +224,8 @@ impl SettleRequest {
 impl List {
     fn new(action: Action, verdict: Verdict, texts: Vec<String>) -> List {
         let with_token = |text: String| {
-            // Without a lease, a verdict would apply to whoever has the event now.
-            let token = text.trim().parse().ok().filter(|t: &DeliveryToken| t.lease.is_some());
-            (text, token.ok_or_else(not_a_token))
+            let token = parse_token(&text);
+            (text, token)
         };
         List { action, verdict, tokens: texts.into_iter().map(with_token).collect() }
     }
@@ -280,6 +279,12 @@ impl List {
             TokenResult { token, action, ok: error.is_none(), error }
         })
     }
+}
+
+pub(super) fn parse_token(text: &str) -> Result<DeliveryToken, Rejection> {
+    // Without a lease, a verdict would apply to whoever has the event now.
+    let token = text.trim().parse().ok().filter(|token: &DeliveryToken| token.lease.is_some());
+    token.ok_or_else(not_a_token)
 }
 
 fn not_a_token() -> Rejection {

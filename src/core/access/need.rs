@@ -65,6 +65,8 @@ impl<'a> Need<'a> {
             ClientMessage::SettleReported(reported) => Need::Proxy(reported.settle.proxy),
             ClientMessage::TouchDelivery(touch) => Need::Proxy(touch.delivery.settle.proxy),
             ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
+            // The session decides about each of its items.
+            ClientMessage::Transact(_) => Need::AnyUser,
             ClientMessage::Publish(_)
             | ClientMessage::Skip(_)
             | ClientMessage::Serve(_)

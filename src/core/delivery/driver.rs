@@ -6,6 +6,7 @@ mod leases;
 mod pulls;
 mod settle;
 mod stats;
+mod transactions;
 mod unwanted;
 mod users;
 mod workers;

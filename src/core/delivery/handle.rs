@@ -15,6 +15,7 @@ use super::outbox::Outbox;
 use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
 use crate::core::dispatch::{Departure, Explanation};
+use crate::core::machine::Transact;
 use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
 use crate::wire::admin::{LegLedger, ProxyBacklog};
 
@@ -42,6 +43,8 @@ pub(super) struct Shared {
 pub(super) enum QueuedInput {
     Request(Request),
     LeaseRequest(SessionId, LeaseRequest),
+    /// A transaction, after its request id.
+    Transact(SessionId, u64, Box<Transact>),
     Leave(SessionId, Departure),
     /// The session is about to leave through no fault of its client.
     AwaitClaims(SessionId),
@@ -124,6 +127,11 @@ impl Handle {
     /// Like [`Handle::ask`], for a request of protocol version 14.
     pub(crate) async fn ask_about_leases(&self, session: SessionId, request: LeaseRequest) {
         self.enqueue(QueuedInput::LeaseRequest(session, request)).await;
+    }
+
+    /// Like [`Handle::ask`], for a transaction. Answered by `Transacted`.
+    pub(crate) async fn transact(&self, session: SessionId, request: u64, transact: Transact) {
+        self.enqueue(QueuedInput::Transact(session, request, Box::new(transact))).await;
     }
 
     /// The step before a planned change of leader. It does not keep the delivery task alive.

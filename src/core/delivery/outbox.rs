@@ -12,8 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::core::dispatch::Delivery;
+use crate::core::machine::{TransactionRefused, TransactionResult};
 use crate::types::{ChannelId, ProxyId, Tenure, limits};
-use crate::wire::ServerMessage;
+use crate::wire::{ServerMessage, Transacted};
 
 /// Allows for one answer per lane from a log entry, and one message per consumer from a round.
 const MESSAGES_MAX: usize =
@@ -71,7 +72,7 @@ impl Outbox {
         let message = message.into();
         let mut queue = self.lock();
         match &message {
-            ServerMessage::SettleConfirmed(_) => {
+            ServerMessage::SettleConfirmed(_) | ServerMessage::Transacted(_) => {
                 queue.unconfirmed = queue.unconfirmed.saturating_sub(1);
             }
             ServerMessage::Closed(closed) if closed.reason.is_some() => {
@@ -136,6 +137,26 @@ impl Outbox {
         }
         drop(queue);
         self.0.filled.notify_one();
+    }
+
+    /// Queues the answer to a transaction, which counts as a confirmation.
+    pub(crate) fn answer_transaction(&self, request: u64, result: TransactionResult) {
+        let mut answer = Transacted::default();
+        answer.request = request;
+        match result {
+            Ok(committed) => {
+                answer.accepted = committed.accepted;
+                answer.repeated = committed.repeated;
+            }
+            Err(TransactionRefused { at, mut rejection }) => {
+                if let Some(item) = at {
+                    rejection.message = format!("{item}: {}", rejection.message);
+                }
+                answer.refused = Some(rejection);
+                answer.at = at;
+            }
+        }
+        self.send(answer);
     }
 
     /// Counts a settlement whose confirmation will pass through this queue.

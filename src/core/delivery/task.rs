@@ -16,7 +16,7 @@ use super::sweep::Sweep;
 use super::{cron, filter_job};
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Machine, Reply};
+use crate::core::machine::{Command, Machine, Reply, Transact};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
@@ -70,6 +70,12 @@ enum Completion {
     /// The outcome of the proposal with this token.
     Proposal(u64, Result<Reply, Rejection>),
     FilterJob(Tenure, FilterJobResult),
+    Transaction {
+        session: SessionId,
+        request: u64,
+        acks: Vec<(ProxyId, Seq, u64)>,
+        outcome: Result<Reply, Rejection>,
+    },
 }
 
 struct Task<C: Cluster, E> {
@@ -79,7 +85,7 @@ struct Task<C: Cluster, E> {
     queued: mpsc::Receiver<QueuedInput>,
     urgent: mpsc::UnboundedReceiver<UrgentInput>,
     completions_in: mpsc::UnboundedSender<Completion>,
-    /// Bounded, because each proxy has only a few proposals in flight, and few filter jobs run.
+    /// Bounded, because each proxy and session has few proposals in flight, and few filter jobs run.
     completions: mpsc::UnboundedReceiver<Completion>,
     shared: Arc<Shared>,
     outboxes: BTreeMap<SessionId, Outbox>,
@@ -275,6 +281,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 self.cluster.read_pair(|machines| driver.evaluated(&machines, result, now));
             }
             Completion::FilterJob(..) => {}
+            Completion::Transaction { session, request, acks, outcome } => {
+                let result = driver.end_transaction(&acks, outcome);
+                if let Some(outbox) = self.outboxes.get(&session) {
+                    outbox.answer_transaction(request, result);
+                }
+            }
         }
     }
 
@@ -295,6 +307,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         match ask {
             QueuedInput::Request(request) => self.request(request),
             QueuedInput::LeaseRequest(session, request) => self.lease_request(session, request),
+            QueuedInput::Transact(session, request, transact) => {
+                self.transact(session, request, transact)
+            }
             QueuedInput::Leave(session, departure) => self.leave(session, departure),
             QueuedInput::AwaitClaims(session) => {
                 let now = self.cluster.now();
@@ -434,6 +449,27 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             self.cluster
                 .read_pair(|machines| driver.lease_request(&machines, session, request, now));
         }
+    }
+
+    fn transact(&mut self, session: SessionId, request: u64, mut transact: Box<Transact>) {
+        // Without either, the session has ended or is about to.
+        let (Some(driver), Some(outbox)) = (&mut self.driver, self.outboxes.get(&session)) else {
+            return;
+        };
+        if let Err(refused) = driver.begin_transaction(session, &mut transact) {
+            return outbox.answer_transaction(request, Err(refused));
+        }
+        let acks = transact.acks.clone();
+        let completions = self.completions_in.clone();
+        let done = move |outcome| {
+            // The task may have ended meanwhile.
+            let _ = completions.send(Completion::Transaction { session, request, acks, outcome });
+        };
+        self.cluster.submit(
+            SourceId::Session(session.0).into(),
+            Command::Transact(transact),
+            Box::new(done),
+        );
     }
 
     fn round(&mut self) {

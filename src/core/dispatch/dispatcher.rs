@@ -452,6 +452,11 @@ impl Dispatcher {
         self.reset_discards(proxy);
     }
 
+    /// Reports that a transaction has acknowledged events. Until then their leases went on.
+    pub(crate) fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges) {
+        self.report(proxy, |queue| queue.transacted(events));
+    }
+
     /// Reports that an administrator settled events of a proxy, so that they leave its window.
     pub(crate) fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
         self.report(proxy, |queue| queue.forget_purged(view));

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Unwanted,
-    WebhookUpdate,
+    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
+    TransactionResult, Unwanted, WebhookUpdate,
 };
 use crate::core::leases::LeaseTable;
 use crate::types::{
@@ -466,6 +466,8 @@ pub enum Command {
         channel: ChannelId,
         subject: SubjectKey,
     },
+    /// Acknowledges and publishes events, all or none.
+    Transact(Box<Transact>),
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -477,6 +479,7 @@ impl Command {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
+            Command::Transact(transact) => transact.publishes.as_slice(),
             _ => &[],
         }
         .iter()
@@ -487,6 +490,7 @@ impl Command {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
+            Command::Transact(transact) => &mut transact.publishes,
             _ => &mut [],
         }
     }
@@ -547,6 +551,7 @@ impl Command {
             | Command::CancelMove { .. }
             | Command::BeginProtocol15
             | Command::EndDelays { .. }
+            | Command::Transact(_)
             | Command::RotateCluster { .. }
             | Command::SetSchedule { .. }
             | Command::PauseSchedule { .. }
@@ -738,6 +743,7 @@ pub enum Reply {
         /// If this time came before the command was applied, the cancelled event may have been delivered.
         deliverable_from: Timestamp,
     },
+    Transacted(TransactionResult),
 }
 
 /// Consecutive dead letters with the same result.

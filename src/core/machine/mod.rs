@@ -76,6 +76,8 @@ mod state;
 mod state_hash;
 #[cfg(test)]
 mod tests;
+mod transaction;
+mod transaction_ids;
 mod transient;
 mod unwanted;
 mod users;
@@ -114,6 +116,9 @@ pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unk
 pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
 pub use snapshot::SnapshotError;
 pub use state::Machine;
+pub(crate) use transaction::{
+    Transact, TransactionCommitted, TransactionId, TransactionRefused, TransactionResult,
+};
 pub use transient::SEQUENCE_BLOCK;
 pub(crate) use unwanted::Unwanted;
 pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};

@@ -8,6 +8,7 @@ use super::cron::Schedules;
 use super::federation::members::MemberExtras;
 use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unknown_lane};
 use super::state_hash::{self, HashKind};
+use super::transaction_ids::TransactionIds;
 use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, Proxy, ReporterId};
 use crate::types::{
@@ -31,6 +32,7 @@ pub struct Machine {
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
     pub(super) users: Arc<Users>,
     pub(super) access_keys: Arc<AccessKeys>,
+    pub(super) transaction_ids: TransactionIds,
     /// The hosts with an agent.
     pub(super) hosts: Arc<BTreeMap<Name, Host>>,
     /// The webhooks, by the proxy whose events they post.
@@ -85,6 +87,7 @@ impl Machine {
             lanes: BTreeMap::new(),
             users: Arc::default(),
             access_keys: Arc::default(),
+            transaction_ids: TransactionIds::default(),
             hosts: Arc::default(),
             webhooks: BTreeMap::new(),
             schedules: Arc::default(),
@@ -361,6 +364,7 @@ impl Machine {
             .chain(lanes)
             .chain(users)
             .chain(keys)
+            .chain(self.transaction_ids.terms())
             .chain(hosts)
             .chain(webhooks)
             .chain(self.schedule_terms())
@@ -387,6 +391,7 @@ impl Machine {
         self.channels.values_mut().for_each(|channel| Arc::make_mut(channel).resum());
         self.proxies.values_mut().for_each(|proxy| Arc::make_mut(proxy).resum());
         self.lanes.values_mut().for_each(|lane| Arc::make_mut(lane).resum());
+        self.transaction_ids.resum();
     }
 
     pub(super) fn next_id(&mut self) -> u64 {

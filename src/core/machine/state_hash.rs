@@ -61,6 +61,8 @@ pub(super) enum HashKind {
     Protocol = 55,
     Allowance = 56,
     Schedule = 64,
+    TransactionIds = 90,
+    TransactionAnswer = 91,
 }
 
 /// The most words in a numeric term.

@@ -195,6 +195,8 @@ fn decide(
     check_system(message)?;
     let need = Need::of_message(message);
     let proxy = match (need, message) {
+        // `transactions::admit` decides, and names the item at fault.
+        (_, ClientMessage::Transact(_)) => return Ok(()),
         (Need::Proxy(_), _) if principal.meets(need) => return Ok(()),
         (Need::Proxy(proxy), _) => proxy,
         (_, ClientMessage::Attach(attach)) => {

@@ -41,6 +41,7 @@ mod subscriber_limit;
 mod supplier_filter;
 mod supplier_limit;
 mod suppliers;
+mod transactions;
 mod view;
 mod writer;
 

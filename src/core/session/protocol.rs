@@ -21,7 +21,7 @@ use crate::core::machine::{Command, Reply};
 use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest, limits,
 };
-use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage};
+use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, Transact};
 
 /// The parameters that the handshake fixes for a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +78,8 @@ pub struct Session {
 pub(super) enum Step {
     Effect(Effect),
     Ask(LeaseRequest),
+    /// Check a transaction, and pass it to delivery.
+    Transact(Box<Transact>, Principal),
 }
 
 /// An action for the session's task. Effects must be carried out in order.
@@ -175,6 +177,9 @@ impl Session {
                 self.open_lane(open, &principal, view);
             }
             ClientMessage::Publish(publish) => self.publish(publish, member, view),
+            ClientMessage::Transact(transact) => {
+                self.step(Step::Transact(Box::new(transact), principal.clone()))
+            }
             ClientMessage::Skip(skip) => self.skip(skip),
             ClientMessage::Serve(serve) => self.serve_source(serve),
             ClientMessage::Polled(polled) => self.polled(polled),

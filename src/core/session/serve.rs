@@ -18,6 +18,7 @@ use super::refusals::Refusals;
 use super::subscriber_limit::SubscriberCount;
 use super::supplier_filter::Failure;
 use super::suppliers::Suppliers;
+use super::transactions::{self, Admitted};
 use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
@@ -34,7 +35,7 @@ use crate::types::{
     Tenure, Timestamp, TokenDigest, limits,
 };
 use crate::wire::admin::ConnectionReport;
-use crate::wire::{ClientMessage, Hello, OpenLane, Pong, RECORDED_LEASES_SINCE, Service};
+use crate::wire::{ClientMessage, Hello, OpenLane, Pong, RECORDED_LEASES_SINCE, Service, Transact};
 
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
@@ -384,10 +385,43 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
     }
 
+    /// Answers a transaction, or passes it to delivery. The session reads nothing while a supplier filter
+    /// is evaluated for it, which keeps transactions in order.
+    async fn transact(&mut self, message: &Transact, principal: &Principal) {
+        self.outbox.expect_confirmation();
+        let params = self.session.params;
+        let admitted = transactions::validate(message, params).and_then(|events| {
+            self.cluster.read(|machine| {
+                transactions::admit(machine, principal, message, events, params.home)
+            })
+        });
+        let (transact, filters) = match admitted {
+            Ok(Admitted::New(transact, filters)) => (transact, filters),
+            Ok(Admitted::Repeat(first)) => {
+                return self.outbox.answer_transaction(message.request, Ok(first));
+            }
+            Err(refused) => return self.outbox.answer_transaction(message.request, Err(refused)),
+        };
+        if !filters.is_empty() {
+            let checked = self.env.blocking(|| filters.check()).await;
+            if let Err(refused) = checked.unwrap_or_else(|| Err(evaluation_aborted().into())) {
+                return self.outbox.answer_transaction(message.request, Err(refused));
+            }
+        }
+        if !transact.publishes.is_empty() {
+            self.session.suppliers.publish();
+        }
+        self.delivery.transact(self.session.id(), message.request, transact).await;
+    }
+
     async fn carry_out(&mut self) -> Option<End> {
         for step in self.session.take_steps() {
             let effect = match step {
                 Step::Effect(effect) => effect,
+                Step::Transact(message, principal) => {
+                    self.transact(&message, &principal).await;
+                    continue;
+                }
                 Step::Ask(request) => {
                     if request.is_confirmed() {
                         self.outbox.expect_confirmation();

@@ -16,7 +16,7 @@ use super::protocol::Session;
 use super::view::{SupplierFilterView, View};
 use crate::core::filter::{Filter, Origin, Subject};
 use crate::core::machine::{Publish, Published};
-use crate::types::{Code, Name, Rejection};
+use crate::types::{Code, EventBytes, Name, Rejection};
 use crate::wire::{EventsBlock, Skip};
 
 /// The publishes that wait for evaluation, and the skips that arrived behind them.
@@ -76,18 +76,24 @@ impl EvaluationJob {
     pub fn run(self) -> Option<Failure> {
         let mut events = (0..).zip(self.block.events()).skip(self.repeated);
         events.find_map(|(position, event)| {
-            let mismatch = self.filter.explain(&Subject::new(&event, &self.origin, 0))?;
-            let admin = &self.admin;
-            let message = format!(
-                "the event does not pass the filter of supplier admin '{admin}': {mismatch}"
-            );
-            let hint = "correct the event, or change the filter with `aqueduct filter set`";
-            Some(Failure {
-                position,
-                rejection: Rejection::new(Code::BadRequest, message).hint(hint),
-            })
+            let rejection = check_event(&self.filter, &self.admin, &event, &self.origin).err()?;
+            Some(Failure { position, rejection })
         })
     }
+}
+
+/// Refuses an event that does not pass the filter of a supplier admin.
+pub(super) fn check_event(
+    filter: &Filter,
+    admin: &Name,
+    event: &EventBytes,
+    origin: &Origin,
+) -> Result<(), Rejection> {
+    let Some(mismatch) = filter.explain(&Subject::new(event, origin, 0)) else { return Ok(()) };
+    let message =
+        format!("the event does not pass the filter of supplier admin '{admin}': {mismatch}");
+    Err(Rejection::new(Code::BadRequest, message)
+        .hint("correct the event, or change the filter with `aqueduct filter set`"))
 }
 
 impl LaneFilter {

@@ -103,10 +103,15 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         if self.version < since {
             return Ok(());
         }
-        if let (ServerMessage::SettleConfirmed(confirmed), Some(caller)) = (message, &self.caller)
-            && let Some(refusal) = confirmed.refused.as_ref().filter(|r| r.code == Code::NotAllowed)
+        let (what, refused) = match message {
+            ServerMessage::SettleConfirmed(answer) => ("Settle", answer.refused.as_ref()),
+            ServerMessage::Transacted(answer) => ("Transact", answer.refused.as_ref()),
+            _ => ("", None),
+        };
+        if let (Some(refusal), Some(caller)) = (refused, &self.caller)
+            && refusal.code == Code::NotAllowed
         {
-            caller.log_refusal("Settle", refusal);
+            caller.log_refusal(what, refusal);
         }
         self.frames.feed(message.encode().into()).map_err(End::Broken)?;
         match self.frames.pending_bytes() >= limits::FRAME_BYTES_TARGET {

@@ -168,6 +168,7 @@ fn refusal(message: &ServerMessage) -> Option<Rejection> {
         ServerMessage::Goodbye(goodbye) => Some(goodbye.reason.clone()),
         ServerMessage::PublishAck(ack) => ack.refused.clone(),
         ServerMessage::SettleConfirmed(confirmed) => confirmed.refused.clone(),
+        ServerMessage::Transacted(answer) => answer.refused.clone(),
         ServerMessage::Closed(closed) => closed.reason.clone(),
         _ => None,
     }

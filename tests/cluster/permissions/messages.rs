@@ -7,7 +7,8 @@ use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
     LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
-    ServerMessage as Answer, SettleDelivery, SettleReported, Skip, TouchDelivery, WatchMembers,
+    ServerMessage as Answer, SettleDelivery, SettleReported, Skip, TouchDelivery, Transact,
+    WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -40,6 +41,8 @@ const PUBLISH_BRIDGED: Grant =
     Grant { to: &[Owner, Member, Operator, Root], needs: &["publish", "manage"] };
 const CONSUME: Grant =
     Grant { to: &[Consumer, Owner, Member, Operator, Root], needs: &["consume"] };
+/// A member cluster has no transactions.
+const CONSUME_OWN: Grant = Grant { to: &[Consumer, Owner, Operator, Root], needs: &["consume"] };
 const CONSUME_BRIDGED: Grant =
     Grant { to: &[Owner, Member, Operator, Root], needs: &["consume", "manage"] };
 
@@ -118,6 +121,8 @@ pub fn table() -> Vec<Row> {
         "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
         "SettleReported", Proxy, |ids| SettleReported::new(ack(ids.proxy), None), SettleConfirmed, CONSUME;
+        "Transact with an event", Nothing, |ids| transact_event(ids), Transacted, PUBLISH_OWN;
+        "Transact with an ack", Nothing, |ids| transact_ack(ids), Transacted, CONSUME_OWN;
         "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;
         "Hangup", Nothing, |_| Hangup::default(), Pong, ANYBODY;
         "WatchMembers", Nothing, |_| WatchMembers::default(), MemberAddresses, ANYBODY;
@@ -128,6 +133,21 @@ const PULL: Pull = Pull { request: 2, consumer: 1, events_max: 1, bytes_max: 1, 
 
 fn by_token(ids: &Ids) -> SettleDelivery {
     SettleDelivery { lease: Lease { tenure: Tenure(1), delivery: 1 }, settle: ack(ids.proxy) }
+}
+
+fn transact_event(ids: &Ids) -> Transact {
+    let mut transact = Transact::default();
+    transact.id = fastrand::u128(1..);
+    transact.channels = vec![name("orders")];
+    transact.events = publish(&ids.lane, false).events;
+    transact
+}
+
+/// No event has the sequence 0, so it ends as `lease_ended` if it is allowed.
+fn transact_ack(ids: &Ids) -> Transact {
+    let mut transact = Transact::default();
+    transact.acks = vec![(ids.proxy, 0, 0)];
+    transact
 }
 
 fn claim(ids: &Ids) -> Claim {

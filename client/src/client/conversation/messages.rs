@@ -31,6 +31,7 @@ impl Conversation {
             .or_else(|| self.ready.pop_front())
             .or_else(|| self.next_open(now))
             .or_else(|| self.next_consumer_message(now, event_bytes_max))
+            .or_else(|| self.next_transaction(now))
             .or_else(|| self.next_publish(now))?;
         self.link.speaks(now);
         Some(message)
@@ -275,6 +276,10 @@ impl Conversation {
                 }
                 Ok(())
             }
+            ServerMessage::Transacted(answer) => {
+                self.transacted(answer, now);
+                Ok(())
+            }
             ServerMessage::Moved(moved) => {
                 if let Some(consumer) = self.consumers.get_mut(&Key(moved.consumer)) {
                     consumer.moved(moved.first_id);
@@ -340,7 +345,7 @@ impl Conversation {
     }
 
     /// Drops the connection if `code` means that this server cannot serve.
-    fn leave_if_unavailable(&mut self, code: Option<Code>) {
+    pub(super) fn leave_if_unavailable(&mut self, code: Option<Code>) {
         if let Some(code @ (Code::NoLeader | Code::ShuttingDown | Code::Quarantined)) = code {
             self.leave.get_or_insert_with(|| format!("the server cannot serve ({code})"));
         }
@@ -513,7 +518,7 @@ impl Conversation {
 }
 
 /// The rejection for a feature that the cluster's protocol version lacks.
-fn too_old(version: u16, what: &str, since: u16) -> Rejection {
+pub(super) fn too_old(version: u16, what: &str, since: u16) -> Rejection {
     let message = format!("the cluster speaks protocol {version}; {what} from {since} on");
     Rejection::new(Code::VersionMismatch, message)
         .hint("upgrade its nodes and remove their protocol_version_max")

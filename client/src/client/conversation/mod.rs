@@ -41,6 +41,7 @@ mod settling;
 mod spare_lanes;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -57,6 +58,7 @@ use crate::wire::{Claim, ClientMessage, Nack, RECORDED_LEASES_SINCE, Welcome};
 use lanes::Lanes;
 use link::Link;
 use spare_lanes::SpareLanes;
+use transactions::Transactions;
 
 /// Identifies a lane, a consumer or a settlement by token. A conversation never reuses a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,6 +97,7 @@ pub struct Conversation {
     /// The cluster of the latest connection.
     cluster: Option<ClusterId>,
     tokens: BTreeMap<Key, Settling>,
+    transactions: Transactions,
     asked: BTreeMap<u32, RequestPurpose>,
     /// Messages ready to send.
     ready: VecDeque<ClientMessage>,
@@ -142,6 +145,7 @@ impl Conversation {
             consumers: BTreeMap::new(),
             cluster: None,
             tokens: BTreeMap::new(),
+            transactions: Transactions::default(),
             asked: BTreeMap::new(),
             ready: VecDeque::new(),
             claims: Vec::new(),
@@ -383,6 +387,7 @@ impl Conversation {
             }
         }
         self.tokens.values_mut().for_each(|settling| settling.give_up(&rejection));
+        self.transactions.fail_all(&rejection);
         self.news.extend(self.consumers.keys().chain(self.tokens.keys()));
     }
 
@@ -409,6 +414,7 @@ impl Conversation {
         self.lanes.all().values_mut().for_each(|lane| lane.disconnected());
         self.consumers.values_mut().for_each(Consumer::disconnected);
         self.tokens.values_mut().for_each(Settling::disconnected);
+        self.transactions.disconnected();
         self.news.extend(self.lanes.all().keys().chain(self.consumers.keys()));
         self.news.append(&mut self.leaving);
         if let Some(retry_in) = self.link.lost(now) {
@@ -428,6 +434,7 @@ impl Conversation {
         }
         self.news
             .extend(self.lanes.all().keys().chain(self.consumers.keys()).chain(self.tokens.keys()));
+        self.transactions.fail_all(&rejection);
         self.event(ConnectionEvent::Closed { reason: rejection.to_string() });
         self.link.end(rejection);
     }
@@ -460,6 +467,7 @@ impl Conversation {
     /// Like [`Self::tick`], when messages that arrived after `read_until` may still be unread.
     pub(super) fn tick_having_read(&mut self, now: Duration, read_until: Duration) {
         self.give_up_openings(now);
+        self.transactions.tick(now);
         let draining = self.consumers.iter().filter(|(_, consumer)| consumer.is_draining());
         for key in draining.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.leave_consumer(key);
@@ -542,7 +550,7 @@ impl Conversation {
         let talk = consumers.chain(tokens).chain(asks).filter(|_| up);
         let givings_up = self.openings.values().copied().chain(self.connect_by);
         let fetches = self.consumers.values().filter_map(Consumer::patience_ends);
-        let always = lanes.chain(givings_up).chain(fetches);
+        let always = lanes.chain(givings_up).chain(fetches).chain(self.transactions.wake_at(up));
         always.chain(talk).chain(self.link.wake_at(self.awaits_answer())).min()
     }
 
@@ -553,6 +561,7 @@ impl Conversation {
             || self.lanes.active.values().any(|lane| lane.awaits())
             || self.consumers.values().any(Consumer::awaits)
             || self.tokens.values().any(Settling::awaits)
+            || self.transactions.awaits()
     }
 
     /// Whether every event is answered and every verdict confirmed.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::types::{
     ClusterId, Code, ConsumerIdentity, Event, EventBytes, FilterError, FilterErrors, LaneId, Lease,
-    Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start,
-    Subscription, Tenure, Timestamp,
+    Name, NodeId, Opener, Outcome, Placement, Property, ProxyId, Qos, Rejection, SeqRange,
+    SeqRanges, Start, Subscription, Tenure, Timestamp,
 };
 use crate::wire::*;
 
@@ -125,6 +125,18 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
             SettleReported { reasons, ..SettleReported::new(give_back.clone(), Some(lease)) }.into()
         }),
         ("settle delivery", SettleDelivery { lease, settle: give_back }.into()),
+        (
+            "transact",
+            Transact {
+                request: 4,
+                id: 7,
+                acks: vec![(ProxyId(77), 5, 0)],
+                channels: vec![name("a"), name("b")],
+                events: block().into_bytes(),
+                ..Transact::default()
+            }
+            .into(),
+        ),
         ("ping", Ping { nonce: 7 }.into()),
         ("claim", claim.into()),
         ("pull leased", PullLeased::new(pull, terms).into()),
@@ -227,6 +239,10 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
         }),
         ("predecessors", Predecessors::new(9, vec![(8, ClusterId(5))]).into()),
         ("suspect", Suspect::new(9, 8, Lease { tenure: Tenure(20), delivery: 3 }).into()),
+        ("transacted", {
+            let accepted = vec![Placement::new(8, false), Placement::new(3, true)];
+            Transacted { request: 4, accepted, ..Transacted::default() }.into()
+        }),
         ("moved", Moved { consumer: 9, first_id: ProxyId(77) }.into()),
         ("member addresses", MemberAddresses::new(vec!["a:1".into(), "b:1".into()]).into()),
         ("expired on arrival", {

@@ -22,13 +22,14 @@ fn decode(kind: u8, body: Bytes) -> Result<(), WireError> {
 fn every_truncation_and_every_addition_is_refused() {
     for (name, kind, body) in examples::all() {
         decode(kind, body.clone()).unwrap();
-        // A publish cut inside its block is for the block's check to notice.
-        let head = if name == "publish" { body.len() - 35 } else { body.len() };
+        // A message cut inside its block is for the block's check to notice.
+        let has_block = name == "publish" || name == "transact";
+        let head = if has_block { body.len() - 35 } else { body.len() };
         for cut in 0..head {
             assert!(decode(kind, body.slice(..cut)).is_err(), "{name} cut at {cut}");
         }
         let longer = Bytes::from([&body[..], b"x"].concat());
-        let open_ended = name == "publish" || name.starts_with("hello");
+        let open_ended = has_block || name.starts_with("hello");
         assert_eq!(decode(kind, longer).is_ok(), open_ended, "{name} with a byte more");
     }
 }

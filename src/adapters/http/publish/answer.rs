@@ -21,7 +21,7 @@ use crate::adapters::http::error::json_response;
 use crate::adapters::http::warning::{Warning, Warnings};
 use crate::client::{Ack, ExpiredOnArrival, PublishError};
 use crate::support::event_times::time_warning;
-use crate::types::{Code, EventBytes, Rejection, Timestamp};
+use crate::types::{Code, EventBytes, Placement, Rejection, Timestamp};
 
 const REPEAT: &str = "send the request again; events with the same ids are not published twice";
 
@@ -36,6 +36,19 @@ pub struct Published {
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
     warnings: Warnings,
+}
+
+impl Published {
+    /// The answer for persistent events at these places.
+    pub fn at(placements: &[Placement], warnings: Warnings) -> Published {
+        let accepted =
+            |at: &Placement| Accepted { seq: Some(at.seq), duplicate: at.duplicate, expired: None };
+        Published {
+            accepted: placements.iter().map(accepted).collect(),
+            best_effort: None,
+            warnings,
+        }
+    }
 }
 
 /// An accepted event.
@@ -120,7 +133,8 @@ pub fn of(
     response
 }
 
-fn check_times(events: &[EventBytes], warnings: &mut Warnings) {
+/// Warns of start and stop times that are likely mistakes.
+pub fn check_times(events: &[EventBytes], warnings: &mut Warnings) {
     for qos in events.iter().map(EventBytes::qos).filter(|qos| qos.start_ms > 0 || qos.stop_ms > 0)
     {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();

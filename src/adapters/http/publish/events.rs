@@ -110,7 +110,7 @@ fn batch_event(
     })
 }
 
-fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
+pub fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
     let message = match event.encode() {
         Ok(event) if event.len() <= bytes_max => return Ok(event),
         Ok(event) => {

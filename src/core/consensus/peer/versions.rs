@@ -126,6 +126,7 @@ fn feature(command: &Command) -> &'static str {
         Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
         Command::UpdateBridge { .. } => "changes of bridges",
         Command::RotateCluster { .. } => "new tokens for member clusters",
+        Command::Transact(_) => "transactions",
         Command::EndDelays { .. } => "the early end of a delay",
         Command::PermitRelay { .. } => "the right to relay",
         Command::StartMove { .. } => "move tasks",

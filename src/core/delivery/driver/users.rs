@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Driver;
 use crate::core::delivery::request::SessionId;
 use crate::core::dispatch::UserKey;
-use crate::types::{Code, Name, Rejection, SeqRanges};
+use crate::types::{Code, Name, ProxyId, Rejection, Seq, SeqRange, SeqRanges};
 use crate::wire::Settle;
 
 /// The number of known users at which those without sessions and events are first forgotten.
@@ -74,6 +74,21 @@ impl Driver {
     #[cfg(test)]
     pub(crate) fn known_users(&self) -> usize {
         self.users.keys.len()
+    }
+
+    /// Refuses an event that the session must leave to another user.
+    pub(super) fn check_own_delivery(
+        &self,
+        session: SessionId,
+        proxy: ProxyId,
+        seq: Seq,
+    ) -> Result<(), Rejection> {
+        let Some(&(user, true)) = self.users.sessions.get(&session) else { return Ok(()) };
+        check_own(&self.dispatcher.delivered_to_others(
+            proxy,
+            user,
+            std::iter::once(SeqRange::one(seq)),
+        ))
     }
 
     /// The events of a settlement that the session must leave to other users.

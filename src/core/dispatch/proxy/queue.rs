@@ -235,6 +235,13 @@ impl Queue {
         self.start_settling(events);
     }
 
+    /// Like [`Queue::ack`], for an acknowledgement that is committed already.
+    pub fn transacted(&mut self, events: &SeqRanges) {
+        self.hear_from(None);
+        self.start_settling(events);
+        self.settled(events);
+    }
+
     /// Dead-letters events for a consumer. Attempts are recorded first, so that the dead letters
     /// report them.
     pub fn terminate(&mut self, view: &impl StateView, range: SeqRange, reason: &str) {

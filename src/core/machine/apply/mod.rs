@@ -28,6 +28,7 @@ mod step;
 mod subjects;
 mod subscribe;
 mod system;
+mod transact;
 mod users;
 mod webhooks;
 
@@ -52,6 +53,7 @@ impl Machine {
             let refusal = tenure_lost(batch.tenure, self.tenure);
             return batch.commands.iter().map(|_| Reply::Rejected(refusal.clone())).collect();
         }
+        self.transaction_ids.sweep(self.stamp, batch.stamp);
         self.stamp = self.stamp.max(batch.stamp);
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
@@ -129,6 +131,9 @@ impl Machine {
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
             Command::Announce(publish) => self.announce(place.payload_key(), publish),
+            Command::Transact(transact) => {
+                Ok(Reply::Transacted(self.transact(place.payload_key(), transact)))
+            }
             Command::SkipSequences { lane, epoch, through } => {
                 self.skip_sequences(*lane, *epoch, *through)
             }

@@ -412,6 +412,18 @@ impl Channel {
         !self.proxies.is_empty() && self.room(0).is_full(self.pending(), 0)
     }
 
+    /// Whether no limit can refuse this many further events, whatever they are. It must know every limit
+    /// of [`Channel::append`], or a transaction could take effect in part.
+    pub(super) fn surely_takes(&self, added: Tally, passed: usize) -> bool {
+        let before_last = Tally {
+            events: self.pending().events + added.events.saturating_sub(1),
+            bytes: self.pending().bytes + added.bytes,
+        };
+        !self.room(passed).is_full(before_last, 0)
+            && self.slots.offered.has_room_for(added.events)
+            && self.has_room_for_subjects(added)
+    }
+
     /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
     /// otherwise clusters full of events for each other would deadlock.
     fn room(&self, passed: usize) -> QueueLimit {

@@ -64,6 +64,11 @@ impl Offered {
         Some(id)
     }
 
+    /// Whether this many new types would get ids.
+    pub fn has_room_for(&self, types: u64) -> bool {
+        self.by_id.len() as u64 + types <= TYPES_PER_CHANNEL_MAX as u64
+    }
+
     fn enter(&mut self, id: TypeId, offer: Offer) {
         let EventType { domain, kind } = (*offer.name).clone();
         self.ids.entry(domain).or_default().insert(kind, id);

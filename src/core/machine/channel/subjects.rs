@@ -136,6 +136,15 @@ impl Channel {
         (count, None)
     }
 
+    /// Whether these events stay within the limits, even if each has a new subject.
+    pub(super) fn has_room_for_subjects(&self, added: Tally) -> bool {
+        let usage = self.subject_usage();
+        let limit = self.subject_limit();
+        !self.tracks_subjects()
+            || (usage.events + added.events <= limit.events
+                && usage.bytes + added.bytes <= limit.bytes)
+    }
+
     /// The limit that an event of this subject and size would exceed.
     fn exceeded_by_subject(&self, subject: SubjectKey, size: u32) -> Option<ExceededLimit> {
         let usage = self.subject_usage();

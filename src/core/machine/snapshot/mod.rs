@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 22 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 23 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -20,7 +20,8 @@
 //!         from version 19: whether protocol version 15 has begun, and the allowances of replays;
 //!         from version 20: provenances and move tasks;
 //!         from version 21: schedules;
-//!         from version 22: the latest events of subjects, and cancelled events
+//!         from version 22: the latest events of subjects, and cancelled events;
+//!         from version 23: the answers to recent transactions
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -77,6 +78,7 @@ const WITH_ALLOWANCES: u8 = 19;
 const WITH_MOVES: u8 = 20;
 const WITH_SCHEDULES: u8 = 21;
 const WITH_SUBJECTS: u8 = 22;
+const WITH_TRANSACTIONS: u8 = 23;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -84,7 +86,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_SUBJECTS}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_TRANSACTIONS}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -121,6 +123,7 @@ impl Machine {
         let (thin, labels) = (ThinSection::of(self), LabelSection::of(self));
         let updates = UpdateSection::of(self);
         let version = match bridged {
+            _ if !self.transaction_ids.is_empty() => WITH_TRANSACTIONS,
             _ if self.channels().any(Channel::has_subjects) => WITH_SUBJECTS,
             _ if self.has_schedules() => WITH_SCHEDULES,
             _ if MoveSection::is_needed(self) => WITH_MOVES,
@@ -197,6 +200,9 @@ impl Machine {
         if version >= WITH_SUBJECTS {
             put(&mut out, &SubjectSection::of(self));
         }
+        if version >= WITH_TRANSACTIONS {
+            put(&mut out, &self.transaction_ids);
+        }
         out
     }
 
@@ -204,7 +210,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_SUBJECTS).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_TRANSACTIONS).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -262,6 +268,9 @@ impl Machine {
         }
         if *version >= WITH_SUBJECTS {
             take::<SubjectSection>(&mut rest)?.restore(&mut machine)?;
+        }
+        if *version >= WITH_TRANSACTIONS {
+            machine.transaction_ids = take(&mut rest)?;
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

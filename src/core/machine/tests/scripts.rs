@@ -983,6 +983,7 @@ fn say(reply: &Reply) -> String {
             if runs.is_empty() { "no letters".into() } else { runs.join("; ") }
         }
         Reply::SubjectCancelled { cancelled, .. } => format!("cancelled {cancelled:?}"),
+        Reply::Transacted(result) => format!("{result:?}"),
         Reply::BridgeDefined { bridge } => format!("bridge {bridge}"),
         Reply::Held { fencing } => format!("token {fencing}"),
         Reply::Expired(proxies) => {

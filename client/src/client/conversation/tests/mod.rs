@@ -12,6 +12,7 @@ mod consumers;
 mod faults;
 mod filters;
 mod lanes;
+mod transactions;
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -518,6 +518,7 @@ impl Model {
             Command::SetDeadLetterChannel { .. }
             | Command::BeginProtocol15
             | Command::EndDelays { .. }
+            | Command::Transact(_)
             | Command::ChangeLabels { .. }
             | Command::StartMove { .. }
             | Command::AdvanceMove { .. }

@@ -1,0 +1,60 @@
+//! The command that acknowledges and publishes in one step, and its results.
+
+use serde::{Deserialize, Serialize};
+
+use super::Publish;
+use crate::types::{Name, Placement, ProxyId, Rejection, Seq, TransactionItem};
+
+/// Acknowledgements and events that take effect together, or not at all.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Transact {
+    pub id: TransactionId,
+    /// The events to acknowledge, each with its proxy and its fencing token.
+    pub acks: Vec<(ProxyId, Seq, u64)>,
+    /// One for each event. The lane is no stored one, and only labels the event.
+    pub publishes: Vec<Publish>,
+}
+
+/// What the repeats of a transaction have in common.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TransactionId {
+    pub user: Name,
+    /// Chosen by the client.
+    pub number: u128,
+    /// A hash of the acknowledgements and channels, which reveals a number that is used twice by mistake.
+    /// It leaves out the events, because a repeat may give them new times and ids.
+    pub digest: u64,
+}
+
+/// The answer to a transaction that has taken effect.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TransactionCommitted {
+    pub accepted: Vec<Placement>,
+    /// Whether an earlier command had the effect.
+    pub repeated: bool,
+}
+
+/// Why a transaction has changed nothing.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TransactionRefused {
+    pub at: Option<TransactionItem>,
+    pub rejection: Rejection,
+}
+
+pub type TransactionResult = Result<TransactionCommitted, TransactionRefused>;
+
+impl TransactionRefused {
+    pub(crate) fn of_ack(index: usize, rejection: Rejection) -> TransactionRefused {
+        TransactionRefused { at: Some(TransactionItem::Ack(index as u32)), rejection }
+    }
+
+    pub(crate) fn of_event(index: usize, rejection: Rejection) -> TransactionRefused {
+        TransactionRefused { at: Some(TransactionItem::Publish(index as u32)), rejection }
+    }
+}
+
+impl From<Rejection> for TransactionRefused {
+    fn from(rejection: Rejection) -> TransactionRefused {
+        TransactionRefused { at: None, rejection }
+    }
+}
