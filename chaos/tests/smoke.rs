@@ -92,6 +92,18 @@ async fn leaders_die_under_clients_of_sqs() {
     assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
 }
 
+/// Each round is played once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_schedules_and_subjects_hold_through_failovers() {
+    let dir = tempfile::tempdir().unwrap();
+    let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
+    let options = Options { seconds: Some(1), binary: Some(binary), ..Options::new(3, dir.path()) };
+    let scenario = scenarios::find("once-through-failovers").unwrap();
+    let verdict = scenarios::run(scenario, &options, std::future::pending()).await.unwrap();
+    assert_eq!(verdict.verdict, RunResult::Pass, "{verdict:#?}");
+    assert_eq!(scenarios::judge_again(dir.path()).unwrap(), verdict);
+}
+
 /// Each round is played once, however short the run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_and_their_ca_change_under_load() {

@@ -6,6 +6,7 @@
 pub mod body;
 pub mod content;
 mod file;
+mod once;
 pub mod predicate;
 mod quality;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use content::Content;
 pub use file::{Writer, is_torn, read};
+pub use once::{Once, ScheduleCounts};
 pub use predicate::Predicate;
 pub use quality::{
     Cut, Definition, DropReason, Ending, EventQos, ON_FILTER_ERROR, QosProperties, is_exclusive,
@@ -176,6 +178,9 @@ pub enum What {
         channel: String,
         seq: u64,
     },
+
+    /// A record of the workloads for transactions, schedules and subjects.
+    Once(Once),
 
     /// An observer is about to ask for a linearizable status.
     AskStatus {

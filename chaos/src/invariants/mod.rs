@@ -36,6 +36,7 @@ mod one_leader;
 mod one_sequence;
 mod order_at_dequeue;
 mod overload_relieved;
+mod pipeline_once;
 mod publishes;
 mod reload_harmless;
 mod reload_in_force;
@@ -45,11 +46,13 @@ mod resources_flat;
 mod room_spared;
 mod rot_repaired;
 mod rules;
+mod schedule_once;
 mod selections;
 mod sound_stays_in;
 mod states_agree;
 mod status_linearizable;
 mod stored_whole;
+mod subject_linearizable;
 mod suspended_silent;
 mod transfer_resumed;
 mod voters_match;
@@ -124,6 +127,9 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(filter_exact::FilterExact::default()),
         Box::new(one_sequence::OneSequence::default()),
         Box::new(lane_once::LaneOnce::default()),
+        Box::new(pipeline_once::PipelineOnce::default()),
+        Box::new(schedule_once::ScheduleOnce::default()),
+        Box::new(subject_linearizable::SubjectLinearizable::default()),
         Box::new(ledger_exact::LedgerExact::default()),
         Box::new(states_agree::StatesAgree::default()),
         Box::new(one_holder::OneHolder::default()),

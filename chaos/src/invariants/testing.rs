@@ -86,6 +86,10 @@ impl HistoryBuilder {
         self
     }
 
+    pub fn once(self, records: impl IntoIterator<Item = Once>) -> HistoryBuilder {
+        records.into_iter().map(What::Once).fold(self, HistoryBuilder::then)
+    }
+
     pub fn phase(self, phase: Phase) -> HistoryBuilder {
         self.then(What::Phase { phase })
     }

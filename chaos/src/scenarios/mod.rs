@@ -13,6 +13,7 @@ mod control;
 mod evaluation;
 mod members;
 mod nemesis;
+mod once;
 mod pending_kill;
 mod plan;
 mod probe;

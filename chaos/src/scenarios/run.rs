@@ -364,6 +364,7 @@ impl Run<'_> {
         let running = load.start(world, self.seed).await.context("start the load")?;
         let http: Vec<String> = testbed.nodes().into_iter().map(|node| node.http_addr).collect();
         running.begin_http(&http).await.context("start the load over HTTP")?;
+        running.begin_once(probe).await.context("start the pipeline and the schedule")?;
         running.watch(probe, &[], LOOK_EVERY, ASK_EVERY);
         running.operate(probe);
         Ok(running)

@@ -27,6 +27,7 @@ mod nemesis;
 mod net;
 mod node;
 mod observer;
+mod once;
 mod pipe;
 mod placement;
 pub mod plan;

@@ -10,6 +10,7 @@ use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
 use super::properties::diverted_letters;
 use crate::history::{DropReason, Ending, NodeView, What, body};
+use crate::workloads::{keys, once};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -142,7 +143,8 @@ impl Cluster {
         let keys = retained.iter().map(|(_, _, key)| *key).collect();
         for ((channel, seq, _), found) in retained.into_iter().zip(replica.payloads(keys).await) {
             let (event, digest, problem) = match found {
-                Ok(_) if channel == crate::workloads::keys::CHANNEL => continue,
+                // Their events have no `Publish` record to compare them with.
+                Ok(_) if channel == keys::CHANNEL || once::has_channel(&channel) => continue,
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

@@ -255,7 +255,10 @@ pub fn draw(seed: u64) -> Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
-        load: with_jobs(exclusive(qualified(load(rng), seed), seed), seed),
+        load: Load {
+            once: seed % 5 == 3,
+            ..with_jobs(exclusive(qualified(load(rng), seed), seed), seed)
+        },
         properties: Properties::default(),
         steps: steps(rng),
     })))

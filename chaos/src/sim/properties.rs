@@ -16,7 +16,7 @@ use crate::workloads::keys::{self, KeysSpec};
 const CHANNEL: &str = "default";
 const FAILED: &str = "failed";
 /// How long one change may take. There are no faults yet.
-const CHANGE_MAX: Duration = Duration::from_secs(30);
+pub(super) const CHANGE_MAX: Duration = Duration::from_secs(30);
 
 /// What a plan sets before its faults begin.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,7 +128,7 @@ fn channel<'a>(machine: &'a Machine, name: &str) -> Option<&'a Channel> {
     machine.channels().find(|channel| channel.name().as_str() == name)
 }
 
-fn channel_id(cluster: &Cluster, name: &str) -> anyhow::Result<ChannelId> {
+pub(super) fn channel_id(cluster: &Cluster, name: &str) -> anyhow::Result<ChannelId> {
     read(cluster, |machine| Some(channel(machine, name)?.id()))
 }
 

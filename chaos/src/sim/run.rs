@@ -238,6 +238,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
         running.begin_keys(spec).await?;
     }
     plan.properties.set_on_consumers(cluster).await?;
+    running.begin_once(&Arc::new(cluster.clone())).await?;
     Ok(running)
 }
 

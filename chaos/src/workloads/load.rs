@@ -24,6 +24,9 @@ pub struct Load {
     /// Somebody who changes the durable consumers while they work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorSpec>,
+    /// Whether the workloads of [`super::once`] run too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub once: bool,
     pub patience: ClientTimeouts,
 }
 
@@ -43,6 +46,7 @@ impl Default for Load {
             keys: None,
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,
+            once: false,
             patience: ClientTimeouts::default(),
         }
     }

@@ -8,6 +8,7 @@
 //!   http            suppliers, pulling clients and webhook receivers; real runs only
 //!   pollers         query cluster and node status through a Probe
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
+//!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   dead letters    read after everything is settled
 //! ```
 //!
@@ -36,6 +37,7 @@ pub mod keys;
 mod listener;
 mod load;
 mod observer;
+pub mod once;
 mod operator;
 mod pacer;
 mod running;

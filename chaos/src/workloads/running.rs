@@ -17,17 +17,18 @@ use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
 use super::keys::{self, KeysSpec};
 use super::listener::Listener;
 use super::observer::{NodePoller, Probe, StatusPoller, ask};
+use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
 use super::{ClientTimeouts, Load, Mode, World, dead_letters};
-use crate::history::{ClusterView, What};
+use crate::history::{ClusterView, Once, What};
 
 /// How long creating the durable consumers may take.
 const SETUP_MAX: Duration = Duration::from_secs(30);
 /// Pause between looks at what is pending.
 const DRAIN_LOOK: Duration = Duration::from_millis(200);
 
-/// How long reading a channel of dead letters may take.
+/// How long reading dead letters or results may take.
 const READ_MAX: Duration = Duration::from_secs(20);
 
 /// A running load. Dropping it stops all actors without waiting.
@@ -237,6 +238,35 @@ impl<N: Net, E: Runtime> Running<N, E> {
         });
     }
 
+    /// Starts the workloads of [`once`], if the load has them.
+    ///
+    /// # Errors
+    /// Their channels, consumers or schedule cannot be created.
+    pub async fn begin_once<A: OnceAdmin>(&self, admin: &Arc<A>) -> anyhow::Result<()> {
+        if !self.load.once {
+            return Ok(());
+        }
+        self.world.recorder.record("setup", What::Once(Once::Began));
+        once::prepare(&**admin).await?;
+        let watcher = schedule::watch(self.actor("schedule".into()), admin.clone());
+        self.spawn_in(&self.suppliers, watcher);
+        for (spec, to) in pipeline::stages() {
+            self.create("setup", &spec).await?;
+            for client in 1..=spec.clients {
+                let actor = self.actor(format!("{}/{client}", spec.name));
+                self.spawn(pipeline::work(actor, spec.clone(), to));
+            }
+        }
+        for writer in ["writer-1", "writer-2"] {
+            self.spawn_in(&self.suppliers, subjects::write(self.actor(writer.into())));
+        }
+        for position in 0..admin.nodes().len() {
+            let actor = self.actor(format!("reader-{position}"));
+            self.spawn(subjects::read(actor, admin.clone(), position));
+        }
+        Ok(())
+    }
+
     /// Lets the operator of the load begin, if it has one.
     pub fn operate<H: Control>(&self, control: &Arc<H>) {
         if let Some(spec) = self.load.operator.clone() {
@@ -281,6 +311,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                 let view = ask(probe, &*recorder, "drain", &self.asks, via).await;
                 if let Some(view) = view.filter(|view| self.is_drained(view)) {
                     self.read_dead_letters(&view).await;
+                    if self.load.once {
+                        self.read_results(&view).await;
+                    }
                     return true;
                 }
             }
@@ -310,9 +343,28 @@ impl<N: Net, E: Runtime> Running<N, E> {
         }
     }
 
+    /// Reads the results of [`once`]. The invariants count unread ones as lost.
+    async fn read_results(&self, view: &ClusterView) {
+        let actor = self.actor("drain".into());
+        let reading = async {
+            let client = actor.client(LoadPhase::Stop).await.context("connect")?;
+            once::read_results(&client, view, &*self.world.recorder).await
+        };
+        let read = tokio::select! {
+            biased;
+            read = reading => read,
+            () = self.world.env.sleep(READ_MAX) => Err(anyhow::anyhow!("no answer")),
+        };
+        if let Err(error) = read {
+            actor.note("results_unread", format!("{error:#}"));
+        }
+    }
+
     fn is_drained(&self, view: &ClusterView) -> bool {
         let keyed = self.load.keys.map(KeysSpec::consumers);
-        self.load.consumers.iter().chain(keyed.iter().flatten()).all(|spec| {
+        let stages = pipeline::stages().map(|(spec, _)| spec);
+        let stages = stages.iter().filter(|_| self.load.once);
+        self.load.consumers.iter().chain(keyed.iter().flatten()).chain(stages).all(|spec| {
             let channel = view.channels.iter().find(|channel| channel.name == spec.channel);
             let proxies = channel.map(|channel| &channel.proxies[..]).unwrap_or_default();
             proxies.iter().any(|proxy| proxy.name == spec.name && proxy.pending == 0)

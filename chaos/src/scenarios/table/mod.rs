@@ -11,6 +11,7 @@ mod jobs;
 mod links;
 mod members;
 mod mistakes;
+mod once;
 mod overload;
 mod power;
 mod quality;
@@ -34,6 +35,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         mistakes::ALL,
         consumers::ALL,
         jobs::ALL,
+        once::ALL,
         quality::ALL,
         tls::ALL,
         http::ALL,

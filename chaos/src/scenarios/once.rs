@@ -1,0 +1,62 @@
+//! Implements `OnceAdmin` for real nodes, through their admin service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use aqueduct::types::{EventBytes, Name, Qos};
+use aqueduct::wire::admin::ScheduleSpec;
+use tokio::time::timeout;
+
+use super::probe::AdminProbe;
+use crate::history::ScheduleCounts;
+use crate::testbed::Admin;
+use crate::workloads::Probe;
+use crate::workloads::once::{OnceAdmin, unix_seconds};
+
+/// How long a request may take.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+impl AdminProbe {
+    fn next_member(&self) -> Result<Arc<Admin>> {
+        let nodes = self.nodes();
+        let via = nodes.get(self.turn() % nodes.len().max(1));
+        via.and_then(|via| self.admin(*via, ANSWER_WITHIN)).context("there is no member")
+    }
+}
+
+impl OnceAdmin for AdminProbe {
+    async fn create_channel(&self, name: &Name, qos: Qos) -> Result<()> {
+        timeout(ANSWER_WITHIN, self.next_member()?.create_channel_with(name, &qos)).await??;
+        Ok(())
+    }
+
+    async fn set_schedule(&self, name: &Name, spec: &ScheduleSpec) -> Result<()> {
+        timeout(ANSWER_WITHIN, self.next_member()?.set_schedule(name, name, spec)).await??;
+        Ok(())
+    }
+
+    async fn pause_schedule(&self, name: &Name) -> Result<()> {
+        timeout(ANSWER_WITHIN, self.next_member()?.pause_schedule(name, name, true)).await??;
+        Ok(())
+    }
+
+    async fn schedule_counts(&self, name: &Name) -> Result<ScheduleCounts> {
+        let answer = timeout(ANSWER_WITHIN, self.next_member()?.schedule(name, name)).await??;
+        ensure!(answer.linearizable, "the answer may be outdated");
+        let report = answer.value;
+        let next = report.next.first().map(|time| unix_seconds(time)).transpose()?;
+        Ok(ScheduleCounts { fired: report.fired, missed: report.missed, next })
+    }
+
+    async fn last_event(
+        &self,
+        via: u64,
+        channel: &Name,
+        subject: &str,
+    ) -> Result<Option<(u64, EventBytes)>> {
+        let admin = self.admin(via, ANSWER_WITHIN).context("the node is no member")?;
+        let last = timeout(ANSWER_WITHIN, admin.last_event(channel, subject)).await??;
+        Ok(last.map(|last| (last.seq, last.event)))
+    }
+}
