@@ -231,7 +231,7 @@ bugs! {
         "A linearizable read is answered from what this node has applied.",
         "status that claims to be linearizable is";
     StaleSubjectRead, "stale-subject-read", Simulation,
-        "A subject's last event is read without asking a majority: a leader has applied all that it acknowledged.",
+        "Every node has each subject's last event, so it answers without asking the leader or a majority.",
         "a read of a subject is linearizable";
     ServesBeforeTenure, "serves-before-tenure", Simulation,
         "A leader serves at once, from a machine that has not applied what was committed before.",

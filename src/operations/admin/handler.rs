@@ -13,6 +13,7 @@ use super::copies::DAMAGED_NODE;
 use crate::core::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
+use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::{Code, Rejection, TokenDigest};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
@@ -61,6 +62,9 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
             }
             if principal.meets(Need::of_request(&request)) {
                 self.prepare(&principal, &mut request).await?;
+            }
+            if planted(Bug::StaleSubjectRead) && matches!(request, Request::LastOfSubject { .. }) {
+                return self.serve(context, request).await;
             }
             if !request.needs_leader() {
                 return self.serve(context, request).await;
