@@ -46,4 +46,5 @@ def test_the_patterns_work(
     changes = ["opened", "credited", "closed"]
     assert printed == ["cat.png", "{'total': 2500}", *changes, "customer@example.com", "main"]
     assert sqlite3.connect("bank.db").execute("SELECT * FROM payments").fetchall() == [(42,)]
+    assert cluster.api("GET", "reports/schedules/nightly")["zone"] == "Europe/Berlin"
     assert cluster.api("GET", "shop/proxies/shipping")["pending"] == 1
