@@ -132,7 +132,10 @@ impl Machine {
         Ok(destinations)
     }
 
-    fn save_channel(&self, id: ChannelId, earlier: &mut Earlier) {
+    fn save_channel(&mut self, id: ChannelId, earlier: &mut Earlier) {
+        if let Some(channel) = self.channels.get_mut(&id).and_then(Arc::get_mut) {
+            channel.merge_lookups();
+        }
         if let (Some(channel), Entry::Vacant(entry)) =
             (self.channels.get(&id), earlier.channels.entry(id))
         {

@@ -58,7 +58,7 @@ pub struct DedupUsage {
 pub struct Dedup {
     seen: Queue,
     #[serde(skip)]
-    index: Index,
+    pub(super) index: Index,
     #[serde(skip)]
     sum: HashSum,
     /// Neither stored nor hashed, because nodes before protocol version 13 do not count it.

@@ -424,6 +424,15 @@ impl Channel {
             && self.has_room_for_subjects(added)
     }
 
+    /// Makes the next clone cheap. If every change follows a clone, the deferred changes of the lookups
+    /// would otherwise pile up, and each clone would copy them.
+    pub(super) fn merge_lookups(&mut self) {
+        /// More than one transaction defers.
+        const MERGED_MAX: usize = 16_384;
+        self.dedup.index.merge(MERGED_MAX);
+        self.slots.subjects.index.merge(MERGED_MAX);
+    }
+
     /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
     /// otherwise clusters full of events for each other would deadlock.
     fn room(&self, passed: usize) -> QueueLimit {

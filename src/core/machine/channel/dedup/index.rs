@@ -30,19 +30,48 @@ impl Index {
             }
             return;
         };
-        let earlier = std::iter::from_fn(|| self.deferred.pop_first()).take(MERGED_PER_CHANGE);
-        for (key, seq) in earlier.chain([(key, seq)]) {
-            match seq {
-                Some(seq) => map.insert(key, seq),
-                None => map.remove(&key),
-            };
+        change(map, key, seq);
+        if !self.deferred.is_empty() {
+            self.merge(MERGED_PER_CHANGE);
         }
     }
+
+    /// Moves up to `most` deferred changes into the map, unless it is shared.
+    pub fn merge(&mut self, most: usize) {
+        let Some(map) = Arc::get_mut(&mut self.map) else { return };
+        for (key, seq) in std::iter::from_fn(|| self.deferred.pop_first()).take(most) {
+            change(map, key, seq);
+        }
+    }
+}
+
+fn change(map: &mut BTreeMap<DedupKey, Seq>, key: DedupKey, seq: Option<Seq>) {
+    match seq {
+        Some(seq) => map.insert(key, seq),
+        None => map.remove(&key),
+    };
 }
 
 /// Of two entries with one key, the later counts.
 impl FromIterator<(DedupKey, Seq)> for Index {
     fn from_iter<I: IntoIterator<Item = (DedupKey, Seq)>>(entries: I) -> Index {
         Index { map: Arc::new(entries.into_iter().collect()), deferred: BTreeMap::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merging_between_clones_keeps_the_deferred_changes_few() {
+        let mut index = Index::default();
+        for number in 0..9 {
+            index.merge(2);
+            let earlier = index.clone();
+            index.set(DedupKey(number), Some(1));
+            assert_eq!((earlier.get(DedupKey(number)), index.deferred.len()), (None, 1));
+        }
+        assert!((0..9).all(|number| index.get(DedupKey(number)) == Some(1)));
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct SubjectTable {
     blocks: BTreeMap<u64, Arc<Vec<Entry>>>,
     cancelled: SeqSet,
     #[serde(skip)]
-    index: Index,
+    pub(in crate::core::machine::channel) index: Index,
     #[serde(skip)]
     len: u64,
     #[serde(skip)]
