@@ -20,23 +20,6 @@ enum Fault {
     Hang,
 }
 
-/// The documented configuration, with the lines of a node repeated for each.
-fn configuration(balancer: &str, cluster: &Cluster, address: &str) -> String {
-    let guide = include_str!("../../../../docs/SQS.md");
-    let (_, block) = guide.split_once(&format!("```{balancer}\n")).unwrap();
-    let mut lines = Vec::new();
-    for line in block.lines().take_while(|line| *line != "```") {
-        if line.contains("127.0.0.1:7403") {
-            let of_node =
-                |node: &String| line.replace("127.0.0.1:7403", node).replace("node1", node);
-            lines.extend(cluster.local.http_addrs().iter().map(of_node));
-        } else {
-            lines.push(line.replace("127.0.0.1:8080", address));
-        }
-    }
-    lines.join("\n") + "\n"
-}
-
 /// Waits until only one node has a consumer, and returns that node.
 async fn polled_node(cluster: &Cluster) -> u64 {
     let entry = |of: &Value| of["via"].as_u64().or(of["node"].as_u64());
@@ -73,7 +56,8 @@ async fn celery_outlasts_its_node(balancer: &str) {
     let mut setup = Setup::new(secured_cluster(3, "").await, "tasks.py", "celery*").await;
     std::fs::write(setup.cluster.path("release"), "").unwrap();
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-    let block = configuration(balancer, &setup.cluster, &address);
+    let guide = include_str!("../../../../docs/SQS.md");
+    let block = nginx::configuration(guide, balancer, &setup.cluster, &address);
     let _balancer = if balancer == "nginx" {
         nginx::start(&program, &setup.cluster, &block)
     } else {
