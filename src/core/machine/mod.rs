@@ -40,7 +40,8 @@
 //!   channel, and when it is full its oldest pending events are `discarded`.
 //! - A change of a proxy's definition raises its revision. Until the log has a command of protocol version
 //!   14, it raises those of all proxies of the channel, as older builds do.
-//! - Settlements of sequences that were never offered to the proxy are ignored.
+//! - Settlements of sequences that were never offered to the proxy are ignored. A transaction is refused
+//!   unless each event that it acknowledges is pending.
 //! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
 //!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
 //! - A webhook belongs to one proxy. It follows that proxy through a seek, and is deleted with it.
