@@ -333,6 +333,8 @@ impl Queue {
     /// Forgets the delivered events that were settled without this proxy's doing.
     pub fn forget_purged(&mut self, view: &impl StateView) {
         let mut seqs: Vec<Seq> = self.window.iter().map(|slot| slot.seq).collect();
+        // An event of an inherited batch holds its key before it enters the window.
+        seqs.extend(self.key_order.outstanding.keys().filter(|seq| !self.settling.contains(**seq)));
         seqs.retain(|seq| !view.is_pending(self.id, *seq));
         seqs.sort_unstable();
         self.settled(&seqs.into_iter().collect());

@@ -65,6 +65,23 @@ fn the_stored_entry_and_snapshot_with_an_allowance_are_read() {
     assert!(world.apply(Command::DeleteChannel { channel: CHANNEL }).is_err());
 }
 
+#[test]
+fn a_proxy_that_is_created_fair_begins_version_15_and_stays_fair_in_a_snapshot() {
+    let mut world = World::new(None);
+    let create = Command::CreateProxy {
+        channel: CHANNEL,
+        name: "fair".parse().unwrap(),
+        start: Start::New,
+        admin: None,
+        qos: [(QosKey::FAIR_BY_KEY, Some(1))].into_iter().collect(),
+        types: crate::types::Subscription::default(),
+    };
+    world.apply(create).unwrap();
+    let restored = Machine::decode(&world.machine.encode()).unwrap();
+    assert!(restored.needs_version_15());
+    assert!(restored.proxies(CHANNEL).any(|proxy| proxy.fair_by_key));
+}
+
 proptest! {
     #[test]
     fn suppliers_have_exactly_their_limit_through_seeks_and_restarts(
