@@ -5,12 +5,14 @@ from ._async_client import AsyncClient
 from ._client import Client
 from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
+from ._subjects import Cancellation
 
 __all__ = [
     "Accepted",
     "AqueductError",
     "AsyncClient",
     "Backlog",
+    "Cancellation",
     "Client",
     "Delivery",
     "Event",

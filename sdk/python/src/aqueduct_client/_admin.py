@@ -1,4 +1,4 @@
-"""Defines channels and proxies, and reads a proxy's backlog."""
+"""Defines channels, proxies and schedules, and reads a proxy's backlog."""
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from . import _json
 from ._errors import AqueductError
+from ._events import EventOptions, NewEvent, encode
 from ._session import Request, Session, route
 
 Qos = Mapping[str, str | int | bool | None]
@@ -58,6 +59,35 @@ async def ensure_proxy(
         await _call(session, "PUT", f"{path}/filter", "cut", {"filter": filter})
     elif update and filter == "":
         await _call(session, "DELETE", f"{path}/filter", "cut", {})
+
+
+def encode_template(data: Any, options: EventOptions, json_default: _json.Default | None) -> bytes:
+    """The event of a schedule."""
+    for name in ("id", "delay", "at"):
+        if options.get(name) is not None:
+            raise TypeError(f"a schedule takes no `{name}`: it gives each event an id and a time")
+    fixed: EventOptions = {**options, "id": "template"}
+    return encode(NewEvent(data, **fixed), json_default)
+
+
+async def ensure_schedule(
+    session: Session, path: str, settings: Mapping[str, Any], event: bytes
+) -> None:
+    """Creates or replaces a schedule. `settings` has `schedule`, `zone` and `no_overlap`."""
+    given: dict[str, Any] = {**_present(settings), "event": _json.Text(event.decode())}
+    if "zone" in given:
+        given["zone"] = str(_json.plain(given["zone"]))  # the text of a `ZoneInfo` is its name
+    body = _json.dumps(given).encode()
+    await session.call(Request("PUT", path, "schedule", body, feature="schedules"))
+
+
+async def remove_schedule(session: Session, path: str) -> None:
+    """Removes a schedule if it exists."""
+    try:
+        await session.call(Request("DELETE", path, "schedule", feature="schedules"))
+    except AqueductError as error:
+        if error.code != "unknown_schedule":
+            raise
 
 
 def describe(path: str) -> Request:

@@ -4,12 +4,12 @@ import asyncio
 import os
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import closing, nullcontext, suppress
-from datetime import timedelta
+from datetime import timedelta, tzinfo
 from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin
+from . import _admin, _subjects
 from ._admin import Backlog, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handler
@@ -17,9 +17,11 @@ from ._json import Default
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
 from ._runtime import Asyncio
-from ._session import Session, proxy_route, route
+from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
+from ._subjects import Cancellation
+from ._transactions import Ack, transact
 from ._worker import Worker, WorkOptions
 
 
@@ -103,6 +105,74 @@ class AsyncClient:
         """Publishes up to 1,000 events in their order, in one request. It is no transaction."""
         return await self._publisher().publish_batch(channel, events)
 
+    async def ensure_schedule(
+        self,
+        channel: str,
+        name: str,
+        schedule: str,
+        data: Any = None,
+        *,
+        zone: str | tzinfo | None = None,
+        no_overlap: bool | None = False,
+        **options: Unpack[EventOptions],
+    ) -> None:
+        """Creates or replaces a schedule.
+
+        `schedule` is a cron expression in `zone` (UTC), or an interval such as "@every 10s". With
+        `no_overlap`, a time is skipped while the last event is pending.
+        """
+        settings = {"schedule": schedule, "zone": zone, "no_overlap": no_overlap}
+        event = _admin.encode_template(data, options, self._json_default)
+        path = schedule_route(channel, name)
+        await _admin.ensure_schedule(self._session(), path, settings, event)
+
+    async def remove_schedule(self, channel: str, name: str) -> None:
+        """Removes a schedule if it exists."""
+        await _admin.remove_schedule(self._session(), schedule_route(channel, name))
+
+    async def transact(
+        self,
+        events: Iterable[tuple[str, NewEvent]],
+        *,
+        ack: Iterable[Ack] | None = None,
+        id: str | None = None,
+    ) -> list[Accepted]:
+        """Publishes all of up to 1,000 events, or none.
+
+        Each event comes with its channel. `ack` has the channel, proxy and token of deliveries that
+        were pulled without `work`, which are acknowledged in the same step. A repeat under the same
+        `id` changes nothing, and gets the first call's sequences.
+        """
+        return await transact(self._session(), events, ack, id, self._json_default)
+
+    async def cancel(self, channel: str, subject: str) -> Cancellation:
+        """Cancels a subject's delayed event, and forgets its last one."""
+        return await _subjects.cancel(self._session(), channel, subject)
+
+    async def last(
+        self,
+        channel: str,
+        subject: str,
+        *,
+        wait: float | timedelta | None = None,
+        after: int | None = None,
+    ) -> Event | None:
+        """The last event of a subject, or `None`.
+
+        It waits up to `wait` seconds for one, whose sequence must be above `after`. The channel
+        needs `keep_last`.
+        """
+        return await _subjects.last(self._session(), channel, subject, wait, after)
+
+    async def subjects(
+        self, channel: str, *, types: str | Sequence[str] | None = None, filter: str | None = None
+    ) -> AsyncGenerator[Event, None]:
+        """Lists the last event of each subject. One that changes meanwhile comes again."""
+        pages = _subjects.Pages(channel, types, filter)
+        while pages.has_more:
+            for event in await pages.next(self._session()):
+                yield event
+
     async def work(
         self,
         channel: str,
@@ -122,8 +192,8 @@ class AsyncClient:
         it cancels `async` handlers, and waits for the others.
         """
         loop = asyncio.get_running_loop()
-        options = WorkOptions(handler, concurrency, stop, job_timeout, until_empty)
-        worker = Worker(self._nodes, proxy_route(channel, proxy), options, lambda: loop)
+        options = WorkOptions(channel, proxy, handler, concurrency, stop, job_timeout, until_empty)
+        worker = Worker(self._nodes, self._json_default, options, lambda: loop)
         ended = asyncio.Event()
 
         def on_end() -> None:

@@ -4,12 +4,12 @@ import os
 import threading
 from collections.abc import Generator, Iterable, Sequence
 from contextlib import closing, nullcontext
-from datetime import timedelta
+from datetime import timedelta, tzinfo
 from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin
+from . import _admin, _subjects
 from ._admin import Backlog, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handler
@@ -17,10 +17,12 @@ from ._json import Default
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
 from ._runtime import Blocking, complete
-from ._session import Session, proxy_route, route
+from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
+from ._subjects import Cancellation
 from ._threads import LoopThread
+from ._transactions import Ack, transact
 from ._worker import Worker, WorkOptions
 
 
@@ -89,6 +91,60 @@ class Client:
         """Publishes up to 1,000 events in their order, in one request. It is no transaction."""
         return complete(self._process()[0].publish_batch(channel, events))
 
+    def ensure_schedule(
+        self,
+        channel: str,
+        name: str,
+        schedule: str,
+        data: Any = None,
+        *,
+        zone: str | tzinfo | None = None,
+        no_overlap: bool | None = False,
+        **options: Unpack[EventOptions],
+    ) -> None:
+        """Creates or replaces a schedule: see `AsyncClient.ensure_schedule`."""
+        settings = {"schedule": schedule, "zone": zone, "no_overlap": no_overlap}
+        event = _admin.encode_template(data, options, self._json_default)
+        path = schedule_route(channel, name)
+        complete(_admin.ensure_schedule(self._session(), path, settings, event))
+
+    def remove_schedule(self, channel: str, name: str) -> None:
+        """Removes a schedule if it exists."""
+        complete(_admin.remove_schedule(self._session(), schedule_route(channel, name)))
+
+    def transact(
+        self,
+        events: Iterable[tuple[str, NewEvent]],
+        *,
+        ack: Iterable[Ack] | None = None,
+        id: str | None = None,
+    ) -> list[Accepted]:
+        """Publishes all of up to 1,000 events, or none: see `AsyncClient.transact`."""
+        return complete(transact(self._session(), events, ack, id, self._json_default))
+
+    def cancel(self, channel: str, subject: str) -> Cancellation:
+        """Cancels a subject's delayed event, and forgets its last one."""
+        return complete(_subjects.cancel(self._session(), channel, subject))
+
+    def last(
+        self,
+        channel: str,
+        subject: str,
+        *,
+        wait: float | timedelta | None = None,
+        after: int | None = None,
+    ) -> Event | None:
+        """The last event of a subject, or `None`: see `AsyncClient.last`."""
+        return complete(_subjects.last(self._session(), channel, subject, wait, after))
+
+    def subjects(
+        self, channel: str, *, types: str | Sequence[str] | None = None, filter: str | None = None
+    ) -> Generator[Event, None, None]:
+        """Lists the last event of each subject. One that changes meanwhile comes again."""
+        pages = _subjects.Pages(channel, types, filter)
+        while pages.has_more:
+            yield from complete(pages.next(self._session()))
+
     def work(
         self,
         channel: str,
@@ -101,8 +157,8 @@ class Client:
         until_empty: bool | None = False,
     ) -> None:
         """Calls `handler` in up to `concurrency` threads: see `AsyncClient.work`."""
-        options = WorkOptions(handler, concurrency, stop, job_timeout, until_empty)
-        worker = Worker(self._nodes, proxy_route(channel, proxy), options, self._process()[1].get)
+        options = WorkOptions(channel, proxy, handler, concurrency, stop, job_timeout, until_empty)
+        worker = Worker(self._nodes, self._json_default, options, self._process()[1].get)
         with on_signal(worker.stop) if stop is None else nullcontext():
             worker.start()
             try:

@@ -3,10 +3,11 @@
 import base64
 import inspect
 import re
+import threading
 import time
 import uuid
 from collections.abc import Iterator, Mapping
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, InitVar, dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 from numbers import Number
@@ -24,6 +25,9 @@ BYTES = (bytes, bytearray, memoryview)
 ADDRESS = re.compile(" at 0x[0-9a-fA-F]+>")
 # A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
 UNIX_TIME_MIN = 1e9
+# The API's limits on a request.
+EVENTS_MAX = 1000
+REQUEST_BYTES_MAX = 16 << 20
 
 
 class EventOptions(TypedDict, total=False):
@@ -105,6 +109,40 @@ class Event:
     """All of its CloudEvents attributes."""
 
 
+class Outbox:
+    """The events that a handler has published, until it ends."""
+
+    def __init__(self, json_default: _json.Default | None, is_open: bool = True) -> None:
+        self.events: list[tuple[str, NewEvent]] = []
+        self._json_default = json_default
+        self._is_open = is_open
+        self._lock = threading.Lock()
+        self._encoded: list[bytes] = []
+        self._size = 0
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Outbox, (None, False)  # no worker would send the events of a copy
+
+    def add(self, channel: str, event: NewEvent) -> None:
+        encoded = encode_for(channel, event, self._json_default)
+        with self._lock:
+            if not self._is_open:
+                raise RuntimeError(
+                    "the job has ended, or this delivery is a copy: publish within the handler"
+                )
+            if len(self._encoded) == EVENTS_MAX or self._size + len(encoded) > REQUEST_BYTES_MAX:
+                raise ValueError("a job can publish at most 1,000 events and 16 MiB: split it")
+            self.events.append((channel, event))
+            self._encoded.append(encoded)
+            self._size += len(encoded)
+
+    def close(self) -> list[bytes]:
+        """Refuses further events, and returns the others as a transaction lists them."""
+        with self._lock:
+            self._is_open = False
+        return self._encoded
+
+
 class _NoBody(bytes):
     """The default of `Delivery.body`."""
 
@@ -128,8 +166,25 @@ class Delivery(Event):
     maybe_redelivered: bool = False
     fencing: int | None = None
     """The fencing token of an exclusive proxy. It rises with each new holder."""
+    _: KW_ONLY
+    # It is no field, so `asdict` and comparisons leave it out, while `replace` passes it on.
+    _outbox: InitVar[Outbox | None] = None
 
-    def __post_init__(self) -> None:
+    def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> None:
+        """Adds an event that is accepted together with this job's acknowledgement, or not at all.
+
+        It is sent after the handler has returned, so there is nothing to await.
+        """
+        vars(self)["_outbox"].add(channel, NewEvent(data, **options))
+
+    @property
+    def published(self) -> list[tuple[str, NewEvent]]:
+        """The channel and the event of each call of `publish`, for the test of a handler."""
+        return list(vars(self)["_outbox"].events)
+
+    def __post_init__(self, _outbox: Outbox | None) -> None:
+        # A test's delivery has no client, so it takes any type that a `json_default` could.
+        vars(self).update(_outbox=_outbox or Outbox(repr))
         if not isinstance(self.body, _NoBody):
             return
         if isinstance(self.data, BYTES):
@@ -171,11 +226,11 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
         body = {"data": event.data}
     members = {
         "specversion": "1.0",
-        "id": _identifier("id", event.id),
+        "id": identifier("id", event.id),
         "source": event.source,
         "type": event.type,
         "subject": event.subject,
-        "partitionkey": None if event.key is None else _identifier("key", event.key),
+        "partitionkey": None if event.key is None else identifier("key", event.key),
         "datacontenttype": event.content_type or media,
         "aqpriority": event.priority,
         **_times(event),
@@ -190,7 +245,15 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
     return _json.dumps(members, json_default).encode()
 
 
-def _identifier(option: str, value: object) -> str:
+def encode_for(channel: str, event: NewEvent, json_default: _json.Default | None) -> bytes:
+    """The event with its channel, as a transaction lists it."""
+    if not isinstance(channel, str):
+        raise TypeError(f"the name of a channel must be text, not {channel!r}")
+    name = _json.dumps(channel).encode()
+    return b'{"channel":%s,"event":%s}' % (name, encode(event, json_default))
+
+
+def identifier(option: str, value: object) -> str:
     """The text of an id or a key. Different events must not get the same by accident."""
     kind = type(value)
     # Such a member equals its value, but `str` gives its name.
@@ -232,11 +295,11 @@ def _times(event: NewEvent) -> dict[str, str | int]:
 
 
 def read_event(listed: dict[str, Any]) -> Event:
-    """An event of a stream."""
+    """An event of a stream or of a subject."""
     return Event(**_fields(listed))
 
 
-def read_delivery(pulled: dict[str, Any]) -> Delivery:
+def read_delivery(pulled: dict[str, Any], outbox: Outbox) -> Delivery:
     """An event of the answer to a pull."""
     fields = _fields(pulled)
     body = base64.b64decode(pulled["body_base64"])
@@ -254,6 +317,7 @@ def read_delivery(pulled: dict[str, Any]) -> Delivery:
         delivery=pulled["delivery"],
         maybe_redelivered=pulled["maybe_redelivered"],
         fencing=pulled.get("fencing"),
+        _outbox=outbox,
     )
 
 

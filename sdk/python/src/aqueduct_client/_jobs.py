@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from ._errors import GiveUp, Retry
-from ._events import Delivery
+from ._events import Delivery, Outbox
 from ._handlers import GENERATOR, Handler
 from ._leases import Verdict
 from ._nodes import log
@@ -50,6 +50,7 @@ class Job:
 
     token: str
     delivery: Delivery
+    outbox: Outbox
     began: float | None = None
     is_on_loop: bool = False
     is_cancelled: bool = False
@@ -66,7 +67,7 @@ class Jobs:
         timeout: float | None,
         loop: Callable[[], asyncio.AbstractEventLoop],
         context: contextvars.Context,
-        on_verdict: Callable[[str, Verdict | None], None],
+        on_verdict: Callable[[Job, Verdict | None], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
         self.has_delays = False
@@ -127,7 +128,7 @@ class Jobs:
             self._threads.limit = self._concurrency + len(self._overdue)
         self._cancel(job)
         reason = f"the job took more than {self._timeout:g} s"
-        self._on_verdict(job.token, self._failed(job, reason))
+        self._on_verdict(job, self._failed(job, reason))
         fate = (
             "is cancelled" if job.is_on_loop else "still runs, because a thread cannot be stopped"
         )
@@ -191,9 +192,9 @@ class Jobs:
                 if error is not None:
                     # This stands if the exception cannot be read.
                     verdict = self._failed(job, type(error).__name__)
-                    verdict = self._verdict(job, error)
+                    verdict = self.verdict(job, error)
             finally:
-                self._on_verdict(job.token, verdict)
+                self._on_verdict(job, verdict)
         elif not isinstance(error, asyncio.CancelledError):
             log.warning("event %d has ended after its time limit", job.delivery.seq, exc_info=error)
 
@@ -201,7 +202,7 @@ class Jobs:
         """Ends the worker, which cannot run its jobs."""
         self._on_error(error)
         if self._take(job):
-            self._on_verdict(job.token, verdict)
+            self._on_verdict(job, verdict)
 
     def _take(self, job: Job) -> bool:
         """Frees the job's place, and returns whether it still needs a verdict."""
@@ -212,7 +213,8 @@ class Jobs:
             self._threads.limit = self._concurrency + len(self._overdue)
         return was_running
 
-    def _verdict(self, job: Job, error: BaseException) -> Verdict:
+    def verdict(self, job: Job, error: BaseException) -> Verdict:
+        """Logs the error of a job, and returns what is to become of its event."""
         seq = job.delivery.seq
         if isinstance(error, GiveUp):
             log.warning("event %d is given up: %r", seq, str(error))

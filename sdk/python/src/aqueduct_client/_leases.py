@@ -76,6 +76,19 @@ class Leases:
         if is_first:
             self._threads.run(partial(self._send_all, verdict))
 
+    def expect_end(self, token: str) -> None:
+        """Notes that a transaction settles the event, after which a renewal is refused."""
+        with self._lock:
+            self._undecided.discard(token)
+
+    def end(self, tokens: Sequence[str]) -> None:
+        """Renews these leases no more."""
+        with self._lock:
+            for token in tokens:
+                del self._seqs[token]
+            self._lost.difference_update(tokens)
+        self._on_settled()
+
     def close(self) -> None:
         self._closed.set()
         self._threads.close()
@@ -93,11 +106,7 @@ class Leases:
                     return
             for token, error in self._send(verdict.action, tokens, options).items():
                 log.warning("event %d could not be settled: %s", self._seqs[token], error)
-            with self._lock:
-                for token in tokens:
-                    del self._seqs[token]
-                self._lost.difference_update(tokens)
-            self._on_settled()
+            self.end(tokens)
 
     def _renew(self) -> None:
         while not self._closed.wait(self._lease_ms / 4000):

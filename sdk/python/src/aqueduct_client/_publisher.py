@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from ._errors import AqueductError, OutcomeUnknown
-from ._events import Accepted, NewEvent, encode
+from ._events import EVENTS_MAX, Accepted, NewEvent, encode
 from ._json import Default
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
 from ._runtime import Signal
@@ -22,8 +22,7 @@ from ._session import Request, Session, route
 # Requests under way for one channel, and how many there may be while a full request waits.
 REQUESTS = 2
 REQUESTS_MAX = 8
-# A joined request has at most so many events and bytes. nginx takes 1 MiB by default.
-EVENTS_MAX = 1000
+# A joined request has at most so many bytes. nginx takes 1 MiB by default.
 BYTES_MAX = 512 << 10
 # The statuses with which one event can fail a whole request.
 OF_ONE_EVENT = (400, 409, 413)

@@ -40,11 +40,16 @@ def proxy_route(channel: str, proxy: str) -> str:
     return f"{route(channel)}/proxies/{_segment(proxy)}"
 
 
+def schedule_route(channel: str, name: str) -> str:
+    """The path of a schedule."""
+    return f"{route(channel)}/schedules/{_segment(name)}"
+
+
 def _segment(name: str) -> str:
     if not isinstance(name, (str, bytes)):
-        raise TypeError(f"the name of a channel or proxy must be text, not {name!r}")
+        raise TypeError(f"the name of a channel, proxy or schedule must be text, not {name!r}")
     if not name:
-        raise ValueError("the name of a channel or proxy is empty")
+        raise ValueError("the name of a channel, proxy or schedule is empty")
     return quote(name, safe="")
 
 
@@ -83,6 +88,8 @@ class Request:
     """Ends the request, unless its answer has begun."""
     newer_fields: tuple[str, ...] = ()
     """The fields of the body that a node of release 0.2.0 does not take."""
+    feature: str = ""
+    """What the request needs, if a node of release 0.2.0 lacks its route."""
 
 
 class Session:
@@ -247,8 +254,12 @@ class Session:
                 self.nodes.warn(warning)
             return answer
         failure = failure_of(url, response.status, answer)
-        if failure.error.code == "wrong_instance":
+        if failure.error.code in ("wrong_instance", "not_found"):
             self.nodes.answered(silence)
+        if request.feature and failure.error.message.startswith("there is no route"):
+            message = f"{url} has no {request.feature}"
+            hint = "upgrade all nodes to 0.3.0 or later"
+            failure.error = AqueductError("version_mismatch", message, hint, response.status)
         self.nodes.has_answered |= failure.error.code != "bad_answer"
         raise failure
 

@@ -18,18 +18,20 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from typing import Any, Protocol
 
 from . import _json
 from ._admin import describe, read_backlog
 from ._errors import AqueductError, Closed, seconds
-from ._events import read_delivery
+from ._events import Outbox, read_delivery
 from ._handlers import Handler, check_handler
-from ._jobs import Job, Jobs
+from ._jobs import ACK, Job, Jobs
 from ._leases import TOKENS_MAX, Leases, Verdict
-from ._nodes import Failure, Nodes, log
+from ._nodes import Cause, Failure, Nodes, log
 from ._runtime import Blocking, complete
-from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted
+from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted, proxy_route
+from ._transactions import Step, Steps
 
 # A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short.
 PULL_WAIT = 2.0
@@ -59,6 +61,8 @@ class Flag(Protocol):
 class WorkOptions:
     """The arguments of `work`."""
 
+    channel: str
+    proxy: str
     handler: Handler
     concurrency: int | None
     stop: Flag | None
@@ -72,7 +76,7 @@ class Worker:
     def __init__(
         self,
         nodes: Nodes,
-        path: str,
+        json_default: _json.Default | None,
         options: WorkOptions,
         loop: Callable[[], asyncio.AbstractEventLoop],
     ) -> None:
@@ -87,7 +91,8 @@ class Worker:
             raise TypeError(f"stop must be an Event, not {options.stop!r}")
         self._concurrency = int(concurrency)
         self._options = options
-        self._path = path
+        self._path = proxy_route(options.channel, options.proxy)
+        self._json_default = json_default
         self._loop = loop
         self._context = contextvars.copy_context()
         self._session = Session(nodes, Blocking(), outlasts_client=True)
@@ -162,19 +167,35 @@ class Worker:
         values = {of["property"]: of["effective"] for of in report["properties"]}
         lease_ms = min(values["ack_wait"], LEASE_MS_MAX)
         wake = self._changed.set
+        channel, proxy = map(os.fsdecode, (self._options.channel, self._options.proxy))  # or bytes
 
-        def settle(token: str, verdict: Verdict | None) -> None:
+        def settle(job: Job, verdict: Verdict | None) -> None:
+            events = job.outbox.close()
             if verdict is None:
-                self._unprocessed.append(token)
+                self._unprocessed.append(job.token)
+            elif events and verdict == ACK:
+                leases.expect_end(job.token)
+                ack = (channel, proxy, job.token)
+                steps.commit(Step(job.delivery.seq, ack, events, partial(end_step, job)))
             else:
-                leases.settle(token, verdict)
+                leases.settle(job.token, verdict)
             wake()
+
+        def end_step(job: Job, refusal: Failure | None) -> None:
+            if refusal is None:
+                leases.end([job.token])
+            elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
+                settle(job, None)
+            else:
+                settle(job, jobs.verdict(job, refusal.error))
 
         with ExitStack() as stack:
             leases = Leases(
                 self._session, self._path, self._name, lease_ms, self._pin, wake, self._fail
             )
             stack.callback(leases.close)
+            steps = Steps(self._session, lambda: self._is_stopped, self._fail)
+            stack.callback(steps.close)
             handler = self._options.handler
             jobs = Jobs(
                 handler,
@@ -192,6 +213,7 @@ class Worker:
                 while not self._should_stop():
                     self._pull(jobs, leases, lease_ms)
             finally:
+                self.stop()
                 while leases:
                     while self._unprocessed:
                         leases.settle(self._unprocessed.pop(), Verdict("release"))
@@ -248,7 +270,7 @@ class Worker:
         answer = self._call(request)
         if answer is None:
             return
-        if pulled := [Job(of["token"], read_delivery(of)) for of in answer["deliveries"]]:
+        if pulled := [self._job(of) for of in answer["deliveries"]]:
             for job in pulled:
                 leases.add(job.token, job.delivery.seq)
             if answer["deliveries"][0].get("suspect"):
@@ -259,6 +281,10 @@ class Worker:
             report = self._call(describe(self._path))
             if report is not None and not any(read_backlog(report)):
                 self.stop()
+
+    def _job(self, pulled: dict[str, Any]) -> Job:
+        outbox = Outbox(self._json_default)
+        return Job(pulled["token"], read_delivery(pulled, outbox), outbox)
 
     def _run_alone(self, pulled: list[Job], jobs: Jobs, leases: Leases, lease_ms: int) -> None:
         """Runs a job that may have killed its earlier workers, while no other is unsettled."""

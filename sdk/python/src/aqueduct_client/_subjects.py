@@ -1,0 +1,89 @@
+"""Reads, lists and cancels the last event of a subject."""
+
+import math
+import time
+import uuid
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import NamedTuple
+from urllib.parse import quote, urlencode
+
+from . import _json
+from ._admin import type_list
+from ._errors import AqueductError, seconds
+from ._events import EVENTS_MAX, Event, read_event
+from ._session import Request, Session, route
+
+# A node that hangs is noticed only when its answer is overdue, so each request waits briefly.
+WAIT_MAX = 2.0
+
+
+class Cancellation(NamedTuple):
+    """What `cancel` has found. It finds nothing if a failover made it repeat its request."""
+
+    cancelled: int | None
+    """The sequence of the delayed event that was cancelled."""
+    forgotten: int | None
+    """The sequence of the event that is no longer the subject's last."""
+    may_have_been_delivered: bool
+    """Whether a consumer may have got the cancelled event all the same."""
+
+
+def _path(channel: str, subject: str) -> str:
+    value = _json.plain(subject)
+    if not isinstance(value, (str, int, uuid.UUID)) or isinstance(value, bool):
+        raise TypeError(f"a subject must be text, not {subject!r}")
+    if value in ("", ".", ".."):
+        raise ValueError(f"the subject {value!r} cannot be part of a URL: choose another")
+    return f"{route(channel)}/subjects/{quote(str(value), safe='')}"
+
+
+async def cancel(session: Session, channel: str, subject: str) -> Cancellation:
+    """Cancels the subject's delayed event, and forgets its last one."""
+    request = Request("DELETE", _path(channel, subject), "cancelled", feature="subjects")
+    answer = await session.call(request)
+    return Cancellation(*(answer[name] for name in Cancellation._fields))
+
+
+async def last(
+    session: Session, channel: str, subject: str, wait: float | timedelta | None, after: int | None
+) -> Event | None:
+    """The subject's last event, as soon as it has one."""
+    path = _path(channel, subject)
+    end = time.monotonic() + (0 if wait is None else seconds(wait))
+    while True:
+        left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
+        query = urlencode({"wait_ms": math.ceil(1000 * left), "after": after or 0})
+        request = Request("GET", f"{path}?{query}", "event", wait=left, feature="subjects")
+        # Callers that wait must not take the connections of those that publish their results.
+        request.is_urgent = left > 0
+        try:
+            return read_event(await session.call(request))
+        except AqueductError as error:
+            if error.code != "not_found":
+                raise
+        if time.monotonic() >= end:
+            return None
+
+
+class Pages:
+    """The position in a list of a channel's last events."""
+
+    def __init__(self, channel: str, types: str | Sequence[str] | None, filter: str | None) -> None:
+        query = {"max": EVENTS_MAX, "type": type_list(types), "filter": _json.plain(filter) or ""}
+        self._path = f"{route(channel)}/subjects?{urlencode(query, doseq=True)}"
+        self._from = "all"
+        self.has_more = True
+
+    async def next(self, session: Session) -> list[Event]:
+        path = f"{self._path}&from={self._from}"
+        page = await session.call(Request("GET", path, "events", feature="subjects"))
+        if damaged := page.get("unreadable"):
+            message = f"event {damaged[0]} is damaged"
+            raise AqueductError("storage_failed", message, "try again after its repair")
+        if page.get("filter_errors"):
+            message = "the filter has failed for some subjects"
+            session.nodes.warn({"message": message, "hint": "they are not listed"})
+        self._from = page["next"]
+        self.has_more = page["next"] < page["end"]
+        return [read_event(listed) for listed in page["events"]]

@@ -1,0 +1,178 @@
+"""Transactions: acknowledgements and events that take effect together or not at all."""
+
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from . import _json
+from ._errors import AqueductError, OutcomeUnknown
+from ._events import EVENTS_MAX, Accepted, NewEvent, encode_for, identifier
+from ._nodes import Cause, Failure, log
+from ._publisher import BYTES_MAX
+from ._runtime import complete
+from ._session import Request, Session
+from ._threads import Threads
+
+Ack = tuple[str, str, str]
+"""A channel, a proxy, and the token of a delivery."""
+
+# The codes that say that a job is no longer this worker's.
+NOT_OURS = ("already_settled", "fenced", "lease_ended", "unknown_proxy")
+FULL_PAUSE = 0.1
+
+
+def _new_id() -> str:
+    return os.urandom(16).hex()
+
+
+def _request(id: str, acks: Iterable[Ack], events: Iterable[bytes]) -> Request:
+    listed = [
+        {"channel": channel, "proxy": proxy, "token": token} for channel, proxy, token in acks
+    ]
+    parts = (_json.dumps(id).encode(), _json.dumps(listed).encode(), b",".join(events))
+    body = b'{"id":%s,"ack":%s,"publish":[%s]}' % parts
+    return Request("POST", "/v1/transactions", "accepted", body, feature="transactions")
+
+
+async def transact(
+    session: Session,
+    events: Iterable[tuple[str, NewEvent]],
+    acks: Iterable[Ack] | None,
+    id: str | None,
+    json_default: _json.Default | None,
+) -> list[Accepted]:
+    """Sends a program's own transaction."""
+    events = list(events)
+    acks = list(acks or ())
+    if not all(isinstance(pair, (tuple, list)) and len(pair) == 2 for pair in events):
+        raise TypeError("a transaction has (channel, NewEvent(data, ...)) for each event")
+    if not events and not acks:
+        return []
+    encoded = [encode_for(channel, event, json_default) for channel, event in events]
+    request = _request(_new_id() if id is None else identifier("id", id), acks, encoded)
+    ids = [event.id for _, event in events]
+    try:
+        answer = await session.call(request)
+    except OutcomeUnknown as error:
+        error.ids = ids
+        raise
+    pairs = zip(ids, answer["accepted"], strict=True)
+    return [Accepted(event_id, entry["seq"], entry["duplicate"]) for event_id, entry in pairs]
+
+
+@dataclass
+class Step:
+    """A finished job, with the events that its handler has published."""
+
+    seq: int
+    ack: Ack
+    events: Sequence[bytes]
+    on_end: Callable[[Failure | None], None]
+    """Gets the refusal, or `None` if the worker has nothing more to do for the job."""
+    id: str = field(default_factory=_new_id)
+    since: float = field(default_factory=time.monotonic)
+
+
+class Steps:
+    """Commits a worker's steps. Those that end during one transaction share the next."""
+
+    def __init__(
+        self,
+        session: Session,
+        is_stopped: Callable[[], bool],
+        on_error: Callable[[BaseException], None],
+    ) -> None:
+        self._session = session
+        self._is_stopped = is_stopped
+        self._lock = threading.Lock()
+        self._queue: deque[Step] = deque()
+        self._is_sending = False
+        self._sender = Threads("aqueduct-steps", 1, on_error)
+        # Steps that wait for room take turns here, where they delay no others.
+        self._resender = Threads("aqueduct-steps", 1, on_error)
+
+    def commit(self, step: Step) -> None:
+        """Sends the step in the background."""
+        with self._lock:
+            self._queue.append(step)
+            if not self._is_sending:
+                self._is_sending = True
+                self._sender.run(self._send_all)
+
+    def close(self) -> None:
+        self._sender.close()
+        self._resender.close()
+
+    def _send_all(self) -> None:
+        while steps := self._take():
+            self._send(steps)
+
+    def _take(self) -> list[Step]:
+        taken: dict[int, Step] = {}
+        count = 0
+        size = 0
+        with self._lock:
+            while self._queue:
+                step = self._queue[0]
+                count += len(step.events)
+                size += sum(map(len, step.events))
+                # Two deliveries of one event must not succeed together.
+                if taken and (count > EVENTS_MAX or size > BYTES_MAX or step.seq in taken):
+                    break
+                taken[step.seq] = self._queue.popleft()
+            self._is_sending = bool(taken)
+        return list(taken.values())
+
+    def _send(self, steps: list[Step]) -> Failure | None:
+        refusal = self._call(steps)
+        first = steps[0]
+        if refusal is None:
+            for step in steps:
+                step.on_end(None)
+        elif len(steps) > 1:
+            # New ids are safe, because only one transaction can acknowledge an event.
+            self._send(steps[: len(steps) // 2])
+            self._send(steps[len(steps) // 2 :])
+        elif refusal.cause is Cause.FULL:
+            self._session.nodes.warn({"message": refusal.error.message, "hint": "trying again"})
+            self._resender.run(partial(self._resend, first, refusal))
+        elif refusal.error.code in NOT_OURS:
+            log.warning("event %d is no longer this worker's: %s", first.seq, refusal.error)
+            first.on_end(None)
+        else:
+            first.on_end(refusal)
+        return refusal
+
+    def _resend(self, step: Step, refusal: Failure) -> None:
+        if self._is_stopped() and time.monotonic() > step.since + self._session.nodes.timeout:
+            log.warning("event %d is given back: %s", step.seq, refusal.error)
+            step.on_end(refusal)
+        elif self._send([step]):
+            time.sleep(FULL_PAUSE)
+
+    def _call(self, steps: list[Step]) -> Failure | None:
+        """Repeats one transaction until the cluster answers, and returns its refusal."""
+        id = steps[0].id if len(steps) == 1 else _new_id()
+        events = [event for step in steps for event in step.events]
+        request = _request(id, [step.ack for step in steps], events)
+        request.is_urgent = True
+
+        async def attempt(deadline: float) -> Failure | None:
+            try:
+                await self._session.attempt(request, deadline)
+            except Failure as failure:
+                if failure.cause in (Cause.REFUSED, Cause.FULL):
+                    return failure
+                raise
+            return None
+
+        try:
+            return complete(self._session.repeat(attempt))
+        except AqueductError as error:
+            for step in steps:
+                log.warning("event %d could not be settled: %s", step.seq, error)
+            return None

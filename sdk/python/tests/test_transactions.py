@@ -1,0 +1,210 @@
+"""A handler's events are accepted with its acknowledgement, or not at all."""
+
+import asyncio
+import dataclasses
+import json
+import pickle
+import threading
+from fractions import Fraction
+from typing import Any
+
+import pytest
+from conftest import SOON, Cluster, working
+from gateway import Gateway
+
+from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, GiveUp, NewEvent
+
+
+@pytest.fixture
+def out(client: Client, channel: str) -> str:
+    """A second channel, without deduplication."""
+    client.ensure_channel(f"{channel}-out", qos={"dedup_window": 0})
+    client.ensure_proxy(f"{channel}-out", "p")
+    return f"{channel}-out"
+
+
+def stored(cluster: Cluster, channel: str) -> list[Any]:
+    events = cluster.api("GET", f"{channel}/events?max=1000")["events"]
+    return sorted(listed["event"]["data"] for listed in events)
+
+
+def transactions(gateway: Gateway) -> list[Any]:
+    return [json.loads(body) for path, body in gateway.requests if path == "/v1/transactions"]
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_each_job_has_one_result_when_the_leader_fails(
+    cluster: Cluster, client: Client, channel: str, out: str, fault: str
+) -> None:
+    client.ensure_channel(out, qos={"keep_last": True}, update=True)
+    client.publish_batch(channel, map(NewEvent, range(100)))
+
+    async def handle(delivery: Delivery) -> None:
+        delivery.publish(out, delivery.data, subject=f"job-{delivery.data}")
+        if delivery.data == 30 and delivery.delivery == 1:
+            await asyncio.to_thread(cluster.order, fault)
+
+    async def run() -> None:
+        urls = cluster.leader_first()
+        async with (
+            AsyncClient(urls, **cluster.access, timeout=12) as worker,
+            AsyncClient(urls, **cluster.access, timeout=12) as caller,
+        ):
+            result, _ = await asyncio.gather(
+                caller.last(out, "job-30", wait=3600),
+                worker.work(channel, "p", handle, concurrency=8, until_empty=True),
+            )
+            assert result and result.data == 30
+
+    try:
+        asyncio.run(asyncio.wait_for(run(), SOON / 2))
+    finally:
+        cluster.order("resume")
+    assert stored(cluster, out) == list(range(100))
+
+
+def test_jobs_share_transactions_and_a_lost_answer_is_repeated_under_its_id(
+    cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client.publish_batch(channel, map(NewEvent, range(64)))
+
+    async def handle(delivery: Delivery) -> None:
+        delivery.publish(out, Fraction(delivery.data))
+
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token, json_default=int) as own:
+        gateway.loses = lambda answer: b'"duplicate"' in answer and len(transactions(gateway)) == 1
+        own.work(channel, "p", handle, concurrency=64, until_empty=True)
+    first, second, *others = transactions(gateway)
+    assert first == second and len(others) < 16
+    assert stored(cluster, out) == list(range(64))
+    assert "no longer" not in caplog.text
+
+
+def test_a_job_that_fails_or_is_refused_publishes_nothing_and_fails_alone(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
+    client.publish_batch(channel, map(NewEvent, range(6)))
+    ended = []
+
+    async def handle(delivery: Delivery) -> None:
+        ended.append(delivery)
+        delivery.publish(out, delivery.data)
+        if delivery.data == 2:
+            raise GiveUp
+        if delivery.data == 4:
+            delivery.publish("missing", 0)
+
+    client.work(channel, "p", handle, concurrency=6, until_empty=True)
+    assert stored(cluster, out) == [0, 1, 3, 5]
+    assert stored(cluster, f"{channel}.dead") == [2, 4]
+    assert "publish[1]: " in str(cluster.api("GET", f"{channel}.dead/events"))
+    with pytest.raises(RuntimeError, match="has ended"):
+        ended[0].publish(out, 0)
+
+
+def test_the_later_of_two_workers_publishes_nothing_and_does_not_fail(
+    cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client.publish(channel, 0)
+    pull = {"lease_ms": 200, "wait_ms": 5000}
+    [pulled] = cluster.api("POST", f"{channel}/proxies/p/pull", json=pull)["deliveries"]
+
+    def handle(delivery: Delivery) -> None:
+        delivery.publish(out, "later")
+        client.transact([(out, NewEvent("first"))], ack=[(channel, "p", pulled["token"])])
+
+    client.work(channel, "p", handle, until_empty=True)
+    assert stored(cluster, out) == ["first"]
+    assert "no longer this worker's" in caplog.text and "failed" not in caplog.text
+
+
+def test_two_deliveries_of_one_event_to_one_worker_have_one_result(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    client.ensure_proxy(channel, "p", qos={"ack_wait": "300ms"}, update=True)
+    client.publish(channel, 0)
+    repeated = asyncio.Event()
+
+    async def handle(delivery: Delivery) -> None:
+        delivery.publish(out, 0)
+        if delivery.delivery > 1:
+            asyncio.get_running_loop().call_soon(repeated.set)
+        await repeated.wait()
+
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as own:
+        gateway.own_status = lambda body: 502 if b'"touch"' in body else None
+        own.work(channel, "p", handle, concurrency=2, until_empty=True)
+    assert stored(cluster, out) == [0]
+    assert all(len(sent["ack"]) == 1 for sent in transactions(gateway))
+
+
+def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
+    cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client.ensure_channel(out, qos={"max_queue_length": 1}, update=True)
+    client.publish(out, "first")
+    client.publish_batch(channel, [NewEvent(out), NewEvent("default")])
+    attempts = []
+
+    def handle(delivery: Delivery) -> None:
+        attempts.append(delivery.delivery)
+        delivery.publish(delivery.data, "second")
+
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token, timeout=2) as own:
+        with working(own, channel, "p", handle, concurrency=2):
+            cluster.until(lambda: sum(b'"touch"' in body for _, body in gateway.requests) > 4)
+            assert client.backlog(channel, "p") == (0, 1, 0)
+        assert attempts == [1, 1]
+        assert client.backlog(channel, "p") == (1, 0, 0)
+
+    caplog.clear()
+    with working(client, channel, "p", handle):
+        cluster.until(lambda: "trying again" in caplog.text)
+        stop = threading.Event()
+        client.work(out, "p", lambda _: stop.set(), stop=stop)
+    assert stored(cluster, out) == ["first", "second"]
+    assert attempts == [1, 1, 1]
+
+
+def test_a_batch_is_accepted_whole_and_once(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    events = [(channel, NewEvent(1)), (out, NewEvent(2))]
+    with pytest.raises(AqueductError, match=r"publish\[2\].*unknown_channel"):
+        client.transact([*events, ("missing", NewEvent(3))])
+    assert stored(cluster, channel) == client.transact([], ack=None, id=None) == []
+    assert client.transact(events, id=channel) == client.transact(events, id=channel)
+    assert stored(cluster, channel) + stored(cluster, out) == [1, 2]
+
+
+def test_an_older_node_fails_the_job_and_the_new_calls(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
+    client.publish(channel, 0)
+    error = {"code": "not_found", "message": "there is no route /v1/…", "hint": ""}
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as own:
+        gateway.own_page = json.dumps({"error": error}).encode()
+        gateway.own_status = lambda body: 404 if b'"publish"' in body else None
+        own.work(channel, "p", lambda delivery: delivery.publish(out, 0), until_empty=True)
+        gateway.own_status = lambda _: 404
+        with pytest.raises(AqueductError, match="has no subjects"):
+            own.last(channel, "s")
+    assert stored(cluster, out) == []
+    assert "has no transactions" in str(cluster.api("GET", f"{channel}.dead/events"))
+
+
+def test_a_delivery_for_a_test_shows_what_was_published() -> None:
+    delivery = Delivery(data=1)
+    dataclasses.replace(delivery, data=2).publish("out", {"n": 2}, id="a", subject=None)
+    assert delivery.published == [("out", NewEvent({"n": 2}, id="a"))]
+    assert "_outbox" not in dataclasses.asdict(delivery)
+    with pytest.raises(RuntimeError, match="a copy"):
+        pickle.loads(pickle.dumps(delivery)).publish("out", 1)
+    with pytest.raises(TypeError, match="seconds"):
+        delivery.publish("out", 1, delay="soon")
+    for number in range(999):
+        delivery.publish("out", number)
+    with pytest.raises(ValueError, match="1,000 events"):
+        delivery.publish("out", 0)
