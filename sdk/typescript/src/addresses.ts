@@ -84,3 +84,9 @@ export function channelPath(channel: string): string {
 export function proxyPath(channel: string, proxy: string): string {
   return `${channelPath(channel)}/proxies/${encodeURIComponent(distinctText("the proxy's name", proxy))}`;
 }
+
+/** The path of a schedule. */
+export function schedulePath(channel: string, name: string): string {
+  if (name === "") throw new TypeError("the schedule's name must not be empty");
+  return `${channelPath(channel)}/schedules/${encodeURIComponent(distinctText("the schedule's name", name))}`;
+}

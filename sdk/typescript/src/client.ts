@@ -1,18 +1,20 @@
 // The client's calls.
 
-import { addresses, channelPath, proxyPath } from "./addresses.js";
+import { addresses, channelPath, proxyPath, schedulePath } from "./addresses.js";
 import { checkType, given } from "./arguments.js";
 import { repeat, TOO_LATE } from "./calls.js";
 import { encode } from "./cloud-events.js";
-import type { Accepted, Event, EventOptions, Gap, NewEvent } from "./events.js";
+import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent } from "./events.js";
 import { Log } from "./log.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
-import { backlogOf, ensureChannel, ensureProxy, reportRequest } from "./settings.js";
-import type { Backlog, ChannelOptions, ProxyOptions } from "./settings.js";
+import { backlogOf, ensureChannel, ensureProxy, ensureSchedule, removeSchedule, reportRequest } from "./settings.js";
+import type { Backlog, ChannelOptions, ProxyOptions, ScheduleOptions } from "./settings.js";
 import { Slots } from "./slots.js";
 import { stream, type StreamOptions } from "./stream.js";
-import { Worker, type Handler, type WorkOptions } from "./worker.js";
+import { cancel, last, subjects, type Cancellation, type LastOptions, type SubjectsOptions } from "./subjects.js";
+import { transact, type TransactionOptions } from "./transactions.js";
+import { Worker, type JobHandler, type WorkOptions } from "./worker.js";
 
 /** How to reach a cluster. */
 export interface ClientOptions {
@@ -64,6 +66,16 @@ export class Client {
     await ensureProxy(this.#send, proxyPath(channel, proxy), options);
   }
 
+  /** Creates or replaces a schedule. `schedule` is a cron expression, or an interval such as `@every 10s`. */
+  async ensureSchedule(channel: string, name: string, schedule: string, data?: unknown, options: ScheduleOptions = {}): Promise<void> {
+    await ensureSchedule(this.#send, schedulePath(channel, name), schedule, data, options, this.#toJson);
+  }
+
+  /** Removes a schedule if it exists. */
+  async removeSchedule(channel: string, name: string): Promise<void> {
+    await removeSchedule(this.#send, schedulePath(channel, name));
+  }
+
   /** Counts the events that a proxy has yet to settle. */
   async backlog(channel: string, proxy: string): Promise<Backlog> {
     return backlogOf(await this.#send(reportRequest(proxyPath(channel, proxy))));
@@ -86,9 +98,29 @@ export class Client {
     return await this.#publisher.publishBatch(channelPath(channel), batch, this.#send);
   }
 
+  /** Publishes all of up to 1,000 events, for any channels, or none. */
+  async transact(events: Iterable<AddressedEvent>, options: TransactionOptions = {}): Promise<Accepted[]> {
+    return await transact(this.#send, events, options, this.#toJson);
+  }
+
+  /** Cancels a subject's delayed event, and forgets its last one. */
+  async cancel(channel: string, subject: string): Promise<Cancellation> {
+    return await cancel(this.#send, channelPath(channel), subject);
+  }
+
+  /** The last event of a subject, if it has one. The channel needs `keep_last`. */
+  async last<T = unknown>(channel: string, subject: string, options: LastOptions = {}): Promise<Event<T> | undefined> {
+    return await last<T>(this.#nodes, this.#send, channelPath(channel), subject, options);
+  }
+
+  /** Lists the last event of each subject. One that changes meanwhile comes again. */
+  subjects<T = unknown>(channel: string, options: SubjectsOptions = {}): AsyncGenerator<Event<T>> {
+    return subjects<T>(this.#nodes, this.#send, channelPath(channel), options);
+  }
+
   /** Calls `handler` for each event of a proxy. It must not block for long, because the same event loop renews the leases. */
-  async work<T = unknown>(channel: string, proxy: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
-    await new Worker(this.#nodes, proxyPath(channel, proxy), handler, options).run();
+  async work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T>, options: WorkOptions = {}): Promise<void> {
+    await new Worker(this.#nodes, channel, proxy, handler, options, this.#toJson).run();
   }
 
   /** Reads a channel without consuming it. It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed. */
@@ -97,8 +129,10 @@ export class Client {
   }
 
   /** Repeats a short request. Each attempt waits for one of the connections. */
-  readonly #send = <T>(request: Request): Promise<T> =>
-    repeat<T>(this.#nodes, (cancellation) =>
-      this.#slots.run(async () => (cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation))),
+  readonly #send = <T>(request: Request, signal?: AbortSignal): Promise<T> =>
+    repeat<T>(
+      this.#nodes,
+      (cancellation) => this.#slots.run(async () => (cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation))),
+      { signal },
     );
 }

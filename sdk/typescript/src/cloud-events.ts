@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import { checkType, distinctText, given, givenEntries } from "./arguments.js";
-import type { Delivery, Event, NewEvent } from "./events.js";
+import type { AddressedEvent, Delivery, Event, Job, NewEvent } from "./events.js";
 import { JsonText, parse, stringify, type ToJson } from "./json.js";
 import { wallClock } from "./timers.js";
 
@@ -38,6 +38,9 @@ export interface Pulled extends Listed {
 const FIELDS = [
   "data", "type", "id", "source", "subject", "key", "priority", "delayMs", "at", "expiresInMs", "contentType", "attributes",
 ] as const;
+/** The limits of the API on a request. */
+export const EVENTS_MAX = 1_000;
+const REQUEST_BYTES_MAX = 16 << 20;
 const DEFAULT_SOURCE = "aqueduct-client";
 const DEFAULT_TYPE = "event";
 /** A delay of 31 years is a Unix time that was given by mistake. */
@@ -64,6 +67,12 @@ export function encode(data: unknown, options: Partial<NewEvent> | undefined, to
   const taken = Object.entries(members).find(([name, value]) => value !== undefined && name in attributes);
   if (taken) throw new TypeError(`'${taken[0]}' cannot be in attributes, because an option sets it`);
   return { id, json: stringify({ ...members, ...attributes }, toJson) };
+}
+
+/** Writes an event with its channel, as a transaction lists it. */
+export function encodeFor({ channel, ...event }: AddressedEvent, toJson?: ToJson): Encoded {
+  const { id, json } = encode(event.data, event, toJson);
+  return { id, json: `{"channel":${JSON.stringify(distinctText("the channel's name", channel))},"event":${json}}` };
 }
 
 function keyText(key: unknown): string {
@@ -111,7 +120,7 @@ function bytesOf(data: unknown): Buffer | undefined {
   return types.isAnyArrayBuffer(data) ? Buffer.from(data) : undefined;
 }
 
-/** Reads an event of a stream. */
+/** Reads an event of a stream or of a subject. */
 export function readEvent<T>({ seq, event }: Listed): Event<T> {
   const { data, data_base64: binary, ...attributes } = event;
   const { id, source, type, subject, partitionkey: key } = attributes;
@@ -130,16 +139,43 @@ export function readDelivery<T>(pulled: Pulled): Delivery<T> {
   return Object.assign(event as Event<T>, { body, delivery, maybeRedelivered, fencing });
 }
 
+/** Lets a delivery publish. `close` refuses further events, and returns the others as a transaction lists them. */
+export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson): { job: Job<T>; close: () => string[] } {
+  const published: AddressedEvent[] = [];
+  const encoded: string[] = [];
+  let bytes = 0;
+  let isOpen = true;
+  const publish: Job["publish"] = (channel, data, options) => {
+    if (!isOpen) throw new Error("the job has ended; publish within the handler");
+    const event = { ...given<Partial<NewEvent>>(options, FIELDS), channel, data };
+    const { json } = encodeFor(event, toJson);
+    const total = bytes + Buffer.byteLength(json);
+    if (encoded.length === EVENTS_MAX || total > REQUEST_BYTES_MAX) throw new RangeError("a job can publish at most 1,000 events and 16 MiB; split it");
+    bytes = total;
+    published.push(event);
+    encoded.push(json);
+  };
+  const close = () => {
+    isOpen = false;
+    return encoded;
+  };
+  // They are not enumerable, so that a delivery can be cloned for a worker thread.
+  const job = Object.defineProperties(delivery, { publish: { value: publish, writable: true, configurable: true }, published: { value: published } });
+  return { job: job as Job<T>, close };
+}
+
 /**
  * Makes a delivery for the test of a handler. Its `data` is as it would arrive after a publish, so a `Date` is text.
  * `fields` replace the defaults, which are those of a first delivery.
  */
-export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Delivery<T> {
+export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Job<T> {
   const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
     "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal",
   ]);
   const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }).json);
-  return { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };
+  const delivery = { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };
+  // It has no client, so it publishes any type that a `toJson` could convert.
+  return openJob(delivery, String).job;
 }
 
 function storedBody(data: unknown = ""): Buffer {

@@ -27,6 +27,11 @@ export interface NewEvent extends EventOptions {
   data: unknown;
 }
 
+/** An event to publish, with its channel. */
+export interface AddressedEvent extends NewEvent {
+  channel: string;
+}
+
 /** An event that is on the synced disks of a majority of the nodes. */
 export interface Accepted {
   id: string;
@@ -62,6 +67,14 @@ export interface Delivery<T = unknown> extends Event<T> {
   fencing?: number;
   /** Present if the worker has a `jobTimeoutMs`, and aborted when that time is up. */
   signal?: AbortSignal;
+}
+
+/** A delivery as `work` and `makeDelivery` give it, which can also publish. */
+export interface Job<T = unknown> extends Delivery<T> {
+  /** Adds an event that is accepted together with this job's acknowledgement, or not at all. It is sent after the handler has returned. */
+  publish(channel: string, data: unknown, options?: EventOptions): void;
+  /** The arguments of each call of `publish`, for the test of a handler. */
+  readonly published: readonly AddressedEvent[];
 }
 
 /** Events that a stream has missed: `first` to `last`, or the end of a removed channel. */

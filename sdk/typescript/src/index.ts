@@ -3,8 +3,10 @@
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
 export { AqueductError, GiveUp, OutcomeUnknown, Retry } from "./errors.js";
-export type { Accepted, Delivery, Event, EventOptions, Gap, NewEvent } from "./events.js";
+export type { Accepted, AddressedEvent, Delivery, Event, EventOptions, Gap, Job, NewEvent } from "./events.js";
 export { LongNumber } from "./json.js";
-export type { Backlog, ProxyOptions, Qos } from "./settings.js";
+export type { Backlog, ProxyOptions, Qos, ScheduleOptions } from "./settings.js";
 export type { StreamOptions } from "./stream.js";
-export type { Handler, WorkOptions } from "./worker.js";
+export type { Cancellation, LastOptions, SubjectsOptions } from "./subjects.js";
+export type { Ack, TransactionOptions } from "./transactions.js";
+export type { Handler, JobHandler, WorkOptions } from "./worker.js";

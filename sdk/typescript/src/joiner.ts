@@ -39,7 +39,8 @@ interface Queue<T> {
 }
 
 const PARTS_MAX = 1_000;
-const BYTES_MAX = 512 * 1024;
+/** The size of a joined request. nginx takes 1 MiB by default. */
+export const BYTES_MAX = 512 * 1024;
 /** The requests of one key that are under way. With more, each would carry fewer parts. */
 const REQUESTS = 2;
 /** The same while enough waits to fill a request. */

@@ -61,15 +61,25 @@ export class Leases {
   /** Tries for the client's timeout to settle an event, and logs a failure. */
   async settle(pulled: Pulled, verdict: Verdict): Promise<void> {
     const key = JSON.stringify(verdict);
-    this.#settling.add(pulled.token);
-    this.#renewIfBlocked();
+    this.expectEnd(pulled);
     try {
       await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
     }
-    this.#held.delete(pulled.token);
-    this.#settling.delete(pulled.token);
+    this.end(pulled);
+  }
+
+  /** Notes that the event is being settled, after which a renewal is refused. */
+  expectEnd({ token }: Pulled): void {
+    this.#settling.add(token);
+    this.#renewIfBlocked();
+  }
+
+  /** Renews an event's lease no more. */
+  end({ token }: Pulled): void {
+    this.#held.delete(token);
+    this.#settling.delete(token);
   }
 
   /** Lets a renewal that is due get through, before the next handler blocks the event loop. */

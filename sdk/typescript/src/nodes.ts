@@ -23,7 +23,12 @@ export interface Request extends Message {
   pin?: Pin;
   /** The fields of the body that a node of release 0.2.0 does not take. */
   newerFields?: string[];
+  /** What the request needs, if a node of release 0.2.0 lacks its route. */
+  feature?: string;
 }
+
+/** Repeats a short request, and returns its answer. */
+export type Send = <T>(request: Request, signal?: AbortSignal) => Promise<T>;
 
 const SILENCE_MS = 5_000;
 const SILENCE_MS_MIN = 100;
@@ -122,6 +127,9 @@ export class Nodes {
       this.hasAnswered = true;
       this.#raisedMs = 0;
       this.#floorMs = Math.min(Math.max(3 * (answer.silenceMs - waitMs), this.#floorMs / 2), FLOOR_MS_MAX);
+    }
+    if (request.feature && !("value" in outcome) && outcome.problem.message.startsWith("there is no route")) {
+      outcome.problem = { code: "version_mismatch", message: `${address.name} has no ${request.feature}, which need release 0.3.0`, hint: "upgrade all nodes" };
     }
     return outcome;
   }

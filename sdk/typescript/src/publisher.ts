@@ -39,12 +39,7 @@ export class Publisher {
 
   /** Publishes events in a request of their own, which `send` repeats. */
   async publishBatch(path: string, events: Encoded[], send: (request: Request) => Promise<Published>): Promise<Accepted[]> {
-    try {
-      const { accepted } = await send(batchRequest(path, events.map((event) => event.json)));
-      return accepted.map(({ seq, duplicate }, index) => ({ id: events[index].id, seq, duplicate }));
-    } catch (error) {
-      throw withIds(error, events.map((event) => event.id));
-    }
+    return await acceptedOf(events, send(batchRequest(path, events.map((event) => event.json))));
   }
 
   /** Gives each event its own outcome. Only events that were certainly not taken are sent a second time. */
@@ -67,6 +62,15 @@ export class Publisher {
     const middle = Math.ceil(parts.length / 2);
     await this.#send(path, parts.slice(0, middle), cancellation);
     await this.#send(path, parts.slice(middle), cancellation);
+  }
+}
+
+/** Adds the ids of the events to the outcome of their request. */
+export async function acceptedOf(events: Encoded[], answer: Promise<Published>): Promise<Accepted[]> {
+  try {
+    return (await answer).accepted.map(({ seq, duplicate }, index) => ({ id: events[index].id, seq, duplicate }));
+  } catch (error) {
+    throw withIds(error, events.map((event) => event.id));
   }
 }
 

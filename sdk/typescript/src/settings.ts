@@ -1,9 +1,11 @@
-// Creating channels and proxies, changing their settings, and reading a proxy's report.
+// Creating channels, proxies and schedules, changing their settings, and reading a proxy's report.
 
 import { checkType, given, givenEntries, typeList } from "./arguments.js";
+import { encode } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
-import { stringify } from "./json.js";
-import type { Request } from "./nodes.js";
+import type { EventOptions } from "./events.js";
+import { JsonText, stringify, type ToJson } from "./json.js";
+import type { Request, Send } from "./nodes.js";
 
 /** Properties of quality of service by name, such as `{ ack_wait: "30s" }`. */
 export type Qos = Record<string, string | number | boolean>;
@@ -25,6 +27,14 @@ export interface ProxyOptions extends ChannelOptions {
   filter?: string;
 }
 
+/** The settings of a schedule and of its event, to which it gives an id and a time. */
+export interface ScheduleOptions extends Omit<EventOptions, "id" | "delayMs" | "at"> {
+  /** The time zone of a cron expression, such as `Europe/Berlin`: UTC. */
+  zone?: string;
+  /** Skips a time while the last event is pending. */
+  noOverlap?: boolean;
+}
+
 /** The events that a proxy has yet to settle. */
 export interface Backlog {
   /** They wait for a worker, or for an earlier event of their key. */
@@ -43,8 +53,6 @@ export interface ProxyReport {
   in_flight: number;
   backlog?: Backlog;
 }
-
-type Send = <T>(request: Request) => Promise<T>;
 
 /** Creates the channel at `path`, or updates it if asked to. */
 export async function ensureChannel(send: Send, path: string, options?: ChannelOptions): Promise<void> {
@@ -70,6 +78,24 @@ export async function ensureProxy(send: Send, path: string, options?: ProxyOptio
     await send(change("PATCH", `${path}/types`, { add, remove }));
   }
   if (filter !== undefined) await send(filter ? change("PUT", `${path}/filter`, { filter }) : change("DELETE", `${path}/filter`));
+}
+
+/** Creates or replaces the schedule at `path`. */
+export async function ensureSchedule(send: Send, path: string, schedule: string, data: unknown, options?: ScheduleOptions, toJson?: ToJson): Promise<void> {
+  const { zone, noOverlap, ...fields } = given(options, [
+    "zone", "noOverlap", "type", "source", "subject", "key", "priority", "expiresInMs", "contentType", "attributes",
+  ]);
+  const event = new JsonText(encode(data, { ...fields, id: "template" }, toJson).json);
+  await send({ ...change("PUT", path, { schedule, zone, no_overlap: noOverlap, event }), feature: "schedules" });
+}
+
+/** Removes the schedule at `path` if it exists. */
+export async function removeSchedule(send: Send, path: string): Promise<void> {
+  try {
+    await send({ ...change("DELETE", path), feature: "schedules" });
+  } catch (error) {
+    if (!(error instanceof AqueductError && error.code === "unknown_schedule")) throw error;
+  }
 }
 
 /** Creates what is missing. Returns whether it exists with other settings, which without `update` is an error. */

@@ -3,20 +3,27 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { inspect, types } from "node:util";
+import { proxyPath } from "./addresses.js";
 import { checkType, given, typeName } from "./arguments.js";
 import { call, within } from "./calls.js";
-import { readDelivery, type Pulled } from "./cloud-events.js";
-import { GiveUp, Retry } from "./errors.js";
-import type { Delivery } from "./events.js";
+import { openJob, readDelivery, type Pulled } from "./cloud-events.js";
+import { AqueductError, GiveUp, Retry } from "./errors.js";
+import type { Delivery, Job } from "./events.js";
+import type { ToJson } from "./json.js";
 import { LEASE_MS_MAX, Leases, type Verdict } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
+import { isFull } from "./outcomes.js";
 import { Pin } from "./pin.js";
 import { backlogOf, reportRequest, type ProxyReport } from "./settings.js";
 import { onAbort, onTermination } from "./signals.js";
 import { after, nextTurn, now } from "./timers.js";
+import { Steps } from "./transactions.js";
 
 /** Returning acknowledges the event. Throwing fails the attempt; see also `Retry` and `GiveUp`. */
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
+
+/** A `Handler` that may publish. */
+export type JobHandler<T = unknown> = (delivery: Job<T>) => unknown;
 
 /** How a worker runs. */
 export interface WorkOptions {
@@ -85,7 +92,9 @@ function describe(thrown: unknown): string {
 export class Worker<T> {
   readonly #name = newName();
   readonly #options: WorkOptions & { concurrency: number };
+  readonly #path: string;
   readonly #pin: Pin;
+  readonly #steps: Steps;
   readonly #stop = new AbortController();
   /** The handlers that have a slot. */
   #running = 0;
@@ -101,10 +110,14 @@ export class Worker<T> {
 
   constructor(
     private readonly nodes: Nodes,
-    private readonly path: string,
-    private readonly handler: Handler<T>,
+    private readonly channel: string,
+    private readonly proxy: string,
+    private readonly handler: JobHandler<T>,
     options?: WorkOptions,
+    private readonly toJson?: ToJson,
   ) {
+    this.#path = proxyPath(channel, proxy);
+    this.#steps = new Steps(nodes, this.#stop.signal);
     this.#options = { concurrency: 1, ...given(options, ["concurrency", "signal", "jobTimeoutMs", "untilEmpty"]) };
     this.#pin = new Pin(nodes.addresses.length);
     const { concurrency, jobTimeoutMs = Infinity, untilEmpty } = this.#options;
@@ -129,13 +142,14 @@ export class Worker<T> {
     const endListening = signal ? onAbort(signal, stop) : onTermination(stop);
     let leases: Leases | undefined;
     try {
-      const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+      const proxy = await this.#call<ProxyReport>(reportRequest(this.#path));
       if (!proxy) return;
       const values = new Map(proxy.properties.map((of) => [of.property, of.effective]));
       this.#hasDelays = values.get("redelivery_delay") !== "0";
-      leases = new Leases(this.nodes, this.path, this.#name, this.#pin, Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX));
+      leases = new Leases(this.nodes, this.#path, this.#name, this.#pin, Math.min(Number(values.get("ack_wait")), LEASE_MS_MAX));
       await this.#pullUntilStopped(leases);
     } finally {
+      this.#stop.abort();
       if (leases) await this.#finishJobs(leases);
       leases?.close();
       await this.#leave();
@@ -194,7 +208,7 @@ export class Worker<T> {
     const options = { max, wait_ms: waitMs, lease_ms: leaseMs, commit_lease: true, consumer: this.#name, body_base64: true };
     const answer = await this.#call<{ deliveries: Pulled[] }>({
       method: "POST",
-      path: `${this.path}/pull`,
+      path: `${this.#path}/pull`,
       headers: { prefer: "body-once" },
       body: JSON.stringify({ id: randomUUID(), ...options }),
       newerFields: ["id"],
@@ -210,12 +224,12 @@ export class Worker<T> {
   async #leave(): Promise<void> {
     if (!this.#pin.target()) return;
     const body = JSON.stringify({ consumer: this.#name, leave: true });
-    const request = { method: "POST", path: `${this.path}/pull`, body, expects: "deliveries", pin: this.#pin };
+    const request = { method: "POST", path: `${this.#path}/pull`, body, expects: "deliveries", pin: this.#pin };
     await within(LEAVE_MS, (cancellation) => this.nodes.attempt(request, cancellation));
   }
 
   async #isEmpty(): Promise<boolean> {
-    const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+    const proxy = await this.#call<ProxyReport>(reportRequest(this.#path));
     return proxy !== undefined && Object.values(backlogOf(proxy)).every((count) => count === 0);
   }
 
@@ -254,11 +268,13 @@ export class Worker<T> {
 
   async #process(pulled: Pulled, leases: Leases): Promise<void> {
     try {
-      const verdict = await this.#handle(pulled).finally(() => {
+      const { job, close } = openJob(readDelivery<T>(pulled), this.toJson);
+      const verdict = await this.#handle(pulled, job).finally(() => {
         this.#running--;
         this.#onChange();
       });
-      await leases.settle(pulled, verdict);
+      const events = close();
+      await (verdict.action === "ack" && events.length > 0 ? this.#commit(pulled, events, leases) : leases.settle(pulled, verdict));
     } catch (error) {
       // The job is not to blame, so no attempt is counted.
       this.#unprocessed.push(pulled);
@@ -269,9 +285,20 @@ export class Worker<T> {
     this.#onChange();
   }
 
-  async #handle(pulled: Pulled): Promise<Verdict> {
+  /** Acknowledges a job together with its events. Its lease is renewed until then. */
+  async #commit(pulled: Pulled, events: string[], leases: Leases): Promise<void> {
+    leases.expectEnd(pulled);
+    const ack = { channel: String(this.channel), proxy: String(this.proxy), token: pulled.token };
+    const refusal = await this.#steps.commit(pulled.seq, ack, events);
+    if (!refusal) return leases.end(pulled);
+    if (!isFull(refusal)) return leases.settle(pulled, this.#verdictFor(pulled, new AqueductError(refusal.problem, refusal.status)));
+    // The worker stops, and the job is not to blame.
+    this.nodes.log.write(`event ${pulled.seq} is given back: ${refusal.problem.message}`);
+    this.#unprocessed.push(pulled);
+  }
+
+  async #handle(pulled: Pulled, delivery: Job<T>): Promise<Verdict> {
     const { jobTimeoutMs } = this.#options;
-    const delivery = readDelivery<T>(pulled);
     const ending = await (jobTimeoutMs === undefined ? this.#invoke(delivery) : this.#invokeWithin(jobTimeoutMs, delivery));
     if (!ending) return this.#backOff(pulled, `the job took more than ${jobTimeoutMs} ms`);
     if ("thrown" in ending) return this.#verdictFor(pulled, ending.thrown);
@@ -279,7 +306,7 @@ export class Worker<T> {
     return { action: "ack" };
   }
 
-  async #invoke(delivery: Delivery<T>): Promise<Ending> {
+  async #invoke(delivery: Job<T>): Promise<Ending> {
     const { handler } = this;
     try {
       return { returned: await handler(delivery) };
@@ -289,12 +316,12 @@ export class Worker<T> {
   }
 
   /** Resolves without an ending if the time is up. */
-  async #invokeWithin(ms: number, delivery: Delivery<T>): Promise<Ending | undefined> {
+  async #invokeWithin(ms: number, delivery: Job<T>): Promise<Ending | undefined> {
     const job = `delivery ${delivery.delivery} of event ${delivery.seq}`;
     const limit = new AbortController();
     let endTimer = () => {};
     const timeIsUp = new Promise<undefined>((resolve) => (endTimer = after(ms, () => resolve(undefined))));
-    const handled = this.#invoke({ ...delivery, signal: limit.signal });
+    const handled = this.#invoke(Object.assign(delivery, { signal: limit.signal }));
     const ending = await Promise.race([handled, timeIsUp]);
     endTimer();
     if (ending) return ending;

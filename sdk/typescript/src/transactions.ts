@@ -1,0 +1,141 @@
+// Transactions: acknowledgements and events that take effect together or not at all.
+
+import { randomUUID } from "node:crypto";
+import { distinctText, given } from "./arguments.js";
+import { repeat } from "./calls.js";
+import { encodeFor, EVENTS_MAX } from "./cloud-events.js";
+import type { Accepted, AddressedEvent } from "./events.js";
+import { BYTES_MAX } from "./joiner.js";
+import type { ToJson } from "./json.js";
+import type { Nodes, Request, Send } from "./nodes.js";
+import { isFull, type Failure } from "./outcomes.js";
+import { acceptedOf } from "./publisher.js";
+import { pause } from "./signals.js";
+import { Slots } from "./slots.js";
+import { nextTurn, now } from "./timers.js";
+
+/** A delivery to acknowledge. */
+export interface Ack {
+  channel: string;
+  proxy: string;
+  token: string;
+}
+
+/** What a transaction has besides its events. */
+export interface TransactionOptions {
+  /** Deliveries that were pulled without `work`, which are acknowledged in the same step. */
+  ack?: readonly Ack[];
+  /** A repeat under the same id changes nothing, and gets the first call's sequences. By default random. */
+  id?: string;
+}
+
+/** A finished job, with the events that its handler has published. */
+interface Step {
+  id: string;
+  seq: number;
+  ack: Ack;
+  events: string[];
+}
+
+type Queued = Step & { finish: (refusal?: Failure) => void };
+
+/** The codes that say that a job is no longer this worker's. */
+const NOT_OURS = ["already_settled", "fenced", "lease_ended", "unknown_proxy"];
+const FULL_PAUSE_MS = 100;
+
+function transaction(id: string, acks: readonly Ack[], events: string[]): Request {
+  const body = `{"id":${JSON.stringify(id)},"ack":${JSON.stringify(acks)},"publish":[${events.join(",")}]}`;
+  return { method: "POST", path: "/v1/transactions", body, expects: "accepted", feature: "transactions" };
+}
+
+/** Sends a program's own transaction. */
+export async function transact(send: Send, events: Iterable<AddressedEvent>, options?: TransactionOptions, toJson?: ToJson): Promise<Accepted[]> {
+  const { ack = [], id = randomUUID() } = given(options, ["ack", "id"]);
+  const encoded = [...events].map((event, index) => {
+    if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the transaction has no field 'data'`);
+    return encodeFor(event, toJson);
+  });
+  if (encoded.length === 0 && ack.length === 0) return [];
+  return await acceptedOf(encoded, send(transaction(distinctText("id", id), ack, encoded.map((event) => event.json))));
+}
+
+/** Commits a worker's steps. Those that end during one transaction share the next. */
+export class Steps {
+  readonly #queue: Queued[] = [];
+  /** Steps that wait for room take turns here, where they delay no others. */
+  readonly #resends = new Slots(1);
+  #isSending = false;
+
+  constructor(
+    private readonly nodes: Nodes,
+    private readonly stop: AbortSignal,
+  ) {}
+
+  /** Resolves with the refusal, or without if the worker has nothing more to do for the job. */
+  async commit(seq: number, ack: Ack, events: string[]): Promise<Failure | undefined> {
+    const step = { id: randomUUID(), seq, ack, events };
+    const deadline = now() + this.nodes.timeoutMs;
+    const mayWait = () => !this.stop.aborted || now() < deadline;
+    let refusal = await new Promise<Failure | undefined>((finish) => {
+      this.#queue.push({ ...step, finish });
+      if (!this.#isSending) void this.#sendAll();
+    });
+    while (refusal && isFull(refusal) && mayWait()) {
+      this.nodes.log.warn({ message: refusal.problem.message, hint: "trying again" });
+      await this.#resends.run(async () => {
+        if (!mayWait()) return;
+        refusal = await this.#call([step]);
+        if (refusal) await pause(FULL_PAUSE_MS);
+      });
+    }
+    if (!refusal || !NOT_OURS.includes(refusal.problem.code)) return refusal;
+    this.nodes.log.write(`event ${seq} is no longer this worker's: ${refusal.problem.message}`);
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isSending = true;
+    while (this.#queue.length > 0) {
+      await nextTurn();
+      await this.#send(this.#take());
+    }
+    this.#isSending = false;
+  }
+
+  #take(): Queued[] {
+    const seqs = new Set<number>();
+    let count = 0;
+    let bytes = 0;
+    for (const { seq, events } of this.#queue) {
+      count += events.length;
+      for (const event of events) bytes += Buffer.byteLength(event);
+      // Two deliveries of one event must not succeed together.
+      if (seqs.size > 0 && (count > EVENTS_MAX || bytes > BYTES_MAX || seqs.has(seq))) break;
+      seqs.add(seq);
+    }
+    return this.#queue.splice(0, seqs.size);
+  }
+
+  async #send(steps: Queued[]): Promise<void> {
+    const refusal = await this.#call(steps);
+    if (!refusal || steps.length === 1) return steps.forEach((step) => step.finish(refusal));
+    // New ids are safe, because only one transaction can acknowledge an event.
+    const middle = Math.ceil(steps.length / 2);
+    await this.#send(steps.slice(0, middle));
+    await this.#send(steps.slice(middle));
+  }
+
+  /** Repeats one transaction until the cluster answers, and returns its refusal. */
+  async #call(steps: Step[]): Promise<Failure | undefined> {
+    const id = steps.length === 1 ? steps[0].id : randomUUID();
+    const request = transaction(id, steps.map((step) => step.ack), steps.flatMap((step) => step.events));
+    try {
+      return await repeat<Failure | undefined>(this.nodes, async (cancellation) => {
+        const outcome = await this.nodes.attempt(request, cancellation);
+        if ("value" in outcome) return { value: undefined };
+        return outcome.isFinal || isFull(outcome) ? { value: outcome } : outcome;
+      });
+    } catch (error) {
+      steps.forEach(({ seq }) => this.nodes.log.write(`event ${seq} could not be settled: ${(error as Error).message}`));
+    }
+  }
+}
