@@ -118,7 +118,7 @@ pub struct PullNamed {
     /// Who holds the leases, in words for people.
     pub worker: Option<String>,
     /// With `order_by_key`, whether the pull takes several events of a key, in their order. No other
-    /// pull gets an event of that key while one of them is in flight. Needs [`LeaseTerms::commit`].
+    /// pull gets a later event of that key while one of them is in flight. Needs [`LeaseTerms::commit`].
     pub key_batches: bool,
 }
 
