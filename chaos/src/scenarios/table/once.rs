@@ -7,7 +7,7 @@ use crate::faults::partition::{Cut, Partition};
 use crate::faults::pause::Pause;
 use crate::faults::target::Target;
 use crate::scenarios::{Plan, Scenario};
-use crate::workloads::{Load, Span};
+use crate::workloads::{Load, Span, SupplierSpec};
 
 pub const ALL: &[Scenario] = &[Scenario {
     name: "once-through-failovers",
@@ -15,7 +15,12 @@ pub const ALL: &[Scenario] = &[Scenario {
              each input, a schedule accounts for each second once, and reads of subjects are \
              linearizable",
     testbed: BUSY_SNAPSHOTS,
-    load: |_| Load { once: true, ..Load::default() },
+    load: |_| {
+        // Few events, but large enough for a snapshot every few seconds.
+        let supplier =
+            SupplierSpec { rate: 30, bytes: Span::bytes(16, 16_000), ..SupplierSpec::default() };
+        Load { once: true, suppliers: vec![supplier], ..Load::default() }
+    },
     plan: |_| {
         let faults = [
             (kill(Target::Leader), Span::ms(300, 1_500)),
