@@ -1,11 +1,13 @@
 """Subjects and schedules."""
 
 import asyncio
+import threading
 import time
 from datetime import timezone
 
 import pytest
 from conftest import SOON, Cluster
+from gateway import Gateway
 
 from aqueduct_client import AqueductError, AsyncClient, Client, NewEvent
 
@@ -42,16 +44,30 @@ def test_subjects_are_listed_across_pages(client: Client, channel: str) -> None:
     assert [event.data for event in selected] == [1000]
 
 
-def test_callers_that_wait_leave_connections_for_other_calls(
-    cluster: Cluster, channel: str
-) -> None:
+def test_callers_that_wait_have_connections_of_their_own(cluster: Cluster) -> None:
+    count = 70
+    all_arrived = threading.Barrier(count, timeout=5)
+
+    def answer_together(_: bytes) -> int:
+        all_arrived.wait()
+        return 200
+
+    async def run(url: str) -> None:
+        async with AsyncClient(url) as client:
+            assert all(await asyncio.gather(*(client.last("c", "s", wait=2) for _ in range(count))))
+
+    with Gateway(cluster) as gateway:
+        gateway.own_page = b'{"seq": 1, "event": {}}'
+        gateway.own_status = answer_together
+        asyncio.run(run(gateway.url))
+
+
+def test_the_async_client_lists_and_cancels(cluster: Cluster, channel: str) -> None:
     async def run() -> None:
         async with AsyncClient(cluster.urls, **cluster.access) as client:
             await client.ensure_channel(channel, qos={"keep_last": True}, update=True)
-            waits = [client.last(channel, "s", wait=2) for _ in range(70)]
-            publish = client.transact([(channel, NewEvent(1, subject="s"))])
-            *events, _ = await asyncio.gather(*waits, publish)
-            assert events == 70 * [event async for event in client.subjects(channel)]
+            await client.transact([(channel, NewEvent(1, subject="s"))])
+            assert [event.subject async for event in client.subjects(channel)] == ["s"]
             assert (await client.cancel(channel, "s")).forgotten == 1
 
     asyncio.run(run())

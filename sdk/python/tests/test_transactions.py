@@ -5,6 +5,7 @@ import dataclasses
 import json
 import pickle
 import threading
+import time
 from fractions import Fraction
 from typing import Any
 
@@ -143,6 +144,7 @@ def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
     cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     client.ensure_channel(out, qos={"max_queue_length": 1}, update=True)
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
     client.publish(out, "first")
     client.publish_batch(channel, [NewEvent(out), NewEvent("default")])
     attempts = []
@@ -151,20 +153,21 @@ def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
         attempts.append(delivery.delivery)
         delivery.publish(delivery.data, "second")
 
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token, timeout=2) as own:
+    with Client(cluster.urls, **cluster.access, timeout=2) as own:
         with working(own, channel, "p", handle, concurrency=2):
-            cluster.until(lambda: sum(b'"touch"' in body for _, body in gateway.requests) > 4)
+            cluster.until(lambda: "is full" in caplog.text)
+            time.sleep(2.5)  # longer than the lease and the client's timeout
             assert client.backlog(channel, "p") == (0, 1, 0)
         assert attempts == [1, 1]
         assert client.backlog(channel, "p") == (1, 0, 0)
 
     caplog.clear()
     with working(client, channel, "p", handle):
-        cluster.until(lambda: "trying again" in caplog.text)
+        cluster.until(lambda: "is full" in caplog.text)
         stop = threading.Event()
         client.work(out, "p", lambda _: stop.set(), stop=stop)
     assert stored(cluster, out) == ["first", "second"]
-    assert attempts == [1, 1, 1]
+    assert attempts == [1, 1, 2]
 
 
 def test_a_batch_is_accepted_whole_and_once(

@@ -12,7 +12,7 @@ async function setUpSubjects() {
 
 test("a subject is read, replaced and cancelled", async () => {
   const { client, channel } = await setUpSubjects();
-  await assert.rejects(client.last("default", "s"), /keep_last/);
+  await assert.rejects(client.last("default", "s"), { hint: /keep_last/ });
   await assert.rejects(client.last("missing", "s"), { code: "unknown_channel" });
   for (const subject of ["..", "", undefined, {}]) await assert.rejects(client.cancel(channel, subject), TypeError);
   const subject = "cart/7 ü?#%2F+";

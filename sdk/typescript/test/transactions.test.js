@@ -109,6 +109,7 @@ test("two deliveries of one event to one worker have one result", async (context
 
 test("a job keeps its lease while a channel is full, and delays no other", async (context) => {
   const { client, channel, out, leader, logged } = await setUpJobs(2, { max_queue_length: 1 });
+  await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
   await client.publish(out, 1);
   const { url, requests } = await serve(context, (request, response) => forward(leader, request, response));
   const attempts = [];
@@ -129,7 +130,7 @@ test("a job keeps its lease while a channel is full, and delays no other", async
   await until(() => logged.join().includes("trying again"));
   await Promise.all([second, client.work(out, "p", () => {}, { untilEmpty: true })]);
   assert.deepEqual(await stored(out), [1, 2]);
-  assert.deepEqual(attempts, [1, 1, 1]);
+  assert.deepEqual(attempts, [1, 1, 2]);
 });
 
 test("a batch is accepted whole and once", async () => {
