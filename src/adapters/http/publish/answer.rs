@@ -9,6 +9,7 @@
 
 use std::time::SystemTime;
 
+use aqueduct_client::unstable::read_subject;
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -145,8 +146,9 @@ pub fn check_times(events: &[EventBytes], warnings: &mut Warnings) {
 }
 
 fn accepted(event: &EventBytes, ack: &Ack, expired: Option<ExpiredOnArrival>) -> Accepted {
-    // Without an id, only the node's own resend can be a duplicate, which is nothing to the sender.
-    let duplicate = ack.duplicate && event.dedup_key().is_some();
+    // Without an id or a subject, only the node's own resend can be a duplicate, which is nothing to the sender.
+    let duplicate =
+        ack.duplicate && (event.dedup_key().is_some() || read_subject(event.as_bytes()).is_some());
     let stop_ms = event.qos().stop_ms;
     let concerns_it = |report: &ExpiredOnArrival| {
         let has_passed = stop_ms > 0 && Timestamp(0).plus_millis(stop_ms) <= report.cluster_time;
