@@ -189,9 +189,9 @@ impl Case<'_> {
             _ if is_of_bridge(&self.proxy.name) => {
                 "It was purged, or the bridge would have sent it back to where it came from."
             }
-            Some(_) => "A purge or a seek passed over it.",
+            Some(_) => "A purge or a seek passed over it, or a move task took it.",
             None => {
-                "A purge or a seek passed over it, it was cancelled or replaced, it was a replay for \
+                "A purge or a seek passed over it, it was cancelled, replaced or moved, it was a replay for \
                  another proxy, or it was gone before the proxy could get it."
             }
         };
