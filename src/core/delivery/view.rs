@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::core::dispatch::{FilterView, ProxyView, SlotView, StateView};
+use crate::core::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
 use crate::core::leases::LeaseTable;
 use crate::core::machine::{
     Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge,
@@ -227,14 +227,20 @@ impl StateView for MachinePair<'_> {
             channel: proxy.channel(),
             revision: proxy.revision(),
             service: *proxy.service(),
-            fair_by_key: proxy.fair_by_key,
-            max_in_flight_per_key: proxy.max_in_flight_per_key,
             rests: proxy.is_delivery_suspended(),
             picks: proxy.has_patterns() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),
             fencing: held.map_or(0, Proxy::fencing),
             start_seq: proxy.start_seq(),
         })
+    }
+
+    fn key_qos(&self, proxy: ProxyId) -> KeyQos {
+        let Some(proxy) = self.of_proxy(proxy).proxy(proxy) else { return KeyQos::default() };
+        KeyQos {
+            fair_by_key: proxy.fair_by_key,
+            max_in_flight_per_key: proxy.max_in_flight_per_key,
+        }
     }
 
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {

@@ -157,7 +157,8 @@ impl Dispatcher {
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
         let (tenure, handed_over) = (self.tenure, self.handed_over);
         let make = || {
-            let mut queue = Queue::new(proxy, known.clone(), tenure, handed_over);
+            let mut queue =
+                Queue::new(proxy, known.clone(), view.key_qos(proxy), tenure, handed_over);
             let records = view.leases(proxy);
             queue.records.is_on = self.is_recording && records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());

@@ -146,7 +146,7 @@ impl Dispatcher {
             queue.take_filter_results(view, index);
             self.run_queue.wake(Owner::Proxy(proxy));
         }
-        let idle = Queue::new(proxy, definition, self.tenure, true);
+        let idle = Queue::new(proxy, definition, view.key_qos(proxy), self.tenure, true);
         let queue = self.queues.get(&proxy).unwrap_or(&idle);
         let has_demand = queue.receivers().any(|consumer| self.consumers.wants(consumer));
         let blocked = queue.blocked(has_demand);

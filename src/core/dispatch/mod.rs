@@ -90,5 +90,5 @@ pub use explain::{EventState, Explanation, Wait};
 pub(crate) use flow::demand::Terms;
 pub(crate) use proxy::failures::{Failure, Reasons};
 pub(crate) use proxy::{claims::Claim, records::Protected, repeats::Repeat};
-pub use view::{FilterView, ProxyView, SlotView, StateView};
+pub use view::{FilterView, KeyQos, ProxyView, SlotView, StateView};
 pub(crate) use workers::WorkerKey;

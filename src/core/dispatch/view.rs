@@ -127,6 +127,11 @@ pub trait StateView {
     /// A durable proxy; `None` if there is no such proxy.
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView>;
 
+    /// The proxy's effective properties about keys.
+    fn key_qos(&self, _proxy: ProxyId) -> KeyQos {
+        KeyQos::default()
+    }
+
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
 
@@ -209,6 +214,15 @@ pub struct FilterView {
     pub on_error: OnFilterError,
 }
 
+/// A proxy's properties about keys. They are apart from [`ProxyView`], which is released.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyQos {
+    pub fair_by_key: bool,
+    /// 0: no limit.
+    pub max_in_flight_per_key: u32,
+}
+
 /// A durable proxy's definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyView {
@@ -217,9 +231,6 @@ pub struct ProxyView {
     pub revision: u64,
     /// Its effective QoS, with inherited values.
     pub service: ProxyQos,
-    pub fair_by_key: bool,
-    /// 0: no limit.
-    pub max_in_flight_per_key: u32,
     /// It is suspended: nothing is delivered.
     pub rests: bool,
     /// It has type patterns and no filter: see [`StateView::interest`].

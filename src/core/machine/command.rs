@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
-    TransactionResult, Unwanted, WebhookUpdate,
+    Unwanted, WebhookUpdate,
 };
 use crate::core::leases::LeaseTable;
 use crate::types::{
@@ -736,14 +736,6 @@ pub enum Reply {
     BridgeDefined {
         bridge: BridgeId,
     },
-    SubjectCancelled {
-        cancelled: Option<Seq>,
-        /// The event that is no longer kept as the subject's last.
-        forgotten: Option<Seq>,
-        /// If this time came before the command was applied, the cancelled event may have been delivered.
-        deliverable_from: Timestamp,
-    },
-    Transacted(TransactionResult),
 }
 
 /// Consecutive dead letters with the same result.

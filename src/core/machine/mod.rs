@@ -71,6 +71,7 @@ mod proxy;
 mod rejections;
 mod renumber;
 mod restored;
+mod results;
 mod shared;
 mod snapshot;
 mod state;
@@ -115,6 +116,7 @@ pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
 pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
 pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
+pub(crate) use results::Cancellation;
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub(crate) use transaction::{

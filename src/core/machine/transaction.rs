@@ -27,7 +27,7 @@ pub struct TransactionId {
 }
 
 /// The answer to a transaction that has taken effect.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TransactionCommitted {
     pub accepted: Vec<Placement>,
     /// Whether an earlier command had the effect.
@@ -35,7 +35,7 @@ pub struct TransactionCommitted {
 }
 
 /// Why a transaction has changed nothing.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TransactionRefused {
     pub at: Option<TransactionItem>,
     pub rejection: Rejection,

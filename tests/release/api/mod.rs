@@ -88,6 +88,7 @@ mod admin;
 mod args;
 mod client;
 mod conversation;
+mod server;
 mod since_37c257e8;
 mod since_92f3b9c7;
 mod types;

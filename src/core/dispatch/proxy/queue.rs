@@ -16,7 +16,9 @@ use crate::core::dispatch::flow::rate::Rate;
 use crate::core::dispatch::settle::pending::PendingSettlements;
 use crate::core::dispatch::settle::proposals::Proposals;
 use crate::core::dispatch::settle::type_filter::TypeFilter;
-use crate::core::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
+use crate::core::dispatch::{
+    Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey,
+};
 use crate::core::schedule::{Claim, RoundRobin};
 use crate::support::planted::{Bug, planted};
 use crate::types::{
@@ -101,7 +103,13 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Creates the state. `handed_over`: the previous leader handed over in order.
-    pub fn new(id: ProxyId, definition: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
+    pub fn new(
+        id: ProxyId,
+        definition: ProxyView,
+        keys: KeyQos,
+        tenure: Tenure,
+        handed_over: bool,
+    ) -> Queue {
         let type_filter = TypeFilter::new(definition.start_seq, definition.start_seq);
         Queue {
             id,
@@ -112,7 +120,7 @@ impl Queue {
             pacing: Pacing::default(),
             rate: Rate::default(),
             heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
-            key_order: KeyOrder::new(KeyRules::of(&definition)),
+            key_order: KeyOrder::new(KeyRules::of(&definition, keys)),
             definition,
             window: Window::default(),
             sole_user: None,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::core::dispatch::{Action, ProxyView, Settlement, SlotView, StateView};
+use crate::core::dispatch::{Action, KeyQos, ProxyView, Settlement, SlotView, StateView};
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OrderKey, Outcome,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -37,6 +37,7 @@ pub struct FakeFacts {
 #[derive(Debug)]
 pub struct FakeProxy {
     pub facts: ProxyView,
+    pub keys: KeyQos,
     pub interest: Interest,
     pub settled: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
@@ -110,8 +111,6 @@ impl FakeFacts {
             channel: CHANNEL,
             revision: 1,
             service,
-            fair_by_key: false,
-            max_in_flight_per_key: 0,
             rests: false,
             picks: false,
             holder: None,
@@ -120,7 +119,14 @@ impl FakeFacts {
         };
         self.definitions += 1;
         let (settled, attempts, delays) = Default::default();
-        let proxy = FakeProxy { facts, interest: Interest::default(), settled, attempts, delays };
+        let proxy = FakeProxy {
+            facts,
+            keys: KeyQos::default(),
+            interest: Interest::default(),
+            settled,
+            attempts,
+            delays,
+        };
         self.proxies.insert(id, proxy);
     }
 
@@ -296,6 +302,10 @@ impl StateView for FakeFacts {
 
     fn next_seq(&self, channel: ChannelId) -> Option<Seq> {
         (self.exists && channel == CHANNEL).then(|| self.end())
+    }
+
+    fn key_qos(&self, proxy: ProxyId) -> KeyQos {
+        self.proxies.get(&proxy).map(|proxy| proxy.keys).unwrap_or_default()
     }
 
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {

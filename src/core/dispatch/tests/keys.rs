@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::fake::{CHANNEL, FakeFacts};
+use super::fake::{CHANNEL, FakeFacts, FakeProxy};
 use crate::core::dispatch::*;
 use crate::types::{
     ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp, limits,
@@ -22,7 +22,7 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(define: impl FnOnce(&mut ProxyView)) -> Rig {
+    fn new(define: impl FnOnce(&mut FakeProxy)) -> Rig {
         let mut facts = FakeFacts::default();
         facts.add_proxy(PROXY, ProxyQos::default());
         let mut dispatcher = Dispatcher::new(Tenure(1));
@@ -34,8 +34,8 @@ impl Rig {
         rig
     }
 
-    fn define(&mut self, change: impl FnOnce(&mut ProxyView)) {
-        change(&mut self.facts.proxies.get_mut(&PROXY).unwrap().facts);
+    fn define(&mut self, change: impl FnOnce(&mut FakeProxy)) {
+        change(self.facts.proxies.get_mut(&PROXY).unwrap());
         self.facts.definitions += 1;
         self.dispatcher.channel_touched(CHANNEL);
     }
@@ -148,10 +148,11 @@ fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
         };
         let top_priority = random.i16(0..2);
         let mut rig = Rig::new(|proxy| {
-            proxy.fair_by_key = model.is_fair;
-            proxy.max_in_flight_per_key = model.limit;
-            proxy.service.by_key = model.is_ordered;
-            proxy.service.order = if top_priority > 0 { Order::Priority } else { Order::Fifo };
+            proxy.keys.fair_by_key = model.is_fair;
+            proxy.keys.max_in_flight_per_key = model.limit;
+            proxy.facts.service.by_key = model.is_ordered;
+            proxy.facts.service.order =
+                if top_priority > 0 { Order::Priority } else { Order::Fifo };
         });
         for step in 0..200 {
             match (random.u8(..10), random.choice(model.in_flight.iter().copied())) {
@@ -193,10 +194,10 @@ fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
 #[test]
 fn a_long_backlog_of_one_key_is_read_in_several_polls_and_blocks_no_other_key() {
     const BACKLOG: usize = 5 * limits::DISPATCH_EVENTS_MAX;
-    let rules: [fn(&mut ProxyView); 3] = [
-        |proxy| proxy.fair_by_key = true,
-        |proxy| proxy.service.by_key = true,
-        |proxy| proxy.max_in_flight_per_key = 1,
+    let rules: [fn(&mut FakeProxy); 3] = [
+        |proxy| proxy.keys.fair_by_key = true,
+        |proxy| proxy.facts.service.by_key = true,
+        |proxy| proxy.keys.max_in_flight_per_key = 1,
     ];
     for rule in rules {
         let mut rig = Rig::new(rule);
@@ -213,8 +214,8 @@ fn a_long_backlog_of_one_key_is_read_in_several_polls_and_blocks_no_other_key() 
 #[test]
 fn the_retries_of_one_key_leave_room_in_the_window() {
     let mut rig = Rig::new(|proxy| {
-        proxy.max_in_flight_per_key = 1;
-        proxy.service.max_in_flight = 8;
+        proxy.keys.max_in_flight_per_key = 1;
+        proxy.facts.service.max_in_flight = 8;
     });
     rig.publish(1, 20, 0);
     for seq in [1, 2] {
@@ -234,18 +235,18 @@ fn a_changed_limit_counts_the_events_in_flight() {
     let mut rig = Rig::new(|_| {});
     rig.publish(1, 6, 0);
     assert_eq!(rig.pull(3), [1, 2, 3]);
-    rig.define(|proxy| proxy.max_in_flight_per_key = 2);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 2);
     rig.nack(1, 0);
     assert_eq!(rig.pull(9), NOTHING);
-    rig.define(|proxy| proxy.max_in_flight_per_key = 4);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 4);
     assert_eq!(rig.pull(9), [1, 4]);
-    rig.define(|proxy| proxy.max_in_flight_per_key = 0);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 0);
     assert_eq!(rig.pull(9), [5, 6]);
 }
 
 #[test]
 fn a_batch_holds_its_key_and_goes_again_in_order() {
-    let mut rig = Rig::new(|proxy| proxy.service.by_key = true);
+    let mut rig = Rig::new(|proxy| proxy.facts.service.by_key = true);
     rig.terms.key_batches = true;
     for key in [1, 2, 1, 1, 2, 1] {
         rig.publish(key, 1, 0);

@@ -132,7 +132,7 @@ impl Machine {
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
             Command::Announce(publish) => self.announce(place.payload_key(), publish),
             Command::Transact(transact) => {
-                Ok(Reply::Transacted(self.transact(place.payload_key(), transact)))
+                Ok(Reply::of_transaction(self.transact(place.payload_key(), transact)))
             }
             Command::SkipSequences { lane, epoch, through } => {
                 self.skip_sequences(*lane, *epoch, *through)

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::step::Answer;
 use crate::core::machine::channel::subjects::uses_subjects;
 use crate::core::machine::rejections::unknown_channel;
-use crate::core::machine::{Channel, Machine, Reply, SubjectKey, Target, is_of_bridge};
+use crate::core::machine::{
+    Cancellation, Channel, Machine, Reply, SubjectKey, Target, is_of_bridge,
+};
 use crate::types::{
     ChannelId, ChannelQos, Code, Name, Outcome, Qos, QosKey, QosSetting, Rejection, Side, Timestamp,
 };
@@ -25,11 +27,11 @@ impl Machine {
         let start = latest.and_then(|seq| channel.cancel_if_delayed(seq, self.stamp));
         let forgotten = latest.filter(|seq| channel.forget_last(*seq));
         self.skip_cancelled(id);
-        Ok(Reply::SubjectCancelled {
+        Ok(Reply::of_cancellation(Cancellation {
             cancelled: start.and(latest),
             forgotten,
             deliverable_from: start.filter(|_| !has_early_proxy).unwrap_or(Timestamp(0)),
-        })
+        }))
     }
 
     /// Settles the events that this command has cancelled or replaced as `skipped`. Every command that

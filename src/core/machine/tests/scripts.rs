@@ -982,8 +982,6 @@ fn say(reply: &Reply) -> String {
             let runs: Vec<String> = runs.iter().map(say_letters).collect();
             if runs.is_empty() { "no letters".into() } else { runs.join("; ") }
         }
-        Reply::SubjectCancelled { cancelled, .. } => format!("cancelled {cancelled:?}"),
-        Reply::Transacted(result) => format!("{result:?}"),
         Reply::BridgeDefined { bridge } => format!("bridge {bridge}"),
         Reply::Held { fencing } => format!("token {fencing}"),
         Reply::Expired(proxies) => {

@@ -8,7 +8,7 @@ use super::batch;
 use super::filters::{PROXY, World};
 use super::stored::sample;
 use crate::core::machine::{
-    Batch, Channel, Command, Machine, Publish, Published, Reply, SubjectKey, Target,
+    Batch, Cancellation, Channel, Command, Machine, Publish, Published, Reply, SubjectKey, Target,
 };
 use crate::types::{
     ChannelId, Code, Event, Header, LaneId, Name, Outcome, Qos, QosKey, Seq, SeqRange, Side, Start,
@@ -170,8 +170,8 @@ proptest! {
                     let cancelled = model.cancel(&subject);
                     let forgotten = model.kept.remove(&subject);
                     let deliverable_from = Timestamp(0).plus_millis(cancelled.map_or(0, |seq| model.starts[&seq]));
-                    let expected = Reply::SubjectCancelled { cancelled, forgotten, deliverable_from };
-                    prop_assert_eq!(world.apply(cancel(&subject)), Ok(expected));
+                    let expected = Cancellation { cancelled, forgotten, deliverable_from };
+                    prop_assert_eq!(world.apply(cancel(&subject)).unwrap().cancellation(), Some(expected));
                 }
                 7 | 8 => {
                     let upto = (model.starts.len() as u64).saturating_sub(number).max(1);

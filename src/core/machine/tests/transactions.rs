@@ -5,7 +5,7 @@ use super::filters::{PROXY, World};
 use super::stored::sample;
 use crate::core::machine::transaction_ids::TransactionIds;
 use crate::core::machine::{
-    Batch, Command, Machine, Publish, Reply, Target, Transact, TransactionId, payload_location,
+    Batch, Command, Machine, Publish, Target, Transact, TransactionId, payload_location,
 };
 use crate::types::TransactionItem::{self, Ack};
 use crate::types::{
@@ -55,9 +55,10 @@ fn entry(transactions: Vec<Transact>) -> Batch {
 fn run(world: &mut World, transact: Transact) -> Result<Vec<Seq>, Refusal> {
     let mut idle = World { machine: world.machine.clone() };
     idle.apply(Command::Checkpoint).unwrap();
-    let Ok(Reply::Transacted(result)) = world.apply(Command::Transact(Box::new(transact))) else {
-        panic!("another reply")
-    };
+    let commands = vec![Command::Transact(Box::new(transact))];
+    let entry = batch(world.machine.tenure(), Timestamp(0), commands);
+    let result =
+        world.machine.apply(world.machine.applied() + 1, &entry).remove(0).into_transaction();
     let has_effect = result.as_ref().is_ok_and(|committed| !committed.repeated);
     assert_eq!(world.machine.recompute_hash() != idle.machine.hash(), has_effect, "{result:?}");
     assert_eq!(world.machine.check_ledger(), Ok(()));
