@@ -11,8 +11,9 @@ use crate::types::{Code, Rejection, Timestamp, parse};
 
 const SECOND_US: u64 = 1_000_000;
 const INTERVAL_SECONDS_MAX: u64 = 366 * 86_400;
-const FORMS: &str = "write minute, hour, day, month and weekday in quotes, as '30 2 * * MON-FRI', or \
-    '@daily' or '@every 5m'; the time zone is given separately";
+const FORMS: &str = "write minute (0-59), hour (0-23), day (1-31), month (1-12, JAN-DEC) and \
+    weekday (0-7, SUN-SAT) in quotes and with ascending ranges, as '30 2 * * MON-FRI'; or '@daily' \
+    or '@every 5m'. The time zone is given separately";
 
 /// A parsed expression in its time zone.
 pub(crate) struct Times {

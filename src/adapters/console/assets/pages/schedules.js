@@ -116,7 +116,7 @@ export function schedulesTab(channel, { signal, query }) {
         none: empty("No schedules", "A schedule publishes one event for each time of a cron expression."),
         columns: [
           ["Name", ({ name }) => name],
-          ["Schedule", expression],
+          ["Schedule", expression, "tight"],
           ["Next", nextTimes, "wrapped"],
           ["Last", lastEvent],
           ["Fired", ({ fired }) => amount(fired), "number"],
