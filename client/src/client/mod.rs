@@ -44,8 +44,7 @@
 //! - Events and verdicts that are queued while a frame is being written share the next frame. There
 //!   is no batching timer.
 //!
-//! There are no transactions over several events. Bridges and the command line use this same
-//! client, with no privileged access.
+//! Bridges and the command line use this same client, with no privileged access.
 
 // The pure state machine in `conversation` decides what to send and resend. The rest only moves
 // bytes and wakes waiting calls:
