@@ -8,6 +8,7 @@ use aqueduct::client::{Client, LeaseTerms, PublishOptions, SubscribeOptions, Ver
 use aqueduct::transport::Net;
 use aqueduct::types::{Event, Name};
 use aqueduct::unstable::env::Runtime;
+use aqueduct::wire::LeaseRule;
 use serde::{Deserialize, Serialize};
 
 use super::actor::{Actor, LoadPhase};
@@ -105,7 +106,8 @@ async fn take_jobs<N: Net, E: Runtime>(
 ) -> Result<()> {
     let options = SubscribeOptions::durable(Name::new(proxy)?);
     let mut puller = client.puller(Name::new(CHANNEL)?, options).await?;
-    puller.name_pulls(None, None, proxy == BATCHED);
+    let rule = if proxy == BATCHED { LeaseRule::Strict } else { LeaseRule::Native };
+    puller.name_pulls(None, None, rule);
     let limit = match proxy {
         LIMITED => spec.limit,
         ORDERED => 1,

@@ -8,7 +8,7 @@ use super::conversation::Mode;
 use super::subscriber::Settler;
 use super::{LeaseTerms, SubscribeOptions};
 use crate::types::{Lease, Name, Rejection, Seq, limits};
-use crate::wire::Delivery;
+use crate::wire::{Delivery, LeaseRule};
 
 /// A consumer that fetches events on request. Created by [`Client::puller`](super::Client::puller).
 ///
@@ -82,12 +82,12 @@ impl Puller {
     /// Sets these fields for the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
     /// An older cluster gets none. Settle the events of a fetch with an id by token.
     #[doc(hidden)]
-    pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>, key_batches: bool) {
+    pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>, rule: LeaseRule) {
         let attachment = &self.settler.attachment;
         let mut state = attachment.client_guard.shared.lock();
         if let Some(consumer) = state.conversation.consumer(attachment.key) {
             consumer.name_pulls(id, worker);
-            consumer.key_batches = key_batches;
+            consumer.pull_rule = rule;
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Pull, SettleDelivery};
+use super::{LeaseRule, Pull, SettleDelivery};
 use crate::types::{Code, ConsumerIdentity, Lease, ProxyId, Rejection, Seq, SeqRanges, limits};
 
 /// Says which deliveries of earlier connections a consumer has, ahead of its verdicts and its
@@ -117,9 +117,12 @@ pub struct PullNamed {
     pub id: Option<u64>,
     /// Who holds the leases, in words for people.
     pub worker: Option<String>,
-    /// With `order_by_key`, whether the pull takes several events of a key, in their order. No other
-    /// pull gets a later event of that key while one of them is in flight. Needs [`LeaseTerms::commit`].
-    pub key_batches: bool,
+    /// The rule under which its events will be settled.
+    ///
+    /// With `order_by_key` and [`LeaseTerms::commit`], a strict pull takes several events of a key, in
+    /// their order. No other pull gets a later event of that key while one of them is in flight.
+    /// Under a redrive policy, an event of a lenient pull becomes a dead letter only at the next pull.
+    pub rule: LeaseRule,
 }
 
 impl PullNamed {
@@ -128,7 +131,7 @@ impl PullNamed {
 
     /// The message for `leased` with this id and worker.
     pub fn new(leased: PullLeased, id: Option<u64>, worker: Option<String>) -> PullNamed {
-        PullNamed { leased, id, worker, key_batches: false }
+        PullNamed { leased, id, worker, rule: LeaseRule::Native }
     }
 }
 

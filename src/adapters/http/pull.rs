@@ -28,7 +28,7 @@ use crate::core::access::Need;
 use crate::core::filter::Origin;
 use crate::types::Name;
 use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
-use crate::wire::DeadLetter;
+use crate::wire::{DeadLetter, LeaseRule};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(pull))
@@ -157,8 +157,8 @@ async fn pull(
         Some(true) => Bodies::Both,
         _ => Bodies::Data,
     };
-    let poll =
-        Poll { caller: &caller, channel, proxy, worker, id, max, terms, key_batches: false, until };
+    let rule = LeaseRule::Native;
+    let poll = Poll { caller: &caller, channel, proxy, worker, id, max, terms, rule, until };
     let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));

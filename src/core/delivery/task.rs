@@ -20,7 +20,7 @@ use crate::core::machine::{Command, Machine, Reply, Transact};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
-use crate::wire::{DELAYS_SINCE, PullNamed};
+use crate::wire::{DELAYS_SINCE, LeaseRule, PullNamed};
 
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
@@ -435,7 +435,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             // An older leader would take a recorded id for a consumer that never claims its leases.
             named.id = named.id.filter(|_| self.cluster.common_version() >= PullNamed::SINCE);
             // It would also give the events of a batch to several consumers.
-            named.key_batches &= self.cluster.common_version() >= PullNamed::SINCE;
+            if named.rule == LeaseRule::Strict && self.cluster.common_version() < PullNamed::SINCE {
+                named.rule = LeaseRule::Native;
+            }
         }
         let now = self.cluster.now();
         if self.version_check <= now {

@@ -164,8 +164,8 @@ pub trait StateView {
         0
     }
 
-    /// Whether an event whose last lease has run out becomes a dead letter only in place of its next
-    /// delivery, so that a late ack counts until then.
+    /// Whether an event whose last lease was lenient and has run out becomes a dead letter only in place
+    /// of its next delivery, so that a late ack counts until then.
     fn dead_letters_on_demand(&self, _proxy: ProxyId) -> bool {
         false
     }

@@ -35,6 +35,7 @@ async fn late_receipts_count_only_on_standard_queues_through_a_failover() {
         ("once.fifo", Some("failed.fifo")),
         ("slow", Some("failed")),
         ("broken", Some("failed")),
+        ("native", Some("failed")),
     ] {
         let mut attributes = json!({"FifoQueue": name.ends_with(".fifo").to_string()});
         if let Some(target) = target {
@@ -52,6 +53,13 @@ async fn late_receipts_count_only_on_standard_queues_through_a_failover() {
         });
         ok(&http, "SendMessage", message).await;
     }
+    ok(&http, "SendMessage", json!({"QueueUrl": "native", "MessageBody": "n"})).await;
+    let pull = json!({"wait_ms": 20_000, "lease_ms": 1});
+    http.json("POST", "/v1/channels/native/proxies/sqs/pull", pull).await.json(200);
+    // After a native lease, the letter moves without a further receive.
+    let letter = receipt(&http, "failed", 600).await;
+    ok(&http, "DeleteMessage", letter).await;
+
     let late = receipt(&http, "slow", 0).await;
     receipt(&http, "broken", 0).await;
     let dead = receipt(&http, "once.fifo", 0).await;

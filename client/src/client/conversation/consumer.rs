@@ -20,8 +20,8 @@ use crate::types::{
     SeqRanges, Start, Subscription, Timestamp, limits,
 };
 use crate::wire::{
-    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseTerms, Pull, SettleConfirmed,
-    Suspect,
+    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseRule, LeaseTerms, Pull,
+    SettleConfirmed, Suspect,
 };
 
 /// How a consumer gets its events.
@@ -101,7 +101,7 @@ pub struct Consumer {
     terms: LeaseTerms,
     /// The id and the worker of its pulls.
     pull_id: Option<u64>,
-    pub(in crate::client) key_batches: bool,
+    pub(in crate::client) pull_rule: LeaseRule,
     worker: Option<String>,
     /// Buffered sequences from an earlier connection, which the server may send again.
     stale: BTreeSet<Seq>,
@@ -160,7 +160,7 @@ impl Consumer {
             fetch: None,
             terms: LeaseTerms::default(),
             pull_id: None,
-            key_batches: false,
+            pull_rule: LeaseRule::Native,
             worker: None,
             stale: BTreeSet::new(),
             had_unconfirmed: false,

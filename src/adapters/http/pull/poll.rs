@@ -11,6 +11,7 @@ use crate::adapters::http::event::ANSWER_BYTES;
 use crate::adapters::http::{ApiError, Caller, limits};
 use crate::client::{Delivery, LeaseTerms, SubscribeOptions};
 use crate::types::{Code, Name, Start};
+use crate::wire::LeaseRule;
 
 /// Leased events, each with its token and whether it is a suspect.
 type Leased = Vec<(String, Delivery, bool)>;
@@ -25,8 +26,8 @@ pub struct Poll<'a> {
     pub id: Option<u64>,
     pub max: u32,
     pub terms: LeaseTerms,
-    /// Whether several events of an ordered key may come together.
-    pub key_batches: bool,
+    /// The rule under which the events will be settled.
+    pub rule: LeaseRule,
     pub until: Instant,
 }
 
@@ -106,7 +107,7 @@ impl Poll<'_> {
         }
         let Some(consumer) = &mut turn.consumer else { return Ok(None) };
         let worker = self.caller.worker(self.worker.as_ref());
-        consumer.puller.name_pulls(self.id, Some(worker), self.key_batches);
+        consumer.puller.name_pulls(self.id, Some(worker), self.rule);
         let wait = until.saturating_duration_since(Instant::now());
         let deliveries = match consumer.puller.fetch_with(self.max, wait, self.terms).await {
             Ok(deliveries) => deliveries,

@@ -1,7 +1,7 @@
 //! DeleteMessage and ChangeMessageVisibility, with their batches.
 //!
 //! A FIFO queue takes a receipt handle only until its visibility timeout ends. A standard queue takes
-//! every handle that a message has had. The leader decides, by a [`LeaseRule`].
+//! every handle that a message has had. The leader decides, by the [`lease_rule`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,12 @@ use super::attributes::{VISIBILITY, VISIBILITY_S_MAX};
 use super::batch::{self, Batch};
 use super::error::{Error, Kind, in_range, invalid, missing};
 use super::queue::Queue;
-use super::receive::to_consume;
+use super::receive::{lease_rule, to_consume};
 use super::{Answer, Call, Result};
 use crate::adapters::http::limits;
 use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
 use crate::types::Code;
-use crate::wire::LeaseRule;
 
 /// The parameters of DeleteMessage and ChangeMessageVisibility, and an entry of their batches.
 #[derive(Deserialize)]
@@ -127,7 +126,7 @@ impl Receipt {
             Action::ChangeVisibility => {
                 let seconds = in_range(VISIBILITY, self.visibility_timeout, 0, VISIBILITY_S_MAX)?;
                 let length = Duration::from_secs(seconds.ok_or_else(|| missing(VISIBILITY))?);
-                let rule = if queue.is_fifo() { LeaseRule::Strict } else { LeaseRule::Lenient };
+                let rule = lease_rule(queue);
                 client.touch_under(rule, &call.caller.worker(None), token, length).await
             }
         };

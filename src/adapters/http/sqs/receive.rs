@@ -17,6 +17,7 @@ use super::{Answer, Call, Result};
 use crate::adapters::http::pull::poll::{ID_BYTES_MAX, Poll, pull_id};
 use crate::client::LeaseTerms;
 use crate::core::access::Need;
+use crate::wire::LeaseRule;
 
 const MESSAGES_MAX: u64 = 10;
 
@@ -59,7 +60,7 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
         id: attempt.map(attempt_id).transpose()?.or(call.request_id),
         max: max.unwrap_or(1) as u32,
         terms,
-        key_batches: queue.is_fifo(),
+        rule: lease_rule(&queue),
         until: Instant::now() + wait,
     };
     let leased = poll.run().await?.map(|(leased, _)| leased).unwrap_or_default();
@@ -75,6 +76,10 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
     };
     let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })
+}
+
+pub fn lease_rule(queue: &Queue) -> LeaseRule {
+    if queue.is_fifo() { LeaseRule::Strict } else { LeaseRule::Lenient }
 }
 
 fn attempt_id(text: &str) -> Result<u64> {

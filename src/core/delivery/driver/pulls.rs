@@ -4,7 +4,7 @@ use super::{Driver, Output};
 use crate::core::delivery::request::{ConsumerId, SessionId};
 use crate::core::dispatch::{Action, ConsumerKey, Pull, Repeat, StateView, Terms};
 use crate::types::{Code, Rejection, Timestamp};
-use crate::wire::{self, Failed, PullDone, PullLeased, PullNamed};
+use crate::wire::{self, Failed, LeaseRule, PullDone, PullLeased, PullNamed};
 
 impl Driver {
     pub(super) fn pull_named(
@@ -26,11 +26,12 @@ impl Driver {
         let deadline = now.plus_millis(wait_ms);
         let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
         // The next leader learns of a batch from its records.
-        let key_batches = named.key_batches && terms.commit;
+        let key_batches = named.rule == LeaseRule::Strict && terms.commit;
+        let is_lenient = named.rule == LeaseRule::Lenient;
         let commit = terms.commit || named.id.is_some();
         // The session has checked that the length is within its limit, which fits.
         let length_ms = terms.length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
-        let terms = Terms { length_ms, commit, id: named.id, key_batches };
+        let terms = Terms { length_ms, commit, id: named.id, key_batches, is_lenient };
         self.pull(state, (consumer, request), (pull, terms), now);
     }
 

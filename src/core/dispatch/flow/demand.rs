@@ -28,6 +28,8 @@ pub(crate) struct Terms {
     pub id: Option<u64>,
     /// It takes several events of an ordered key.
     pub key_batches: bool,
+    /// Its events are settled under the lenient rule.
+    pub is_lenient: bool,
 }
 
 /// A pull request under way.

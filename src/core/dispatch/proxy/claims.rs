@@ -61,10 +61,11 @@ impl Queue {
             let state = State::InFlight { consumer, since: now, due: holder.until.max(wait) };
             for seq in range.first..=range.last {
                 let entry = self.entry_for(view, seq, record.lease, state);
-                let (length_ms, has_record) = (holder.length_ms, true);
-                entry
-                    .into_iter()
-                    .for_each(|e| self.adopt(view, WindowEntry { length_ms, has_record, ..e }));
+                let Some(mut entry) = entry else { continue };
+                entry.length_ms = holder.length_ms;
+                entry.has_record = true;
+                entry.is_lenient = by.pulls;
+                self.adopt(view, entry);
             }
             self.register_absent(consumer, by);
         }
@@ -142,13 +143,17 @@ impl Queue {
         let identity = ConsumerIdentity::default();
         self.register_absent(TOKEN_HOLDER, Protected { identity, pulls: true });
         let Some(mut entry) = self.window.get(seq).copied() else {
-            return self.take_over(view, seq, (latest, UserKey::UNKNOWN), state);
+            self.take_over(view, seq, (latest, UserKey::UNKNOWN), state);
+            if let Some(entry) = self.window.get_mut(seq) {
+                entry.is_lenient = true;
+            }
+            return;
         };
         entry.counted |= entry.failed > 0 && entry.unrecorded == 0;
         entry.unrecorded = entry.unrecorded.saturating_sub(1);
         entry.failed = entry.failed.saturating_sub(1);
         self.forget_range(SeqRange::one(seq));
-        self.adopt(view, WindowEntry { state, ..entry });
+        self.adopt(view, WindowEntry { state, is_lenient: true, ..entry });
     }
 
     /// Detaches a consumer whose connection ended through no fault of its own. Its pushed events wait
@@ -283,6 +288,7 @@ impl Queue {
             unrecorded: failed.saturating_sub(attempts).try_into().unwrap_or(u8::MAX),
             length_ms: None,
             has_record: false,
+            is_lenient: false,
             rank: rank(&self.definition.service, &slot),
             user: UserKey::UNKNOWN,
             worker: WorkerKey::UNKNOWN,

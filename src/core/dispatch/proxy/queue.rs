@@ -709,7 +709,7 @@ impl Queue {
         for (seq, consumer, due, failure) in expired {
             if self.falls_silent(consumer, due) {
                 self.requeue(seq, None);
-            } else if awaits_demand {
+            } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
                 self.count_failure(seq, self.pause_after(seq, now), failure);
             } else {
                 self.fail(seq, self.pause_after(seq, now), failure);

@@ -380,6 +380,7 @@ impl Queue {
             unrecorded,
             length_ms,
             has_record,
+            is_lenient: false,
             rank,
             user,
             worker: WorkerKey::UNKNOWN,
@@ -393,7 +394,7 @@ impl Queue {
         &mut self,
         candidate: Candidate,
         (consumer, user, worker): (ConsumerKey, UserKey, WorkerKey),
-        Terms { length_ms, commit, id, .. }: Terms,
+        Terms { length_ms, commit, id, is_lenient, .. }: Terms,
         now: Timestamp,
     ) -> Delivery {
         let Candidate { next, event } = candidate;
@@ -418,6 +419,7 @@ impl Queue {
             unrecorded,
             length_ms,
             has_record,
+            is_lenient,
             rank,
             user,
             worker,

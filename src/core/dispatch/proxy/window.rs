@@ -27,6 +27,8 @@ pub(crate) struct WindowEntry {
     pub length_ms: Option<u32>,
     /// The log has, or will have, a lease record of it.
     pub has_record: bool,
+    /// Its lease may be under the lenient rule. Records lack the rule, so every inherited pull counts.
+    pub is_lenient: bool,
     /// Its rank in the proxy's order.
     pub rank: Rank,
     /// The user that its latest delivery went to.
@@ -192,6 +194,7 @@ mod tests {
             delivery: 1,
             length_ms: None,
             has_record: false,
+            is_lenient: false,
             failed: 0,
             counted: false,
             unrecorded: 0,

@@ -119,6 +119,7 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
         tenure: Tenure(1),
         length_ms: None,
         has_record: false,
+        is_lenient: false,
         delivery: 1,
         failed: 0,
         counted: false,

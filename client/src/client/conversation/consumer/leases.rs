@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{AttachState, Consumer, Fetch, Mode};
 use crate::types::{ConsumerIdentity, limits};
-use crate::wire::{Claim, Delivery, LeaseTerms, Pull, PullLeased, PullNamed};
+use crate::wire::{Claim, Delivery, LeaseRule, LeaseTerms, Pull, PullLeased, PullNamed};
 
 /// The ranges of deliveries that a pull consumer remembers. Its claim only frees the events of a pull
 /// whose answer was lost, and those are mostly the latest.
@@ -43,13 +43,13 @@ impl Consumer {
     }
 
     pub(in crate::client) fn names_pulls(&self) -> bool {
-        self.pull_id.is_some() || self.worker.is_some() || self.key_batches
+        self.pull_id.is_some() || self.worker.is_some() || self.pull_rule != LeaseRule::Native
     }
 
     pub(in crate::client) fn named(&self, pull: Pull) -> PullNamed {
         let named =
             PullNamed::new(PullLeased::new(pull, self.terms), self.pull_id, self.worker.clone());
-        PullNamed { key_batches: self.key_batches, ..named }
+        PullNamed { rule: self.pull_rule, ..named }
     }
 
     /// Drops what has arrived of an unfinished pull with an id, so that the pull is sent again. No
