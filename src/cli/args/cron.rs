@@ -74,9 +74,9 @@ pub struct CronSet {
     /// Take the body from this file, which is read now.
     #[arg(long, value_name = "FILE", conflicts_with = "body")]
     pub file: Option<PathBuf>,
-    /// Time zone of the expression, such as Europe/Berlin.
-    #[arg(long, aliases = ["timezone", "tz"], default_value = "UTC")]
-    pub zone: String,
+    /// Time zone of the expression, such as Europe/Berlin [default: its TZ= prefix, or UTC].
+    #[arg(long, aliases = ["timezone", "tz"])]
+    pub zone: Option<String>,
     /// Skip a time while a proxy has the last event pending.
     #[arg(long)]
     pub no_overlap: bool,

@@ -65,7 +65,7 @@ fn spec(flags: &CronSet) -> Result<ScheduleSpec, Failure> {
     }
     let mut spec = ScheduleSpec::new(&flags.schedule, &event)
         .map_err(|why| Failure::usage(why.to_string()))?;
-    spec.zone = flags.zone.clone();
+    spec.zone = flags.zone.clone().unwrap_or_default();
     spec.no_overlap = flags.no_overlap;
     Ok(spec)
 }

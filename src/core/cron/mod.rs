@@ -3,6 +3,7 @@
 //! `times` evaluates expressions. The machine stores the results, and the leader's timer is in
 //! `delivery`.
 
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -38,9 +39,15 @@ pub(crate) fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Reje
         return Err(Rejection::new(Code::EventTooLarge, message)
             .hint("keep the data elsewhere, and name it in the event"));
     }
-    let expression = spec.schedule.split_whitespace().collect::<Vec<_>>().join(" ");
-    let zone = Times::parse(&expression, spec.zone.trim())?.zone_name().into();
-    Ok(ScheduleDefinition { expression, zone, no_overlap: spec.no_overlap, template })
+    let text = spec.schedule.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (expression, zone) = spelling::split_zone(&text, spec.zone.trim())?;
+    let zone = Times::parse(expression, zone)?.zone_name().into();
+    Ok(ScheduleDefinition {
+        expression: expression.into(),
+        zone,
+        no_overlap: spec.no_overlap,
+        template,
+    })
 }
 
 /// The command that sets a schedule whose times begin after `now`.

@@ -49,6 +49,33 @@ fn the_usual_forms_of_expressions_are_understood() {
 }
 
 #[test]
+fn ranges_wrap_and_names_may_be_long() {
+    check(
+        "",
+        "2027-01-01T12:00:00Z",
+        "0 0 * * FRI-MON -> 01-02T00:00:00Z 01-03T00:00:00Z 01-04T00:00:00Z 01-08T00:00:00Z
+        0 0 * * Saturday-Tues/2 -> 01-02T00:00:00Z 01-04T00:00:00Z 01-09T00:00:00Z
+        0 0 * * 7-1 -> 01-03T00:00:00Z 01-04T00:00:00Z 01-10T00:00:00Z
+        0 22-4/3 * * * -> 01-01T22:00:00Z 01-02T01:00:00Z 01-02T04:00:00Z 01-02T22:00:00Z
+        59-0 * * * * * -> 01-01T12:00:59Z 01-01T12:01:00Z 01-01T12:01:59Z
+        0 0 31-1 * * -> 01-31T00:00:00Z 02-01T00:00:00Z 03-01T00:00:00Z
+        0 0 1 December-January,july * -> 07-01T00:00:00Z 12-01T00:00:00Z 01-01T00:00:00Z
+        0 0 * * Monday#2 -> 01-11T00:00:00Z",
+    );
+}
+
+#[test]
+fn a_zone_may_precede_the_expression() {
+    let expected = definition(&spec("@daily", "Asia/Tokyo")).unwrap();
+    for spec in [
+        ScheduleSpec::new("TZ=Asia/Tokyo @daily", &Event::default()).unwrap(),
+        spec("CRON_TZ='Asia/Tokyo'\n@daily", "asia/tokyo"),
+    ] {
+        assert_eq!(definition(&spec).unwrap(), expected);
+    }
+}
+
+#[test]
 fn a_time_of_day_fires_once_when_clocks_change() {
     check(
         "Europe/Berlin",
@@ -102,6 +129,11 @@ fn a_refusal_names_its_cause() {
         (spec("*/0 * * * *", "UTC"), "not a schedule"),
         (spec("0 0 * * MON–FRI", "UTC"), "illegal character"),
         (spec(&"é".repeat(300), "UTC"), "512 bytes"),
+        (spec("0 24-2 * * *", "UTC"), "out of bounds"),
+        (spec("0 22-2/0 * * *", "UTC"), "zero"),
+        (spec("0 0 * * Monsoon", "UTC"), "not a schedule"),
+        (spec("TZ=Asia/Tokyo @daily", "UTC"), "contradicts"),
+        (spec("TZ= @daily", ""), "no time zone"),
         (spec("@reboot", "UTC"), "not supported"),
         (spec("@every", "UTC"), "duration"),
         (spec("@every 0s", "UTC"), "from 1s"),

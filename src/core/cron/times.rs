@@ -5,6 +5,7 @@ use croner::parser::{CronParser, FixedTimeRule};
 use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 
+use super::spelling;
 use crate::core::machine::ScheduleDefinition;
 use crate::types::limits::{SCHEDULE_EXPRESSION_BYTES_MAX, SCHEDULE_MISSED_MAX};
 use crate::types::{Code, Rejection, Timestamp, parse};
@@ -12,8 +13,7 @@ use crate::types::{Code, Rejection, Timestamp, parse};
 const SECOND_US: u64 = 1_000_000;
 const INTERVAL_SECONDS_MAX: u64 = 366 * 86_400;
 const FORMS: &str = "write minute (0-59), hour (0-23), day (1-31), month (1-12, JAN-DEC) and \
-    weekday (0-7, SUN-SAT) in quotes and with ascending ranges, as '30 2 * * MON-FRI'; or '@daily' \
-    or '@every 5m'. The time zone is given separately";
+    weekday (0-7, SUN-SAT) in quotes, as '30 2 * * MON-FRI'; or '@daily' or '@every 5m'";
 
 /// A parsed expression in its time zone.
 pub(crate) struct Times {
@@ -112,7 +112,7 @@ impl Rule {
         }
         // With the default rule, `30 2,14 * * *` would fire twice in a repeated hour.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
-        match parser.sloppy_ranges(true).build().parse(text) {
+        match parser.sloppy_ranges(true).build().parse(&spelling::standard(text)) {
             Ok(cron) => Ok(Rule::Cron(Box::new(cron))),
             Err(why) => Err(why.to_string().trim_end_matches('.').into()),
         }

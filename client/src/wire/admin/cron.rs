@@ -11,7 +11,8 @@ use crate::types::{Event, EventBytes, EventError, Name, Seq};
 pub struct ScheduleSpec {
     /// A cron expression such as `30 2 * * MON-FRI` or `@daily`, or an interval such as `@every 5m`.
     pub schedule: String,
-    /// The time zone of the expression, such as `Europe/Berlin`.
+    /// The time zone of the expression, such as `Europe/Berlin`. If it is empty, a `TZ=` or `CRON_TZ=`
+    /// before the expression decides, or else UTC.
     pub zone: String,
     /// Whether a time is skipped while the last event is pending.
     pub no_overlap: bool,
@@ -21,13 +22,18 @@ pub struct ScheduleSpec {
 }
 
 impl ScheduleSpec {
-    /// A schedule in UTC.
+    /// A schedule in UTC, unless it names its zone.
     ///
     /// # Errors
     /// The event cannot be encoded.
     pub fn new(schedule: &str, event: &Event) -> Result<ScheduleSpec, EventError> {
         let event = event.encode()?;
-        Ok(ScheduleSpec { schedule: schedule.into(), zone: "UTC".into(), no_overlap: false, event })
+        Ok(ScheduleSpec {
+            schedule: schedule.into(),
+            zone: String::new(),
+            no_overlap: false,
+            event,
+        })
     }
 }
 

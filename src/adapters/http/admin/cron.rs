@@ -33,7 +33,7 @@ struct ScheduleRequest {
     /// A cron expression, or an interval such as `@every 5m`.
     #[schema(example = "30 2 * * MON-FRI")]
     schedule: String,
-    /// The time zone of the expression. The default is UTC.
+    /// The time zone of the expression. The default is its `TZ=` prefix, or UTC.
     #[schema(example = "Europe/Berlin")]
     zone: Option<String>,
     /// Whether a time is skipped while the last event is pending.

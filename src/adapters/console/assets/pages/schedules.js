@@ -32,7 +32,7 @@ function setSchedule(channel) {
       nameField(),
       fieldRow(
         textField("Schedule", "schedule", { required: true, help: "30 2 * * MON-FRI, @daily or @every 5m" }),
-        textField("Time zone", "zone", { required: true, value: ownZone, help: "Such as Europe/Berlin" }),
+        textField("Time zone", "zone", { value: ownZone, help: "Such as Europe/Berlin" }),
       ),
       textField("Type", "type"),
       textArea("Data", "data", { help: "JSON or text. Optional." }),
