@@ -32,14 +32,14 @@ impl OnceAdmin for Cluster {
 
     async fn set_schedule(&self, name: &Name, spec: &ScheduleSpec) -> Result<()> {
         let channel = channel_id(self, name.as_str())?;
-        let set = cron::set_command(channel, name.clone(), spec, leader(self)?.wall())?;
+        let set = cron::set_command(channel, name.clone(), spec, leader(self)?.wall(), None)?;
         self.propose_until_answered(set, CHANGE_MAX).await?;
         Ok(())
     }
 
     async fn pause_schedule(&self, name: &Name) -> Result<()> {
         let channel = channel_id(self, name.as_str())?;
-        let pause = Command::PauseSchedule { channel, name: name.clone() };
+        let pause = Command::PauseSchedule { channel, name: name.clone(), overdue: None };
         self.propose_until_answered(pause, CHANGE_MAX).await?;
         Ok(())
     }

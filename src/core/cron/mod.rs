@@ -10,7 +10,9 @@ mod times;
 
 pub(crate) use self::times::Times;
 use crate::core::filter::{Filter, Origin, Subject};
-use crate::core::machine::{Channel, Command, Firing, Publish, Schedule, ScheduleDefinition};
+use crate::core::machine::{
+    Channel, Command, Firing, Overdue, Publish, Schedule, ScheduleDefinition,
+};
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
 use crate::types::{
     ChannelId, ClusterId, Code, Event, EventBytes, EventError, Name, Rejection, Side, Timestamp,
@@ -56,6 +58,7 @@ pub fn set_command(
     name: Name,
     spec: &ScheduleSpec,
     now: Timestamp,
+    overdue: Option<Overdue>,
 ) -> Result<Command, Rejection> {
     let definition = Box::new(definition(spec)?);
     let next = Times::of(&definition)?.after(now).ok_or_else(|| {
@@ -65,7 +68,15 @@ pub fn set_command(
         )
         .hint("check that its months have that day, and that its year has not passed")
     })?;
-    Ok(Command::SetSchedule { channel, name, definition, next })
+    Ok(Command::SetSchedule { channel, name, definition, next, overdue })
+}
+
+/// The times of a schedule that have come by `now`, and have no event.
+pub(crate) fn overdue(schedule: &Schedule, now: Timestamp) -> Option<Overdue> {
+    let due = schedule.next.filter(|due| *due <= now)?;
+    // A schedule whose zone this build lacks can still be paused.
+    let later = Times::of(&schedule.definition).map_or(0, |times| times.latest(due, now).1);
+    Some(Overdue { due, count: later + 1 })
 }
 
 /// The command for the times of a schedule that have come by `now`.

@@ -143,8 +143,13 @@ fn a_refusal_names_its_cause() {
         (daily(Event { stop_ms: 1, ..Event::default() }), "stop time"),
         (daily(Event::of_body(vec![0; SCHEDULE_EVENT_BYTES_MAX])), "the limit"),
     ] {
-        let command =
-            set_command(ChannelId(1), Name::default_channel(), &spec, at("2027-01-01T00:00:00Z"));
+        let command = set_command(
+            ChannelId(1),
+            Name::default_channel(),
+            &spec,
+            at("2027-01-01T00:00:00Z"),
+            None,
+        );
         let message = command.unwrap_err().message;
         assert!(message.contains(cause), "{message}");
     }

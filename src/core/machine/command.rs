@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Firing, KeyRecord, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
+    Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
     Unwanted, WebhookUpdate,
 };
 use crate::core::leases::LeaseTable;
@@ -434,17 +434,19 @@ pub enum Command {
         channel: ChannelId,
         id: u64,
     },
-    /// Creates or replaces a schedule. `next` applies only to a new expression or zone.
+    /// Creates or replaces a schedule. `next` and `overdue` apply only to a new expression or zone.
     SetSchedule {
         channel: ChannelId,
         name: Name,
         definition: Box<ScheduleDefinition>,
         next: Timestamp,
+        overdue: Option<Overdue>,
     },
     /// Pauses a schedule, which then has no next time.
     PauseSchedule {
         channel: ChannelId,
         name: Name,
+        overdue: Option<Overdue>,
     },
     /// Resumes a paused schedule with the time that was computed for this revision.
     ResumeSchedule {

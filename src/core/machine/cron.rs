@@ -52,11 +52,26 @@ impl Schedule {
         self.next = None;
     }
 
+    /// Counts overdue times as missed, unless a firing or another change has counted them meanwhile.
+    pub(super) fn miss(&mut self, overdue: Option<Overdue>) {
+        if let Some(overdue) = overdue.filter(|overdue| self.next == Some(overdue.due)) {
+            self.missed = self.missed.saturating_add(overdue.count);
+        }
+    }
+
     /// Whether a time is skipped now, because the last event is pending.
     pub(super) fn overlaps(&self, channel: &Channel) -> bool {
         let slot = self.last.and_then(|(seq, _)| channel.slot(seq));
         self.definition.no_overlap && slot.is_some_and(|slot| slot.waiting > 0)
     }
+}
+
+/// The times of a blocked schedule that have come, and that a pause or a new expression drops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overdue {
+    /// The schedule's `next`, as the leader has read it.
+    pub due: Timestamp,
+    pub count: u64,
 }
 
 /// The event for the times of a schedule from `due` to `time`.

@@ -102,7 +102,7 @@ pub use command::{
     Publish, PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
 };
 pub(crate) use cron::unknown_schedule;
-pub use cron::{Firing, Schedule, ScheduleDefinition};
+pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
 pub use federation::bridge::Bridge;
 pub(crate) use federation::bridge::is_of_bridge;
 pub(crate) use federation::has_passed;

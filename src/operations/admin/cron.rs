@@ -11,10 +11,10 @@ use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::cron::{self, Destination, Times};
 use crate::core::delivery::Blocked;
-use crate::core::machine::{Command, Schedule, unknown_schedule};
+use crate::core::machine::{Command, Overdue, Schedule, unknown_schedule};
 use crate::core::system::{Announcer, Kind};
 use crate::transport::Net;
-use crate::types::{ChannelId, CloudDefaults, Name, Rejection, Right, Seq};
+use crate::types::{ChannelId, CloudDefaults, Name, Rejection, Right, Seq, Timestamp};
 use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 
 /// How many of the coming times a report shows.
@@ -30,17 +30,21 @@ impl<N: Net> AdminContext<N> {
         let definition = cron::definition(&spec)?;
         // Every worker may set it at its start, so an equal schedule is answered without a log entry.
         self.linearize().await?;
-        let old = self.find_schedule(channel, name).ok().map(|(_, old)| old.definition);
-        let changed = old.as_ref() != Some(&definition);
+        let old = self.find_schedule(channel, name).ok().map(|(_, old)| old);
+        let changed = old.as_ref().is_none_or(|old| old.definition != definition);
         if changed {
             let target = self.replica().read(|machine| {
                 find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
             })?;
             let now = self.replica().now();
+            let overdue = match &old {
+                Some(old) => self.overdue_times(old, now).await?,
+                None => None,
+            };
             let name = name.clone();
             let command = off_runtime(move || {
                 target.admit(&cron::event(&name, &definition, now)?)?;
-                cron::set_command(target.channel, name, &spec, now)
+                cron::set_command(target.channel, name, &spec, now, overdue)
             });
             self.propose(command.await??).await?;
         }
@@ -58,7 +62,8 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<ScheduleReport, Rejection> {
         let (id, schedule) = self.find_schedule(channel, name)?;
         let command = if paused {
-            Command::PauseSchedule { channel: id, name: name.clone() }
+            let overdue = self.overdue_times(&schedule, self.replica().now()).await?;
+            Command::PauseSchedule { channel: id, name: name.clone(), overdue }
         } else {
             let times = Times::of(&schedule.definition)?;
             let now = self.replica().now();
@@ -166,6 +171,19 @@ impl<N: Net> AdminContext<N> {
                 }
             }
         });
+    }
+
+    /// The times that a schedule could not publish, if it is blocked.
+    async fn overdue_times(
+        &self,
+        schedule: &Schedule,
+        now: Timestamp,
+    ) -> Result<Option<Overdue>, Rejection> {
+        if Blocked::find(&self.delivery().blocked_schedules(), schedule).is_none() {
+            return Ok(None);
+        }
+        let schedule = schedule.clone();
+        off_runtime(move || cron::overdue(&schedule, now)).await
     }
 
     async fn schedule_report(

@@ -54,7 +54,7 @@ pub struct ScheduleReport {
     pub next: Vec<String>,
     /// The times for which an event was published.
     pub fired: u64,
-    /// The times that had no event yet when the next one came.
+    /// The times that had no event yet when the next one came, or were blocked until a pause or a change.
     pub missed: u64,
     /// The times that were skipped because an earlier event was pending.
     pub overlapped: u64,

@@ -4,7 +4,7 @@ use super::append::{check_ordinary, default_supply};
 use super::step::{Answer, LogPosition};
 use crate::core::machine::rejections::{channel_full, unknown_channel};
 use crate::core::machine::{
-    Channel, Firing, Machine, Reply, Schedule, ScheduleDefinition, unknown_schedule,
+    Channel, Firing, Machine, Overdue, Reply, Schedule, ScheduleDefinition, unknown_schedule,
 };
 use crate::support::planted::{Bug, planted};
 use crate::types::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
@@ -29,6 +29,7 @@ impl Machine {
         name: &Name,
         definition: &ScheduleDefinition,
         next: Timestamp,
+        overdue: Option<Overdue>,
     ) -> Answer {
         if self.schedule(channel, name).is_some_and(|old| old.definition == *definition) {
             return Ok(Reply::Done);
@@ -52,6 +53,7 @@ impl Machine {
         let has_other_times =
             old.expression != definition.expression || old.zone != definition.zone;
         if has_other_times && !schedule.paused {
+            schedule.miss(overdue);
             schedule.next = Some(next);
         }
         schedule.revision = revision;
@@ -80,8 +82,15 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn pause_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
-        self.schedule_mut(channel, name)?.pause();
+    pub(super) fn pause_schedule(
+        &mut self,
+        channel: ChannelId,
+        name: &Name,
+        overdue: Option<Overdue>,
+    ) -> Answer {
+        let schedule = self.schedule_mut(channel, name)?;
+        schedule.miss(overdue);
+        schedule.pause();
         Ok(Reply::Done)
     }
 

@@ -192,10 +192,12 @@ impl Machine {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }
             Command::ChangeLabels { channel, changes } => self.change_labels(*channel, changes),
-            Command::SetSchedule { channel, name, definition, next } => {
-                self.set_schedule(place, *channel, name, definition, *next)
+            Command::SetSchedule { channel, name, definition, next, overdue } => {
+                self.set_schedule(place, *channel, name, definition, *next, *overdue)
             }
-            Command::PauseSchedule { channel, name } => self.pause_schedule(*channel, name),
+            Command::PauseSchedule { channel, name, overdue } => {
+                self.pause_schedule(*channel, name, *overdue)
+            }
             Command::ResumeSchedule { channel, name, revision, next } => {
                 self.resume_schedule(*channel, name, *revision, *next)
             }

@@ -4,7 +4,7 @@ use super::filters::World;
 use super::stored::sample;
 use super::{batch, block};
 use crate::core::machine::{
-    Batch, Command, Firing, Machine, Publish, Reply, Schedule, ScheduleDefinition,
+    Batch, Command, Firing, Machine, Overdue, Publish, Reply, Schedule, ScheduleDefinition,
 };
 use crate::types::limits::SCHEDULES_BYTES_MAX;
 use crate::types::{ChannelId, Code, LaneId, Name, Outcome, Tenure, Timestamp};
@@ -24,7 +24,13 @@ fn set(expression: &str, bytes: usize, next: u64) -> Command {
         no_overlap: true,
         template: vec![7; bytes].into(),
     });
-    Command::SetSchedule { channel: CHANNEL, name: name(), definition, next: Timestamp(next) }
+    Command::SetSchedule {
+        channel: CHANNEL,
+        name: name(),
+        definition,
+        next: Timestamp(next),
+        overdue: None,
+    }
 }
 
 /// A firing of a schedule that has a time each microsecond.
@@ -50,7 +56,7 @@ fn fire(revision: u64, due: u64, time: u64) -> Command {
 }
 
 fn pause() -> Command {
-    Command::PauseSchedule { channel: CHANNEL, name: name() }
+    Command::PauseSchedule { channel: CHANNEL, name: name(), overdue: None }
 }
 
 fn resume(revision: u64, next: u64) -> Command {
@@ -116,6 +122,26 @@ fn only_a_new_expression_or_a_pause_changes_the_next_time() {
     ] {
         world.apply(command.clone()).unwrap();
         assert_eq!(progress(&world.machine), (next, [1, 0, 0]), "{command:?}");
+    }
+}
+
+#[test]
+fn a_pause_or_a_new_expression_counts_overdue_times_as_missed_once() {
+    let mut world = world();
+    for (mut command, due, next, missed) in [
+        (set("a", 2, 4), 1, Some(1), 0),
+        (set("b", 2, 4), 1, Some(4), 3),
+        (set("c", 2, 5), 1, Some(5), 3),
+        (pause(), 5, None, 6),
+        (pause(), 5, None, 6),
+    ] {
+        if let Command::SetSchedule { overdue, .. } | Command::PauseSchedule { overdue, .. } =
+            &mut command
+        {
+            *overdue = Some(Overdue { due: Timestamp(due), count: 3 });
+        }
+        world.apply(command).unwrap();
+        assert_eq!(progress(&world.machine), (next, [0, missed, 0]));
     }
 }
 

@@ -131,4 +131,9 @@ async fn a_full_channel_blocks_a_schedule_and_a_copy_pauses_it() {
     assert!(summary.contains("Schedule 'tick' published it"), "{summary}");
     must(&cluster, "cron resume default tick").await;
     until_fired_again(&cluster).await;
+
+    must(&cluster, "qos set default max_queue_length=1").await;
+    let blocked = until_tick(&cluster, &|report| report["blocked"].is_string()).await;
+    let paused = must(&cluster, "cron pause default tick").await;
+    assert!(paused["missed"].as_u64() > blocked["missed"].as_u64(), "{paused}");
 }
