@@ -187,6 +187,7 @@ impl RunningNode {
         let deployment = admin::Deployment {
             founders: context.settings.initial_cluster.clone(),
             advertise_host: context.settings.advertised_host(),
+            event_bytes_max: Some(config.event_bytes_max.0 as usize),
             ..Default::default()
         };
         let webhooks = credentials.webhooks().clone();

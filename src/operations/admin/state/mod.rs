@@ -41,6 +41,7 @@ pub struct Deployment {
     /// The peer addresses in `initial_cluster`.
     pub founders: Vec<String>,
     pub advertise_host: Option<String>,
+    pub event_bytes_max: Option<usize>,
     /// Whether this run has seen all founders vote. A cluster of protocol 12 has no other record of it.
     pub was_complete: AtomicBool,
 }

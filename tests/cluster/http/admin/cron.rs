@@ -36,7 +36,7 @@ async fn until_fired_again(cluster: &Cluster) {
 
 #[tokio::test]
 async fn schedules_are_set_read_paused_and_removed() {
-    let cluster = secured_cluster(1, "").await;
+    let cluster = secured_cluster(1, "event_bytes_max = \"4KiB\"").await;
     let anybody = Http::new(&cluster.local.nodes[0].ready.http_addr);
     let http = anybody.token(CLIENT_TOKEN);
     let script = r#"
@@ -57,6 +57,10 @@ async fn schedules_are_set_read_paused_and_removed() {
     run(&http, &script.replace(" S/", " /channels/default/schedules/")).await;
     let shown = both(&cluster.run(&["cron", "show", "default", "b"]).await);
     assert!(shown.contains(r#"{"z": 1.50,"secret":1}"#), "{shown}");
+
+    let large = "x".repeat(4090);
+    let refusal = both(&cluster.run(&["cron", "set", "default", "c", "@daily", &large]).await);
+    assert!(refusal.contains("event_bytes_max is 4096"), "{refusal}");
 
     let manager = cluster.add_user("ann", &["--manage", "default"]).await;
     let hidden = run(&anybody.token(&manager), "GET /channels/default/schedules/b -> 200").await;
