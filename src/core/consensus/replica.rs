@@ -380,7 +380,7 @@ impl<E: RaftRuntime> Replica<E> {
             return done(Ok(Reply::Rejected(rejection)));
         }
         let mut needs_space =
-            command.events().next().is_some() && !matches!(command, Command::Announce(_));
+            command.publishes().next().is_some() && !matches!(command, Command::Announce(_));
         if planted(Bug::GateShutsAll) {
             needs_space = true;
         }

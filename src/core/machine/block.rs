@@ -104,7 +104,7 @@ fn locate(publish: &Publish, base: u32, i: u32, bytes: Bytes) -> PayloadLocation
 
 /// The publishes of the entry, each with the position of its first event.
 pub(super) fn publishes(batch: &Batch) -> impl Iterator<Item = (u32, &Publish)> {
-    let publishes = batch.commands.iter().flat_map(Command::events);
+    let publishes = batch.commands.iter().flat_map(Command::publishes);
     publishes.scan(0u32, |next, publish| {
         let base = *next;
         *next = base.saturating_add(publish.count);

@@ -476,8 +476,13 @@ pub enum Command {
 pub use Command::MoorImport as BindImport;
 
 impl Command {
+    /// The first block of events that it carries. Only a transaction has several.
+    pub fn events(&self) -> Option<&Publish> {
+        self.publishes().next()
+    }
+
     /// The events that it carries. They have payload positions in the entry, accepted or not.
-    pub fn events(&self) -> slice::Iter<'_, Publish> {
+    pub(crate) fn publishes(&self) -> slice::Iter<'_, Publish> {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
@@ -487,8 +492,8 @@ impl Command {
         .iter()
     }
 
-    /// Like [`Command::events`], to change them.
-    pub(crate) fn events_mut(&mut self) -> &mut [Publish] {
+    /// Like [`Command::publishes`], to change them.
+    pub(crate) fn publishes_mut(&mut self) -> &mut [Publish] {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),

@@ -2,6 +2,9 @@
 
 use aqueduct::dispatch::ProxyFacts;
 use aqueduct::machine::Reply::{self, *};
+use aqueduct::machine::{Command, Publish};
+
+const _: fn(&Command) -> Option<&Publish> = Command::events;
 
 const _: fn(Reply) = |reply| match reply {
     Rejected(_) | TenureBegun { .. } | ChannelCreated { .. } | ProxyReady { .. } => {}

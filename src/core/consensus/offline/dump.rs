@@ -271,7 +271,7 @@ fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     }
     let Command::Publish(publish) = command else {
         if !bodies {
-            command.events_mut().iter_mut().for_each(|publish| publish.events.clear());
+            command.publishes_mut().iter_mut().for_each(|publish| publish.events.clear());
         }
         return DumpedCommand::Other(command);
     };

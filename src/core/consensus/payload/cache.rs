@@ -224,7 +224,7 @@ impl EntryEvents {
 }
 
 fn publishes(batch: &Batch) -> impl Iterator<Item = &Publish> {
-    batch.commands.iter().flat_map(Command::events)
+    batch.commands.iter().flat_map(Command::publishes)
 }
 
 fn offsets(batch: &Batch) -> Vec<PublishOffsets> {

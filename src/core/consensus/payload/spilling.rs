@@ -25,7 +25,7 @@ pub(crate) struct ChannelsToSave {
 pub(crate) fn scattered_channels(machine: &Machine, evicted: &Evicted) -> BTreeSet<ChannelId> {
     let commands = evicted.iter().flat_map(|(_, entry)| &entry.batch.commands);
     let mut bytes = BTreeMap::<ChannelId, usize>::new();
-    for publish in commands.flat_map(Command::events) {
+    for publish in commands.flat_map(Command::publishes) {
         *bytes.entry(publish.channel).or_default() += publish.events.len();
     }
     let most = bytes.values().sum::<usize>() / SCATTERED_ONE_IN;
@@ -51,7 +51,7 @@ pub(crate) fn channels_to_spill(
 ) -> BTreeSet<ChannelId> {
     let commands = evicted.iter().flat_map(|(_, entry)| &entry.batch.commands);
     let ids: BTreeSet<ChannelId> =
-        commands.flat_map(Command::events).map(|publish| publish.channel).collect();
+        commands.flat_map(Command::publishes).map(|publish| publish.channel).collect();
     let channels = ids.iter().filter_map(|id| machine.channel(*id));
     let last = evicted.last().map_or(0, |(index, _)| *index);
     let mut retaining: Vec<&Channel> = channels.clone().filter(|c| reaches_back(c, last)).collect();

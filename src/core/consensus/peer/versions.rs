@@ -101,7 +101,8 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::RemoveWebhook { .. }
             | Command::SilenceHosts { .. }
             | Command::ExpireHosts { .. }
-| Command::AdvanceMove { .. } | Command::CancelMove { .. }
+            | Command::AdvanceMove { .. }
+            | Command::CancelMove { .. }
             | Command::RemoveAccessKey { .. }
             | Command::FireSchedule(_)
             | Command::PauseSchedule { .. }

@@ -471,7 +471,7 @@ fn command_bytes(command: &Command) -> usize {
         Command::Delay { events, .. } => 16 * events.len(),
         Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
-        _ => command.events().map(|publish| publish.events.len()).sum(),
+        _ => command.publishes().map(|publish| publish.events.len()).sum(),
     }
 }
 

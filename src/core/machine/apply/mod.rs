@@ -68,7 +68,7 @@ impl Machine {
             }
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
-            for publish in command.events() {
+            for publish in command.publishes() {
                 place.event = place.event.saturating_add(publish.count);
             }
         }
