@@ -61,6 +61,9 @@ async fn schedules_are_set_read_paused_and_removed() {
     let large = "x".repeat(4090);
     let refusal = both(&cluster.run(&["cron", "set", "default", "c", "@daily", &large]).await);
     assert!(refusal.contains("event_bytes_max is 4096"), "{refusal}");
+    let refusal =
+        both(&cluster.run(&["qos", "set", "default", "event_reliability=best_effort"]).await);
+    assert!(refusal.contains("is in use"), "{refusal}");
 
     let manager = cluster.add_user("ann", &["--manage", "default"]).await;
     let hidden = run(&anybody.token(&manager), "GET /channels/default/schedules/b -> 200").await;
