@@ -198,6 +198,18 @@ def test_an_older_node_fails_the_job_and_the_new_calls(
     assert "has no transactions" in str(cluster.api("GET", f"{channel}.dead/events"))
 
 
+def test_a_dataclass_derived_from_delivery_keeps_its_post_init() -> None:
+    seen = []
+
+    @dataclasses.dataclass(frozen=True)
+    class Order(Delivery):
+        def __post_init__(self) -> None:
+            seen.append(self.data)
+
+    dataclasses.replace(Order(data=1), data=2)
+    assert seen == [1, 2]
+
+
 def test_a_delivery_for_a_test_shows_what_was_published() -> None:
     delivery = Delivery(data=1)
     dataclasses.replace(delivery, data=2).publish("out", {"n": 2}, id="a", subject=None)

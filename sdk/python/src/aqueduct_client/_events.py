@@ -11,7 +11,7 @@ from dataclasses import KW_ONLY, InitVar, dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 from numbers import Number
-from typing import Any, TypedDict
+from typing import Any, ClassVar, TypedDict
 
 from typing_extensions import Unpack
 
@@ -182,7 +182,12 @@ class Delivery(Event):
         """The channel and the event of each call of `publish`, for the test of a handler."""
         return list(vars(self)["_outbox"].events)
 
-    def __post_init__(self, _outbox: Outbox | None) -> None:
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        # The `__post_init__` of a dataclass that was derived for 0.2.0 expects no argument.
+        cls.__annotations__["_outbox"] = ClassVar[None]
+
+    def __post_init__(self, _outbox: Outbox | None = None) -> None:  # noqa: RUF033
         # A test's delivery has no client, so it takes any type that a `json_default` could.
         vars(self).update(_outbox=_outbox or Outbox(repr))
         if not isinstance(self.body, _NoBody):
