@@ -1,10 +1,11 @@
 //! Rewrites the forms of an expression that the parser lacks: a zone in front, long names, and ranges
-//! that wrap. What is invalid stays as it is, so that the parser reports it.
+//! that wrap. What is invalid stays as it is, so that `check_numbers` or the parser reports it.
 
 use crate::types::{Code, Rejection};
 
 /// The values of one field.
 struct Field {
+    noun: &'static str,
     first: usize,
     /// The number of distinct values.
     count: usize,
@@ -20,12 +21,12 @@ const SHORT_NAME_BYTES: usize = 3;
 
 /// From seconds to weekdays.
 const FIELDS: &[Field] = &[
-    Field { first: 0, count: 60, max: 59, names: "" },
-    Field { first: 0, count: 60, max: 59, names: "" },
-    Field { first: 0, count: 24, max: 23, names: "" },
-    Field { first: 1, count: 31, max: 31, names: "" },
-    Field { first: 1, count: 12, max: 12, names: MONTHS },
-    Field { first: 0, count: 7, max: 7, names: WEEKDAYS },
+    Field { noun: "second", first: 0, count: 60, max: 59, names: "" },
+    Field { noun: "minute", first: 0, count: 60, max: 59, names: "" },
+    Field { noun: "hour", first: 0, count: 24, max: 23, names: "" },
+    Field { noun: "day", first: 1, count: 31, max: 31, names: "" },
+    Field { noun: "month", first: 1, count: 12, max: 12, names: MONTHS },
+    Field { noun: "weekday", first: 0, count: 7, max: 7, names: WEEKDAYS },
 ];
 
 /// The expression without a `TZ=` or `CRON_TZ=`, and its zone. `given` is empty if there is no other.
@@ -59,7 +60,38 @@ pub(super) fn standard(text: &str) -> String {
     words.join(" ")
 }
 
+/// Refuses a value or a step beyond its field. The parser names no field, and takes any step.
+pub(super) fn check_numbers(text: &str) -> Result<(), String> {
+    let fields = match text.split_whitespace().count() {
+        5 => &FIELDS[1..],
+        6 | 7 => FIELDS,
+        _ => return Ok(()),
+    };
+    for (word, field) in text.split_whitespace().zip(fields) {
+        word.split(',').try_for_each(|item| field.check(item))?;
+    }
+    Ok(())
+}
+
 impl Field {
+    fn check(&self, item: &str) -> Result<(), String> {
+        let Field { noun, first, count, max, .. } = *self;
+        let (range, step) = item.split_once('/').unwrap_or((item, "1"));
+        let mut values = range.split('-').map_while(|word| word.parse::<usize>().ok());
+        if let Some(value) = values.find(|value| !(first..=max).contains(value)) {
+            return Err(format!("{noun} {value} is out of bounds ({first}-{max})"));
+        }
+        if step.parse::<usize>().is_ok_and(|step| step > count) {
+            let interval =
+                if self.names.is_empty() { format!("{step}{noun:.1}") } else { "14d".into() };
+            return Err(format!(
+                "a step of {step} exceeds the {count} {noun}s of its field; write an interval, \
+                 such as '@every {interval}'"
+            ));
+        }
+        Ok(())
+    }
+
     /// The value of a name, or of its first three or more letters.
     fn named(&self, word: &str) -> Option<usize> {
         let position = self.names.split(' ').position(|name| name.starts_with(word))?;

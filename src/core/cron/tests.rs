@@ -42,6 +42,7 @@ fn the_usual_forms_of_expressions_are_understood() {
         00 09 5 * SUN -> 01-03T09:00:00Z 01-05T09:00:00Z
         0 0 L FEB ? -> 02-28T00:00:00Z 02-29T00:00:00Z
         0 0 * * TUE#2 -> 01-12T00:00:00Z
+        */60 */24 * * * -> 01-02T00:00:00Z 01-03T00:00:00Z
         5/20 * * * * -> 01-01T12:05:00Z 01-01T12:25:00Z
         * * * * * * -> 01-01T12:00:01Z 01-01T12:00:02Z
         @every 1h30m -> 01-01T13:30:00Z 01-01T15:00:00Z",
@@ -130,6 +131,9 @@ fn a_refusal_names_its_cause() {
         (spec("0 0 * * MON–FRI", "UTC"), "illegal character"),
         (spec(&"é".repeat(300), "UTC"), "512 bytes"),
         (spec("0 24-2 * * *", "UTC"), "out of bounds"),
+        (spec("0 24 * * *", "UTC"), "hour 24 is out of bounds (0-23)"),
+        (spec("*/90 * * * *", "UTC"), "'@every 90m'"),
+        (spec("0 0 */25 * * *", "UTC"), "'@every 25h'"),
         (spec("0 22-2/0 * * *", "UTC"), "zero"),
         (spec("0 0 * * Monsoon", "UTC"), "not a schedule"),
         (spec("TZ=Asia/Tokyo @daily", "UTC"), "contradicts"),

@@ -110,6 +110,7 @@ impl Rule {
             }
             return Ok(Rule::Every(interval.as_secs() * SECOND_US));
         }
+        spelling::check_numbers(text)?;
         // With the default rule, `30 2,14 * * *` would fire twice in a repeated hour.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
         match parser.sloppy_ranges(true).build().parse(&spelling::standard(text)) {
