@@ -78,7 +78,7 @@ impl Case<'_> {
         let parts = [
             (live.in_flight, "in flight"),
             (live.delayed, "waiting for a retry"),
-            (live.waiting_for_key, "waiting for an earlier event with the same key"),
+            (live.waiting_for_key, "waiting for other events with the same key"),
             (live.unstarted, "waiting for their start time"),
             (live.unevaluated.min(live.pending), "not evaluated"),
         ];

@@ -26,6 +26,12 @@ impl Case<'_> {
         self.live?.job.as_ref()
     }
 
+    /// Whether the event's last attempt has failed.
+    fn is_exhausted(&self) -> bool {
+        let max = self.proxy.service.max_deliveries;
+        max > 0 && self.job().is_some_and(|job| job.failed_attempts >= max)
+    }
+
     /// Adds the failures of an event that was delivered, and what an operator can do with it.
     fn with_attempts(&self, mut explanation: ProxyExplanation) -> ProxyExplanation {
         let Some(job) = self.job().filter(|job| job.attempts > 0) else { return explanation };
@@ -72,6 +78,11 @@ impl Case<'_> {
             Pending::Excluded => {
                 waiting("excluded", "does not match the subscription, and is about to be settled.")
             }
+            Pending::Waiting(Wait::Consumer | Wait::Demand) if self.is_exhausted() => waiting(
+                "no_demand",
+                "has reached max_deliveries (maxReceiveCount), so the next receive or pull makes it \
+                 a dead letter.",
+            ),
             Pending::Waiting(wait) => self.waits(subject, *wait),
         }
     }

@@ -178,6 +178,14 @@ fn a_pending_event_is_in_flight_or_about_to_be_settled() {
                 Facts::in_flight,
                 "in_flight/in_flight: at 'worker' for 12s, as delivery 2. Its lease ends in 18s",
             ),
+            (
+                |f| {
+                    f.state(Pending::Waiting(Wait::Consumer));
+                    f.proxy.service.max_deliveries = 1;
+                    f.live.job.get_or_insert_default().failed_attempts = 1;
+                },
+                "waiting/no_demand: the next receive or pull makes it a dead letter",
+            ),
             (|f| f.state(Pending::Settling), "waiting/settling: is being settled"),
             (|f| f.state(Pending::Excluded), "waiting/excluded: is about to be settled"),
             (|f| f.live.event = None, "unknown/changed: Ask again"),
