@@ -91,6 +91,8 @@ async fn a_refusal_names_its_item_and_keeps_the_lease_and_a_repeat_survives_a_re
     let mut misnamed = request.clone();
     misnamed["ack"][0]["proxy"] = "other".into();
     assert_eq!(transact(&ann, &misnamed).await.json(404)["at"], json!({"ack": 0}));
+    let bare = transact(&ann, &json!({"ack": ["1-2-3-4"]})).await.json(400).to_string();
+    assert!(bare.contains("an object with channel, proxy and token"), "{bare}");
     for malformed in [json!({}), json!({"id": "", "ack": [job]}), json!({"ack": vec![&job; 1001]})]
     {
         transact(&ann, &malformed).await.json(400);

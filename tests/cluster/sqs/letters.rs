@@ -115,6 +115,7 @@ async fn a_letter_keeps_its_id_and_count_and_a_moved_message_is_new() {
     for (action, request, code) in [
         (START, json!({"SourceArn": arn("jobs")}), "InvalidParameterValue"),
         (START, to("jobs.fifo"), "InvalidParameterValue"),
+        (START, to("failed"), "InvalidParameterValue"),
         (START, to("missing"), "ResourceNotFoundException"),
         (CANCEL, json!({"TaskHandle": "x"}), "InvalidParameterValue"),
         (

@@ -47,7 +47,7 @@ struct TransactionRequest {
 
 /// A delivery to acknowledge.
 #[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with channel, proxy and token")]
 struct TransactionAck {
     channel: Name,
     proxy: Name,
@@ -56,7 +56,7 @@ struct TransactionAck {
 
 /// An event to publish.
 #[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with channel and event")]
 struct TransactionEvent {
     channel: Name,
     #[schema(value_type = CloudEvent)]

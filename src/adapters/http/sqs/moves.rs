@@ -42,6 +42,9 @@ pub async fn start(call: Call, request: Request) -> Result<Answer> {
     let mut spec = MoveSpec { id, source: (&source.address).into(), destination: None, rate };
     if let Some(arn) = request.destination_arn.as_deref().filter(|arn| !arn.is_empty()) {
         let destination = queue_of(&call, DESTINATION, Some(arn)).await?;
+        if destination.address == source.address {
+            return Err(invalid(DESTINATION, arn, "It must differ from SourceArn."));
+        }
         if destination.is_fifo() != source.is_fifo() {
             return Err(invalid(
                 DESTINATION,
