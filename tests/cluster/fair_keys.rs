@@ -71,8 +71,7 @@ async fn fairness_limits_and_batches_hold_through_a_crash_of_the_leader() {
     expect(&http, "limited", 10, &["a3"]).await;
 
     give_back(&http, &batch[2]).await;
-    let again = expect(&http, "jobs.fifo", 10, &["a1", "b1"]).await;
-    give_back(&http, &again[0]).await;
+    expect(&http, "jobs.fifo", 10, &["b1"]).await;
     sqs(&http, "DeleteMessage", batch[1].clone()).await;
     expect(&http, "jobs.fifo", 10, &["a1", "a3", "a4", "a5"]).await;
 }

@@ -1,5 +1,5 @@
-//! No key has more running jobs than its limit. A job of an ordered key is at one worker at a time, and
-//! starts after the earlier ones are done, or behind them in one batch.
+//! No key has more running jobs than its limit. The jobs of an ordered key are at one worker at a time, and
+//! each starts after the earlier ones are done, or behind them in one batch.
 //!
 //! A job runs until its worker ends it, another worker finishes the same event, or its lease may have
 //! ended. After a jump of a clock any lease may have ended, so only the order is judged.
@@ -84,7 +84,7 @@ impl Invariant for KeyRulesKept {
                     }
                     let others = proxy.running.iter().filter(|job| job.key == *key);
                     let others: Vec<_> = others.map(|job| (job.seq, &job.by)).collect();
-                    let is_shared = others.iter().any(|(other, _)| other == seq);
+                    let is_shared = others.iter().any(|(_, worker)| *worker != by);
                     if others.len() >= *limit as usize || (*is_ordered && is_shared) {
                         return Err(format!(
                             "{by}: seq {seq} of key {key} starts beside {others:?}"
@@ -134,12 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn jobs_of_an_ordered_key_start_in_order_and_at_one_worker() {
+    fn an_ordered_key_stays_in_order_and_at_one_worker() {
         let one = KeyRulesKept::default;
         let batch = || story().by("a").then(taken(&[1, 2], true));
         catches(one(), story().then(taken(&[2, 1], true)), "first starts after 2");
         catches(one(), batch().wait(1001).then(taken(&[2], true)), "before 1 is done");
-        catches(one(), batch().by("b").then(taken(&[1], true)), "beside");
+        catches(one(), batch().then(ended(1, false)).by("b").then(taken(&[1], true)), "beside");
         holds(one(), batch().then(ended(1, true)).wait(1001).by("b").then(taken(&[2, 3], true)));
     }
 }

@@ -120,7 +120,7 @@ pub struct PullNamed {
     /// The rule under which its events will be settled.
     ///
     /// With `order_by_key` and [`LeaseTerms::commit`], a strict pull takes several events of a key, in
-    /// their order. No other pull gets a later event of that key while one of them is in flight.
+    /// their order. No other pull gets an event of that key while one of them is in flight.
     /// Under a redrive policy, an event of a lenient pull becomes a dead letter only at the next pull.
     pub rule: LeaseRule,
 }

@@ -348,17 +348,18 @@ impl KeyOrder {
         self.rules.in_flight_max.filter(|max| !key.is_none() && self.in_flight(key) >= *max)
     }
 
-    /// The outstanding event that follows a batch of this length.
-    pub(super) fn after_batch(&self, key: OrderKey, length: usize) -> Option<Seq> {
-        self.states.get(&key)?.outstanding.get(length).copied()
+    /// The outstanding event that follows the batch which is being delivered.
+    pub(super) fn after_batch(&self, key: OrderKey) -> Option<Seq> {
+        let state = self.states.get(&key)?;
+        state.outstanding.get(state.in_flight as usize).copied()
     }
 
     /// What an event that is not in flight waits for because of its key. `is_retry`: it is in the window.
     pub fn obstacle(&self, seq: Seq, key: OrderKey, is_retry: bool) -> Option<Wait> {
         let state = self.states.get(&key).filter(|_| !key.is_none())?;
         let is_outstanding = self.outstanding.contains_key(&seq);
-        // A batch goes again from its first event. As in SQS, later ones may still be in flight.
-        let begins_batch = state.outstanding.front() == Some(&seq);
+        // A batch goes again from its first event, once its consumer has none of it left.
+        let begins_batch = state.in_flight == 0 && state.outstanding.front() == Some(&seq);
         if self.rules.is_ordered
             && (!is_outstanding || (self.has_batches && !begins_batch))
             && let Some(other) = state.outstanding.iter().find(|other| **other != seq)

@@ -66,19 +66,18 @@ impl Queue {
         may_take.then(|| self.take_new(place, source))
     }
 
-    /// Takes the event that follows the `length` events of an ordered key which a pull has just got.
+    /// Takes the event that follows those of an ordered key which a pull has just got.
     pub(super) fn next_of_batch<F: StateView>(
         &mut self,
         context: &DispatchContext<F>,
         key: OrderKey,
-        length: usize,
     ) -> Option<Next> {
         if key.is_none() || self.key_order.reached_limit(key).is_some() {
             return None;
         }
         let service = self.definition.service;
         let scope = self.scope(context, &service);
-        if let Some(seq) = self.key_order.after_batch(key, length) {
+        if let Some(seq) = self.key_order.after_batch(key) {
             let entry = self.window.get(seq)?;
             if entry.state != State::Ready || seq >= scope.end || self.is_suspect(seq, entry.failed)
             {

@@ -186,8 +186,8 @@ impl Queue {
         let mut given = 0;
         // The first consumer that was passed over since the last delivery.
         let mut passed = None;
-        // The key of which the pull at the front has just got events and takes more, and their number.
-        let mut batch: Option<(OrderKey, usize)> = None;
+        // The key of which the pull at the front has just got an event, and takes more.
+        let mut batch_key: Option<OrderKey> = None;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
             let demand = consumers.demand(consumer);
@@ -206,9 +206,8 @@ impl Queue {
             passed = None;
             let takes_batches = terms.key_batches && self.key_order.rules.is_ordered;
             self.key_order.has_batches |= takes_batches;
-            let length = batch.map_or(0, |(_, length)| length);
-            let candidate = if let Some((key, _)) = batch.take() {
-                let next = self.next_of_batch(context, key, length);
+            let candidate = if let Some(key) = batch_key.take() {
+                let next = self.next_of_batch(context, key);
                 let Some(candidate) = next.and_then(|next| self.check_deliverable(context, next))
                 else {
                     self.turns.rotate();
@@ -235,7 +234,7 @@ impl Queue {
             }
             given += 1;
             if takes_batches && consumers.is_filling_pull(consumer) {
-                batch = Some((key, length + 1));
+                batch_key = Some(key);
             } else {
                 self.turns.rotate();
             }

@@ -254,10 +254,10 @@ fn a_batch_holds_its_key_and_goes_again_in_order() {
     assert_eq!(rig.pull(3), [1, 3, 4]);
     assert_eq!(rig.pull(9), [2, 5]);
     rig.nack(4, 0);
-    assert_eq!(rig.pull(9), NOTHING);
     rig.nack(1, 0);
-    assert_eq!(rig.pull(9), [1], "3 is in flight");
+    assert_eq!(rig.pull(9), NOTHING);
     rig.nack(3, 0);
+    assert_eq!(rig.pull(1), [1]);
     assert_eq!(rig.pull(9), NOTHING);
     rig.ack(1);
     assert_eq!(rig.pull(9), [3, 4, 6]);
