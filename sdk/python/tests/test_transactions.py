@@ -173,11 +173,16 @@ def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
 def test_a_batch_is_accepted_whole_and_once(
     cluster: Cluster, client: Client, channel: str, out: str
 ) -> None:
-    events = [(channel, NewEvent(1)), (out, NewEvent(2))]
+    events = [(channel, NewEvent(1)), (out, NewEvent(2, id="b"))]
     with pytest.raises(AqueductError, match=r"publish\[2\].*unknown_channel"):
         client.transact([*events, ("missing", NewEvent(3))])
     assert stored(cluster, channel) == client.transact([], ack=None, id=None) == []
-    assert client.transact(events, id=channel) == client.transact(events, id=channel)
+    first = client.transact(events, id=channel)
+    again = client.transact([(channel, NewEvent(1)), events[1]], id=channel)
+    assert [(one.id, one.seq) for one in again] == [(one.id, one.seq) for one in first]
+    assert [one.duplicate for one in first + again] == [False, False, True, True]
+    assert again[0].id in str(cluster.api("GET", f"{channel}/events"))
+    assert again[1].id == "b"
     assert stored(cluster, channel) + stored(cluster, out) == [1, 2]
 
 

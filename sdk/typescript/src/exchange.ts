@@ -18,6 +18,8 @@ export interface Message {
 export interface Answer {
   status: number;
   text: string;
+  /** Whether it is the answer to an earlier request with the same id. */
+  repeated?: boolean;
   /** The unread body, in place of `text`, if a stream was asked for and has begun. */
   stream?: http.IncomingMessage;
   /** The longest time without progress. */
@@ -82,7 +84,7 @@ export function exchange(address: Address, agent: http.Agent, message: Message, 
       response.on("end", () => {
         // Behind a TCP load balancer, only a new connection reaches another node.
         if (status === 421 || status >= 500 || !request.writableEnded) socket.destroy();
-        finish({ status, text: Buffer.concat(parts).toString(), silenceMs: silence.longestMs });
+        finish({ status, text: Buffer.concat(parts).toString(), repeated: "aqueduct-repeated" in response.headers, silenceMs: silence.longestMs });
       });
     }
 

@@ -31,11 +31,11 @@ export function ofBroken(node: string, { code, message, wasSent }: Broken): Fail
 }
 
 /** Reads the answer from `url`. A success counts only if it has the field `expects`, since a gateway may answer in JSON too. */
-export function ofAnswer<T>(url: string, { status, text, stream }: Answer, expects?: string): Outcome<T> {
+export function ofAnswer<T>(url: string, { status, text, stream, repeated }: Answer, expects?: string): Outcome<T> {
   if (stream) return { value: stream as T };
   const json = parseIfJson(text);
   const isSuccess = status >= 200 && status < 300;
-  if (isSuccess && expects && json?.[expects] !== undefined) return { value: json as T };
+  if (isSuccess && expects && json?.[expects] !== undefined) return { value: (repeated ? { ...json, repeated } : json) as T };
   if (!isSuccess && isProblem(json?.error)) {
     const isFinal = status < 500 && ![408, 421, 429].includes(status);
     const results = Array.isArray(json.results) ? json.results : undefined;

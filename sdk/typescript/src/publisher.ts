@@ -66,9 +66,10 @@ export class Publisher {
 }
 
 /** Adds the ids of the events to the outcome of their request. */
-export async function acceptedOf(events: Encoded[], answer: Promise<Published>): Promise<Accepted[]> {
+export async function acceptedOf(events: Encoded[], answer: Promise<Published & { repeated?: true }>): Promise<Accepted[]> {
   try {
-    return (await answer).accepted.map(({ seq, duplicate }, index) => ({ id: events[index].id, seq, duplicate }));
+    const { accepted, repeated } = await answer;
+    return accepted.map(({ seq, duplicate }, index) => ({ id: events[index].id, seq, duplicate: repeated ?? duplicate }));
   } catch (error) {
     throw withIds(error, events.map((event) => event.id));
   }

@@ -1,6 +1,6 @@
 // Transactions: acknowledgements and events that take effect together or not at all.
 
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { distinctText, given } from "./arguments.js";
 import { repeat } from "./calls.js";
 import { encodeFor, EVENTS_MAX } from "./cloud-events.js";
@@ -25,7 +25,10 @@ export interface Ack {
 export interface TransactionOptions {
   /** Deliveries that were pulled without `work`, which are acknowledged in the same step. */
   ack?: readonly Ack[];
-  /** A repeat under the same id changes nothing, and gets the first call's sequences. By default random. */
+  /**
+   * A repeat under the same id changes nothing, and gets the first call's sequences as duplicates. By default random.
+   * Events without an id get one from this and their position, so it must be unique among all users.
+   */
   id?: string;
 }
 
@@ -48,12 +51,17 @@ function transaction(id: string, acks: readonly Ack[], events: string[]): Reques
   return { method: "POST", path: "/v1/transactions", body, expects: "accepted", feature: "transactions" };
 }
 
+/** An event id that is the same in each repeat of the transaction. */
+function eventId(transactionId: string, position: number): string {
+  return createHash("sha256").update(`${distinctText("id", transactionId)}/${position}`).digest("hex").slice(0, 32);
+}
+
 /** Sends a program's own transaction. */
 export async function transact(send: Send, events: Iterable<AddressedEvent>, options?: TransactionOptions, toJson?: ToJson): Promise<Accepted[]> {
   const { ack = [], id = randomUUID() } = given(options, ["ack", "id"]);
   const encoded = [...events].map((event, index) => {
-    if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the transaction has no field 'data'`);
-    return encodeFor(event, toJson);
+    if (!("data" in Object(event))) throw new TypeError(`publish[${index}] of the transaction has no field 'data'`);
+    return encodeFor({ ...event, id: event.id ?? eventId(id, index) }, toJson);
   });
   if (encoded.length === 0 && ack.length === 0) return [];
   return await acceptedOf(encoded, send(transaction(distinctText("id", id), ack, encoded.map((event) => event.json))));

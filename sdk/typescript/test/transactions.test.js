@@ -135,11 +135,14 @@ test("a job keeps its lease while a channel is full, and delays no other", async
 
 test("a batch is accepted whole and once", async () => {
   const { client, channel, out } = await setUpJobs(1);
-  const batch = [{ channel, data: 1, id: "a" }, { channel: out, data: 2, id: "b" }];
+  const batch = [{ channel, data: 1 }, { channel: out, data: 2, id: "b" }];
   await assert.rejects(client.transact([...batch, { channel: "missing", data: 3 }]), { code: "unknown_channel", message: /publish\[2\]/ });
   assert.deepEqual(await stored(out), []);
   assert.deepEqual(await client.transact([], { ack: null, id: null }), []);
-  assert.deepEqual(await client.transact(batch, { id: channel }), await client.transact(batch, { id: channel }));
+  await assert.rejects(client.transact([{ channel }]), /publish\[0\]/);
+  const first = await client.transact(batch, { id: channel });
+  assert.deepEqual([first[0].duplicate, first[1].id], [false, "b"]);
+  assert.deepEqual(await client.transact(batch, { id: channel }), first.map((one) => ({ ...one, duplicate: true })));
   assert.deepEqual([await stored(channel), await stored(out)], [[0, 1], [2]]);
 });
 

@@ -78,7 +78,7 @@ class NewEvent:
             raise TypeError(f"{min(unknown)!r} is no option; an event has {', '.join(OPTIONS)}")
         given = {name: value for name, value in options.items() if value is not None}
         if "id" not in given:
-            given["id"] = str(uuid.uuid4())
+            given.update(id=str(uuid.uuid4()), _has_random_id=True)
         vars(self).update(given, data=data)
 
 

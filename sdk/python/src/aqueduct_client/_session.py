@@ -252,6 +252,8 @@ class Session:
             self.nodes.answered(silence)
             for warning in answer.get("warnings", ()):
                 self.nodes.warn(warning)
+            if "aqueduct-repeated" in response.headers:
+                answer["repeated"] = True
             return answer
         failure = failure_of(url, response.status, answer)
         if failure.error.code in ("wrong_instance", "not_found"):

@@ -1,11 +1,12 @@
 """Transactions: acknowledgements and events that take effect together or not at all."""
 
+import hashlib
 import os
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from . import _json
@@ -27,6 +28,13 @@ FULL_PAUSE = 0.1
 
 def _new_id() -> str:
     return os.urandom(16).hex()
+
+
+def _with_id(event: NewEvent, transaction: str, position: int) -> NewEvent:
+    """Replaces a random id by one that is the same in each repeat of the transaction."""
+    if not hasattr(event, "_has_random_id"):
+        return event
+    return replace(event, id=hashlib.sha256(f"{transaction}/{position}".encode()).hexdigest()[:32])
 
 
 def _request(id: str, acks: Iterable[Ack], events: Iterable[bytes]) -> Request:
@@ -52,8 +60,11 @@ async def transact(
         raise TypeError("a transaction has (channel, NewEvent(data, ...)) for each event")
     if not events and not acks:
         return []
+    if id is not None:
+        id = identifier("id", id)
+        events = [(channel, _with_id(event, id, i)) for i, (channel, event) in enumerate(events)]
     encoded = [encode_for(channel, event, json_default) for channel, event in events]
-    request = _request(_new_id() if id is None else identifier("id", id), acks, encoded)
+    request = _request(_new_id() if id is None else id, acks, encoded)
     ids = [event.id for _, event in events]
     try:
         answer = await session.call(request)
@@ -61,7 +72,11 @@ async def transact(
         error.ids = ids
         raise
     pairs = zip(ids, answer["accepted"], strict=True)
-    return [Accepted(event_id, entry["seq"], entry["duplicate"]) for event_id, entry in pairs]
+    is_repeat = "repeated" in answer
+    return [
+        Accepted(event_id, entry["seq"], is_repeat or entry["duplicate"])
+        for event_id, entry in pairs
+    ]
 
 
 @dataclass
