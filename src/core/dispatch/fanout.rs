@@ -21,7 +21,7 @@ pub(super) struct Cursor {
     tenure: Tenure,
     /// The next sequence that was not delivered, skipped or reported as missed.
     next: Seq,
-    /// The position last communicated to the consumer.
+    /// The value of `next` at the last delivery, gap or report of the position.
     known: Seq,
     /// For a resumed consumer: the sequence at which its earlier attachment began.
     resumes: Option<Seq>,
@@ -323,11 +323,15 @@ impl Cursor {
         }
     }
 
-    /// Tells the consumer its position.
+    /// Tells the consumer its position. That stays before recent events that it has still to get: if
+    /// they leave the history, only the position tells the next leader of the gap.
     pub fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
         self.known = self.next;
         consumers.flush(self.consumer, out);
-        out.push(Action::Passed { consumer: self.consumer, before: self.next });
+        let recent = SeqRange { first: self.next.saturating_sub(UNREPORTED_MAX), last: self.next };
+        let owed = self.early.overlap(recent).take(1).chain(self.started.overlap(recent).take(1));
+        let before = owed.map(|range| range.first).fold(self.next, Seq::min);
+        out.push(Action::Passed { consumer: self.consumer, before });
     }
 
     fn report(&self, missed: SeqRange, consumers: &mut Consumers, out: &mut Vec<Action>) {
