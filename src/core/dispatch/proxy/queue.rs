@@ -69,9 +69,9 @@ pub(crate) struct Queue {
     pub(crate) settling: SeqRanges,
     /// A search hint: the position of the last lookup in `settling`.
     pub(crate) near_settling: usize,
-    /// Events that were delivered, and then settled by policy or left to wait for their key. Their next
-    /// delivery is not the first.
-    pub(super) had: SeqRanges,
+    /// Events that were delivered, and then settled by policy, left to wait for their key, or being
+    /// settled at a change of order. Their next delivery is not the first.
+    pub(crate) had: SeqRanges,
     /// Events in `settling` that reached `max_deliveries`; they are not delivered again in this
     /// tenure.
     pub(crate) exhausted: SeqRanges,

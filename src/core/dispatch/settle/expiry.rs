@@ -36,6 +36,10 @@ impl Queue {
     /// others are considered again.
     pub fn reorder(&mut self, view: &impl StateView) {
         let service = self.definition.service;
+        // If such a settlement fails, the new cursor cannot tell that the event was delivered.
+        for range in self.settling.iter() {
+            self.had.insert_range(self.progress.passed(range));
+        }
         self.progress = Progress::new(&service, self.definition.start_seq);
         self.passed.forget_ranks();
         if planted(Bug::OrderDropsWindow) {
