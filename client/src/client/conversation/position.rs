@@ -21,7 +21,7 @@ pub struct ResumePosition {
     /// Below this sequence, `known` no longer records which events were received or missed.
     known_from: Seq,
     /// Received events without a start time of their own. Under a `start_delay` the server may send
-    /// them again too.
+    /// them again too, or report them as missed.
     untimed: SeqRanges,
     /// When the latest of them was accepted.
     untimed_until: Timestamp,
@@ -82,12 +82,18 @@ impl ResumePosition {
     /// Records a gap, and returns the part that was neither received nor reported before.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
         self.begin_at(missed.first);
-        let forgotten = self.seen.map_or(0, |seen| seen.min(self.known_from.saturating_sub(1)));
+        let seen = self.seen.unwrap_or(0);
+        let forgotten = seen.min(self.known_from.saturating_sub(1));
         self.passed(missed.last.saturating_add(1));
         let mut lost = SeqRanges::new();
         lost.insert_range(missed);
         lost.remove_range(SeqRange { first: 0, last: forgotten });
         lost.remove_all(&self.known.within(missed));
+        // Beyond the position, a recovered cluster may have used the sequences again.
+        if missed.first <= seen {
+            let passed = SeqRange { first: missed.first, last: missed.last.min(seen) };
+            lost.remove_all(&self.untimed.within(passed));
+        }
         self.known.insert_all(&lost);
         self.forget_oldest();
         lost.iter().for_each(|missed| self.note_gap(missed));

@@ -210,6 +210,23 @@ fn a_gap_is_what_did_not_come_on_an_earlier_connection() {
     assert_eq!(c.take_gaps(), [gap(2, 2), gap(4, 4)]);
 }
 
+/// Under a `start_delay`, the server reports all events that started lately and are gone.
+#[test]
+fn a_gap_leaves_out_received_events_without_a_start_time() {
+    let mut c = Consumer::new(Name::default_channel(), SubscribeOptions::default(), Mode::Push);
+    let answer = |next_seq| crate::wire::Attached { proxy: None, next_seq, ..attached() };
+    c.attach(Duration::ZERO).unwrap();
+    assert!(c.attached(&answer(2)));
+    c.deliver(vec![delivery(2, 1), delivery(3, 1), delivery(5, 1)]).unwrap();
+    c.disconnected();
+    c.attach(Duration::ZERO).unwrap();
+    assert!(c.attached(&answer(8)));
+    let gap = |first, last| SeqRange { first, last };
+    assert!(c.gap(gap(2, 3)).is_empty());
+    assert_eq!(c.gap(gap(2, 7)).iter().collect::<Vec<_>>(), [gap(4, 4), gap(6, 7)]);
+    assert_eq!(c.take_gaps(), [gap(4, 4), gap(6, 7)]);
+}
+
 /// The last event of a window may overdraw it; more than the limit is refused by servers.
 #[test]
 fn no_more_credit_is_given_back_at_once_than_is_allowed() {
