@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::iter::successors;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -19,6 +20,9 @@ use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 
 /// How many of the coming times a report shows.
 const TIMES_SHOWN: usize = 3;
+/// How long a change waits for the firing of a time that has come, and how often it looks.
+const FIRING_WAIT_MAX: Duration = Duration::from_secs(2);
+const FIRING_CHECK: Duration = Duration::from_millis(10);
 
 impl<N: Net> AdminContext<N> {
     pub(crate) async fn set_schedule(
@@ -37,10 +41,7 @@ impl<N: Net> AdminContext<N> {
                 find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
             })?;
             let now = self.replica().now();
-            let overdue = match &old {
-                Some(old) => self.overdue_times(old, now).await?,
-                None => None,
-            };
+            let overdue = self.overdue_times(channel, name, now).await?;
             let name = name.clone();
             let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
             let command = off_runtime(move || {
@@ -64,7 +65,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<ScheduleReport, Rejection> {
         let (id, schedule) = self.find_schedule(channel, name)?;
         let command = if paused {
-            let overdue = self.overdue_times(&schedule, self.replica().now()).await?;
+            let overdue = self.overdue_times(channel, name, self.replica().now()).await?;
             Command::PauseSchedule { channel: id, name: name.clone(), overdue }
         } else {
             let times = Times::of(&schedule.definition)?;
@@ -175,17 +176,26 @@ impl<N: Net> AdminContext<N> {
         });
     }
 
-    /// The times that a schedule could not publish, if it is blocked.
+    /// Lets a schedule fire for the times that have come by `now`, which a change would otherwise drop.
+    /// Returns those that it could not publish.
     async fn overdue_times(
         &self,
-        schedule: &Schedule,
+        channel: &Name,
+        name: &Name,
         now: Timestamp,
     ) -> Result<Option<Overdue>, Rejection> {
-        if Blocked::find(&self.delivery().blocked_schedules(), schedule).is_none() {
-            return Ok(None);
+        let began = Instant::now();
+        while let Ok((_, schedule)) = self.find_schedule(channel, name)
+            && schedule.next.is_some_and(|due| due <= now)
+        {
+            let is_blocked =
+                Blocked::find(&self.delivery().blocked_schedules(), &schedule).is_some();
+            if is_blocked || began.elapsed() >= FIRING_WAIT_MAX {
+                return off_runtime(move || cron::overdue(&schedule, now)).await;
+            }
+            tokio::time::sleep(FIRING_CHECK).await;
         }
-        let schedule = schedule.clone();
-        off_runtime(move || cron::overdue(&schedule, now)).await
+        Ok(None)
     }
 
     async fn schedule_report(
