@@ -172,12 +172,6 @@ pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
 /// Dead letters that one command may name, counting each range in full. Callers split larger
 /// requests.
 pub const DEAD_LETTERS_PER_COMMAND_MAX: u64 = 1_000;
-/// Move tasks of SQS that run at a time. A further one is refused.
-pub const MOVE_TASKS_RUNNING_MAX: usize = 100;
-/// Move tasks that a cluster remembers. Beyond that it forgets the oldest that has ended.
-pub const MOVE_TASKS_MAX: usize = 1000;
-/// Hours after which a move task fails.
-pub const MOVE_TASK_HOURS_MAX: u64 = 36;
 /// Client connections per node. One more is refused with `overloaded` and closed.
 pub const SESSIONS_MAX: usize = 4096;
 /// Admin requests of one user that other nodes have forwarded and the leader is executing. Further

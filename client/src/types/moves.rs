@@ -7,6 +7,7 @@ use super::{ChannelId, Name, Seq, Timestamp};
 
 /// A durable proxy, by names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct QueueName {
     /// The channel's name.
     pub channel: Name,
@@ -14,8 +15,16 @@ pub struct QueueName {
     pub proxy: Name,
 }
 
+impl QueueName {
+    /// Names a proxy of a channel.
+    pub fn new(channel: Name, proxy: Name) -> QueueName {
+        QueueName { channel, proxy }
+    }
+}
+
 /// The past of an event that came from another channel, as a dead letter or by a move task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Provenance {
     /// The proxy that gave it up. `None` if a move task has brought it here.
     pub failed_in: Option<QueueName>,
@@ -27,8 +36,21 @@ pub struct Provenance {
     pub was_moved: bool,
 }
 
+impl Provenance {
+    /// Takes the fields in their order.
+    pub fn new(
+        failed_in: Option<QueueName>,
+        sent: Timestamp,
+        attempts: u32,
+        was_moved: bool,
+    ) -> Provenance {
+        Provenance { failed_in, sent, attempts, was_moved }
+    }
+}
+
 /// The provenances of some events of a channel.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Provenances {
     /// The answering node knows all events that were accepted before this time.
     pub known_before: Timestamp,
@@ -36,8 +58,16 @@ pub struct Provenances {
     pub events: Vec<(Seq, Provenance)>,
 }
 
+impl Provenances {
+    /// A node's answer.
+    pub fn new(known_before: Timestamp, events: Vec<(Seq, Provenance)>) -> Provenances {
+        Provenances { known_before, events }
+    }
+}
+
 /// What a move task is to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MoveSpec {
     /// Chosen by the caller. A repeat with the same id starts no second task.
     pub id: u64,
@@ -49,8 +79,21 @@ pub struct MoveSpec {
     pub rate: Option<u64>,
 }
 
+impl MoveSpec {
+    /// Takes the fields in their order.
+    pub fn new(
+        id: u64,
+        source: QueueName,
+        destination: Option<QueueName>,
+        rate: Option<u64>,
+    ) -> MoveSpec {
+        MoveSpec { id, source, destination, rate }
+    }
+}
+
 /// A task that moves the pending events of a proxy to other proxies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MoveTask {
     /// What it is to do.
     pub spec: MoveSpec,
@@ -70,8 +113,31 @@ pub struct MoveTask {
     pub state: MoveState,
 }
 
+impl MoveTask {
+    /// A running task whose first step is due.
+    pub fn new(
+        spec: MoveSpec,
+        channel: ChannelId,
+        end: Seq,
+        started: Timestamp,
+        total: u64,
+    ) -> MoveTask {
+        MoveTask {
+            spec,
+            channel,
+            end,
+            started,
+            due: started,
+            total,
+            moved: 0,
+            state: MoveState::Running,
+        }
+    }
+}
+
 /// Whether a move task runs, or how it has ended. What it has not moved stays in its source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum MoveState {
     /// It has events left.
     Running,

@@ -30,7 +30,7 @@ impl<N: Net> AdminContext<N> {
             let channel = machine.channel_by_name(name);
             let events =
                 seqs.iter().filter_map(|seq| Some((*seq, channel?.provenance(*seq)?.clone())));
-            Provenances { known_before: machine.stamp(), events: events.collect() }
+            Provenances::new(machine.stamp(), events.collect())
         }))
     }
 

@@ -194,20 +194,14 @@ async fn a_task_needs_the_right_to_publish_where_its_letters_go() {
     http.json("POST", "/v1/channels/jobs/events", json!(1)).await.json(200);
     let admin =
         |token| AdminClient::new(AdminOptions { token, ..AdminOptions::new([cluster.servers()]) });
-    let queue =
-        |name: &str| QueueName { channel: name.parse().unwrap(), proxy: "p".parse().unwrap() };
+    let queue = |name: &str| QueueName::new(name.parse().unwrap(), "p".parse().unwrap());
     let jobs = queue("jobs");
     admin(CLIENT_TOKEN.into())
         .give_up_jobs(&jobs.channel, &jobs.proxy, vec![1], None)
         .await
         .unwrap();
     let user = admin(cluster.add_user("u", &["--consume=failed", "--publish=other"]).await);
-    let spec = |to: Option<&str>| MoveSpec {
-        id: 1,
-        source: queue("failed"),
-        destination: to.map(queue),
-        rate: None,
-    };
+    let spec = |to: Option<&str>| MoveSpec::new(1, queue("failed"), to.map(queue), None);
     for destination in [None, Some("jobs")] {
         let why = user.start_move(&spec(destination)).await.unwrap_err().to_string();
         assert!(why.contains("`publish` on channel 'jobs'"), "{why}");

@@ -29,7 +29,7 @@ impl From<&QueueName> for Address {
 
 impl From<&Address> for QueueName {
     fn from(address: &Address) -> QueueName {
-        QueueName { channel: address.channel.clone(), proxy: address.proxy.clone() }
+        QueueName::new(address.channel.clone(), address.proxy.clone())
     }
 }
 

@@ -39,7 +39,7 @@ pub async fn start(call: Call, request: Request) -> Result<Answer> {
     let rate = in_range(RATE, request.max_number_of_messages_per_second, 1, RATE_MAX)?;
     let source = queue_of(&call, SOURCE, request.source_arn.as_deref()).await?;
     let id = call.request_id.unwrap_or(u64::from_le_bytes(random_bytes()?));
-    let mut spec = MoveSpec { id, source: (&source.address).into(), destination: None, rate };
+    let mut spec = MoveSpec::new(id, (&source.address).into(), None, rate);
     if let Some(arn) = request.destination_arn.as_deref().filter(|arn| !arn.is_empty()) {
         let destination = queue_of(&call, DESTINATION, Some(arn)).await?;
         if destination.address == source.address {
@@ -102,6 +102,7 @@ fn describe(call: &Call, task: &MoveTask) -> Map<String, Value> {
         MoveState::NoQueue => ("FAILED", Some(Kind::NoQueue.code())),
         MoveState::NoProvenance => ("FAILED", Some("CouldNotDetermineMessageSource")),
         MoveState::Failed(why) => ("FAILED", Some(why.as_str())),
+        _ => ("FAILED", None),
     };
     let spec = &task.spec;
     let members = [

@@ -11,14 +11,18 @@ use super::step::Answer;
 use crate::core::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::core::machine::state_hash::{self, HashKind};
 use crate::core::machine::{Channel, Machine, Proxy, Reply};
-use crate::types::limits::{
-    DEAD_LETTERS_PER_COMMAND_MAX, MOVE_TASK_HOURS_MAX, MOVE_TASKS_MAX, MOVE_TASKS_RUNNING_MAX,
-};
+use crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX;
 use crate::types::{
     ChannelId, Code, MoveSpec, MoveState, MoveTask, Name, Provenance, QueueName, Rejection, Seq,
     SeqRanges, Timestamp,
 };
 
+/// Move tasks that run at a time. A further one is refused.
+const MOVE_TASKS_RUNNING_MAX: usize = 100;
+/// Move tasks that a cluster remembers. Beyond that it forgets the oldest that has ended.
+const MOVE_TASKS_MAX: usize = 1000;
+/// Hours after which a move task fails.
+const MOVE_TASK_HOURS_MAX: u64 = 36;
 /// The most events that a step looks at: more than an SQS queue can have in flight.
 const VISITS_MAX: usize = 70_000;
 
@@ -73,16 +77,7 @@ impl Machine {
         if self.move_task_index(channel, spec.id).is_some() {
             return refuse("another move task has this id", "give each request an id of its own");
         }
-        let task = MoveTask {
-            spec: spec.clone(),
-            channel,
-            end,
-            started: self.stamp,
-            due: self.stamp,
-            total: self.pending(proxy),
-            moved: 0,
-            state: MoveState::Running,
-        };
+        let task = MoveTask::new(spec.clone(), channel, end, self.stamp, self.pending(proxy));
         let tasks = Arc::make_mut(&mut self.move_tasks);
         if tasks.len() >= MOVE_TASKS_MAX
             && let Some(oldest) = tasks.iter().position(|task| !is_running(task))
@@ -167,10 +162,7 @@ impl Machine {
             let why = limit_rejection(target, exceeded);
             if why.code.retryable() { MoveState::Running } else { MoveState::Failed(why.message) }
         })?;
-        target.record_provenance(
-            new,
-            Provenance { failed_in: None, sent, attempts: 0, was_moved: true },
-        );
+        target.record_provenance(new, Provenance::new(None, sent, 0, true));
         self.settle_replayed(id, Some(proxy), &SeqRanges::from_iter([new]));
         Ok(())
     }

@@ -258,14 +258,13 @@ fn collect_dead_letters(
             reason: reason.to_string(),
         };
         let earlier = channel.provenance(seq);
-        let past = proxy.qos.dead_letter_channel().map(|_| Provenance {
-            failed_in: Some(QueueName {
-                channel: channel.name().clone(),
-                proxy: proxy.name().clone(),
-            }),
-            sent: earlier.map_or(slot.accepted, |past| past.sent),
-            attempts: letter.attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
-            was_moved: earlier.is_some_and(|past| past.was_moved),
+        let past = proxy.qos.dead_letter_channel().map(|_| {
+            Provenance::new(
+                Some(QueueName::new(channel.name().clone(), proxy.name().clone())),
+                earlier.map_or(slot.accepted, |past| past.sent),
+                letter.attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
+                earlier.is_some_and(|past| past.was_moved),
+            )
         });
         letters.push((slot, channel.type_of(&slot), letter, past));
     }

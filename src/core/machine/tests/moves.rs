@@ -21,7 +21,7 @@ fn name(text: &str) -> Name {
 }
 
 fn queue(channel: &str) -> QueueName {
-    QueueName { channel: name(channel), proxy: name("p") }
+    QueueName::new(name(channel), name("p"))
 }
 
 fn create_proxy(channel: ChannelId, proxy: &str) -> Command {
@@ -60,7 +60,7 @@ fn with_letters(first: Command) -> World {
 }
 
 fn start(id: u64, destination: Option<&str>, rate: Option<u64>) -> Command {
-    let spec = MoveSpec { id, source: queue("failed"), destination: destination.map(queue), rate };
+    let spec = MoveSpec::new(id, queue("failed"), destination.map(queue), rate);
     Command::StartMove { channel: FAILED, end: 9, spec: Box::new(spec) }
 }
 
@@ -90,12 +90,7 @@ fn a_task_keeps_its_rate_and_moves_each_letter_once_to_the_proxy_that_gave_it_up
     assert_eq!(step(&mut world, 1000), (8, MoveState::Completed));
     assert_eq!([PROXY, LETTERS, ProxyId(6)].map(|proxy| pending(&world, proxy)), [7, 1, 0]);
     let failed = world.machine.channel(FAILED).unwrap();
-    let past = Provenance {
-        failed_in: Some(queue("c")),
-        sent: Timestamp(0),
-        attempts: 1,
-        was_moved: true,
-    };
+    let past = Provenance::new(Some(queue("c")), Timestamp(0), 1, true);
     assert_eq!([failed.provenance(8), failed.provenance(9)], [None, Some(&past)]);
 }
 
