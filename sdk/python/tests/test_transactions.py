@@ -186,6 +186,17 @@ def test_a_batch_is_accepted_whole_and_once(
     assert stored(cluster, channel) + stored(cluster, out) == [1, 2]
 
 
+def test_two_users_with_one_transaction_id_both_publish(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    user = {"name": "second-python", "publish": [channel]}
+    access = cluster.access | {"token": cluster.api("POST", "../users", json=user)["token"]}
+    with Client(cluster.urls, **access) as other:
+        for each in (client, other, other):
+            each.transact([(channel, NewEvent(1))], id=channel)
+    assert stored(cluster, channel) == [1, 1]
+
+
 def test_an_older_node_fails_the_job_and_the_new_calls(
     cluster: Cluster, client: Client, channel: str, out: str
 ) -> None:

@@ -27,7 +27,8 @@ export interface TransactionOptions {
   ack?: readonly Ack[];
   /**
    * A repeat under the same id changes nothing, and gets the first call's sequences as duplicates. By default random.
-   * Events without an id get one from this and their position, so it must be unique among all users.
+   * Events without an id get one from this, their position and the user's name, which takes one more request.
+   * The same id with other events is refused.
    */
   id?: string;
 }
@@ -52,19 +53,32 @@ function transaction(id: string, acks: readonly Ack[], events: string[]): Reques
 }
 
 /** An event id that is the same in each repeat of the transaction. */
-function eventId(transactionId: string, position: number): string {
-  return createHash("sha256").update(`${distinctText("id", transactionId)}/${position}`).digest("hex").slice(0, 32);
+function eventId(scope: string, position: number): string {
+  return createHash("sha256").update(`${scope}/${position}`).digest("hex").slice(0, 32);
 }
 
 /** Sends a program's own transaction. */
 export async function transact(send: Send, events: Iterable<AddressedEvent>, options?: TransactionOptions, toJson?: ToJson): Promise<Accepted[]> {
-  const { ack = [], id = randomUUID() } = given(options, ["ack", "id"]);
-  const encoded = [...events].map((event, index) => {
+  const { ack = [], id: chosenId } = given(options, ["ack", "id"]);
+  const id = distinctText("id", chosenId ?? randomUUID());
+  const listed = [...events];
+  let encoded = listed.map((event, index) => {
     if (!("data" in Object(event))) throw new TypeError(`publish[${index}] of the transaction has no field 'data'`);
-    return encodeFor({ ...event, id: event.id ?? eventId(id, index) }, toJson);
+    return encodeFor(event, toJson);
   });
   if (encoded.length === 0 && ack.length === 0) return [];
-  return await acceptedOf(encoded, send(transaction(distinctText("id", id), ack, encoded.map((event) => event.json))));
+  const hasOwnId = listed.map((event) => event.id !== undefined && event.id !== null);
+  if (chosenId !== undefined && hasOwnId.includes(false)) {
+    // Each user has transaction ids of its own, but all share a channel's event ids.
+    const caller = await send<{ name: string }>({ method: "GET", path: "/v1/whoami", expects: "name" });
+    encoded = encoded.map((event, index) => {
+      if (hasOwnId[index]) return event;
+      // Not encoded again, because the program may have changed its data meanwhile.
+      const derived = eventId(`${caller.name}/${id}`, index);
+      return { id: derived, json: event.json.replace(event.id, derived) };
+    });
+  }
+  return await acceptedOf(encoded, send(transaction(id, ack, encoded.map((event) => event.json))));
 }
 
 /** Commits a worker's steps. Those that end during one transaction share the next. */

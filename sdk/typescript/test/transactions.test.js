@@ -146,6 +146,14 @@ test("a batch is accepted whole and once", async () => {
   assert.deepEqual([await stored(channel), await stored(out)], [[0, 1], [2]]);
 });
 
+test("two users with one transaction id both publish", async () => {
+  const { client, channel, leader } = await setUpJobs(1);
+  const { token } = await api("POST", "../users", JSON.stringify({ name: "second-typescript", publish: [channel] }), 201);
+  const other = new Client(leader, { ...access, token });
+  for (const each of [client, other, other]) await each.transact([{ channel, data: 1 }], { id: channel });
+  assert.deepEqual(await stored(channel), [0, 1, 1]);
+});
+
 test("an older node fails the job and the new calls", async (context) => {
   const { client, channel, out, leader } = await setUpJobs(1);
   await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });

@@ -142,7 +142,8 @@ class AsyncClient:
         Each event comes with its channel. `ack` has the channel, proxy and token of deliveries that
         were pulled without `work`, which are acknowledged in the same step. A repeat under the same
         `id` changes nothing, and gets the first call's sequences as duplicates. Events that were
-        given no id get one from `id` and their position, so `id` must be unique among all users.
+        given no id get one from `id`, their position and the user's name, which takes one more
+        request. The same `id` with other events is refused.
         """
         return await transact(self._session(), events, ack, id, self._json_default)
 

@@ -62,7 +62,11 @@ async def transact(
         return []
     if id is not None:
         id = identifier("id", id)
-        events = [(channel, _with_id(event, id, i)) for i, (channel, event) in enumerate(events)]
+        if any(hasattr(event, "_has_random_id") for _, event in events):
+            # Each user has transaction ids of its own, but all share a channel's event ids.
+            caller = await session.call(Request("GET", "/v1/whoami", "name"))
+            scope = f"{caller['name']}/{id}"
+            events = [(to, _with_id(event, scope, i)) for i, (to, event) in enumerate(events)]
     encoded = [encode_for(channel, event, json_default) for channel, event in events]
     request = _request(_new_id() if id is None else id, acks, encoded)
     ids = [event.id for _, event in events]
