@@ -188,6 +188,33 @@ async fn a_worker_publishes_once_for_each_job_through_failures_a_hang_and_a_kill
 }
 
 #[tokio::test]
+async fn a_reused_id_is_refused_with_other_contents_but_not_with_other_ids_times_or_traces() {
+    let cluster = secured_cluster(1, "").await;
+    let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);
+    let request = json!({"id": "1", "publish": [event("default", "a"), event("default", "b")]});
+    transact(&http, &request).await.json(200);
+    let with = |attribute: &str, value: &str| {
+        let mut changed = request.clone();
+        changed["publish"][1]["event"][attribute] = value.into();
+        changed
+    };
+    for attribute in ["data", "type", "subject", "partitionkey", "region"] {
+        let answer = transact(&http, &with(attribute, "other")).await.json(400).to_string();
+        assert!(answer.contains("belongs to a committed transaction"), "{attribute}: {answer}");
+    }
+    for (attribute, value) in [
+        ("id", "other"),
+        ("time", "2026-01-01T00:00:00Z"),
+        ("aqstartms", "1801396800000"),
+        ("traceparent", "00-11111111111111111111111111111111-2222222222222222-01"),
+    ] {
+        let repeat = transact(&http, &with(attribute, value)).await;
+        repeat.json(200);
+        assert_eq!(repeat.headers["aqueduct-repeated"], "true", "{attribute}");
+    }
+}
+
+#[tokio::test]
 async fn a_cluster_of_protocol_14_refuses_transactions() {
     let cluster = secured_cluster(1, "protocol_version_max = 14\n").await;
     let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);

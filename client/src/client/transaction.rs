@@ -66,6 +66,7 @@ impl Transaction {
     }
 
     /// Creates an empty transaction that any client of this user can repeat, to get the first answer.
+    /// With other deliveries or events, the id is refused as `bad_request`.
     pub fn with_id(id: impl Into<String>) -> Transaction {
         Transaction { id: Some(xxh3_128(id.into().as_bytes())), ..Transaction::default() }
     }

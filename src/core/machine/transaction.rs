@@ -21,8 +21,8 @@ pub struct TransactionId {
     pub user: Name,
     /// Chosen by the client.
     pub number: u128,
-    /// A hash of the acknowledgements and channels, which reveals a number that is used twice by mistake.
-    /// It leaves out the events, because a repeat may give them new times and ids.
+    /// A hash of the acknowledgements and of the events' channels and contents, which reveals a number
+    /// that is used twice by mistake.
     pub digest: u64,
 }
 

@@ -82,8 +82,9 @@ impl Machine {
         let generations = self.transaction_ids.0.get(&id.user)?;
         let answer = generations.0.values().find_map(|of| of.answers.get(&id.number))?;
         if answer.digest != id.digest {
-            let message = "the id belongs to an earlier transaction with other tokens or channels";
-            let hint = "give each transaction an id of its own";
+            let message =
+                "the id belongs to a committed transaction with other tokens, channels or events";
+            let hint = "give each transaction an id of its own, and send the same data in a repeat";
             return Some(Err(Rejection::new(Code::BadRequest, message).hint(hint).into()));
         }
         Some(Ok(TransactionCommitted { accepted: answer.accepted(), repeated: true }))

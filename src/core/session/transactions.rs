@@ -14,8 +14,10 @@ use crate::core::machine::{
     EVENT_PREFIX_BYTES, Machine, Publish, Transact, TransactionCommitted, TransactionId,
     TransactionRefused,
 };
+use crate::support::trace_context;
 use crate::types::{
-    ChannelId, ClusterId, Code, EventBytes, LaneId, Name, ProxyId, Rejection, Right, Side,
+    ChannelId, ClusterId, Code, EventBytes, LaneId, Name, OrderKey, ProxyId, Recipients, Rejection,
+    Right, Side,
 };
 use crate::wire::{self, EventsBlock, WireError};
 
@@ -100,7 +102,9 @@ pub(super) fn admit(
             .into());
     }
     let acked: Vec<_> = message.acks.iter().map(|(proxy, seq, _)| (proxy, seq)).collect();
-    let digest = xxh3_64(&postcard::to_stdvec(&(acked, &message.channels)).unwrap_or_default());
+    let contents: Vec<u64> = events.iter().map(content_digest).collect();
+    let items = (acked, &message.channels, contents);
+    let digest = xxh3_64(&postcard::to_stdvec(&items).unwrap_or_default());
     let id = TransactionId { user: principal.name(), number: message.id, digest };
     // First, because a channel, proxy or filter may have changed since the commit.
     if let Some(answer) = machine.repeat_of(&id) {
@@ -135,6 +139,16 @@ pub(super) fn admit(
         filters.events.push((channel.id(), event));
     }
     Ok(Admitted::New(Transact { id, acks: message.acks.clone(), publishes }, filters))
+}
+
+/// A hash of an event's type, subject, key, recipients, fields and body. It omits what may differ in a
+/// repeat, such as the id, the source, times and trace context. Stored answers depend on it.
+fn content_digest(event: &EventBytes) -> u64 {
+    let mut header = event.header().unwrap_or_default();
+    header.variable.retain(|(name, _)| name == OrderKey::HEADER || name == Recipients::HEADER);
+    header.fields.retain(|(name, _)| name != trace_context::PARENT && name != trace_context::STATE);
+    header.fields.sort_by(|a, b| a.0.cmp(&b.0));
+    xxh3_64(&postcard::to_stdvec(&(header, xxh3_64(&event.body()))).unwrap_or_default())
 }
 
 /// Checks that the principal may consume from a proxy, and that it has the name that the client expects.
