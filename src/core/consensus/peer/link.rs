@@ -98,6 +98,8 @@ struct Inner {
     connected_at: Duration,
     /// When the latest response arrived.
     answered_at: Duration,
+    /// Whether a response has arrived on the connection that is open now.
+    is_answering: bool,
     /// When the wait for the next response began, if requests are pending.
     asked_at: Option<Duration>,
     /// How long the last large request was waited for.
@@ -132,6 +134,7 @@ impl Shared {
         let waiting = {
             let mut inner = self.lock();
             inner.asked_at = None;
+            inner.is_answering = false;
             inner.window.disconnected();
             std::mem::take(&mut inner.waiting)
         };
@@ -170,6 +173,7 @@ impl<E: Runtime> Link<E> {
             window: Window::new(dialer.timeouts.current().heartbeat()),
             connected_at: Duration::ZERO,
             answered_at: Duration::ZERO,
+            is_answering: false,
             asked_at: None,
             large_took: Duration::ZERO,
         };
@@ -256,6 +260,13 @@ impl<E: Runtime> Link<E> {
     /// Whether the peer has answered on any of its links within `time`.
     pub fn has_answered_within(&self, time: Duration) -> bool {
         self.shared.peer_run.answered_at().is_some_and(|at| self.env.monotonic() < at + time)
+    }
+
+    /// Whether the next request goes to a process that has answered within `time`. After a pause of this
+    /// process, the latest answer can be an old one, from a peer that has restarted since.
+    pub fn is_in_contact(&self, time: Duration) -> bool {
+        let is_answering = self.shared.lock().is_answering;
+        is_answering && self.has_answered_within(time)
     }
 
     /// The peer's incarnation, as the latest handshake on any link reported it.
@@ -416,6 +427,7 @@ async fn read_answers<S: crate::transport::ByteStream>(
                     let more = inner.waiting.keys().any(|other| *other != id);
                     inner.asked_at = more.then_some(now);
                     inner.answered_at = now;
+                    inner.is_answering = true;
                     inner.window.answered(id, now);
                 }
                 shared.peer_run.answered(now);

@@ -320,9 +320,7 @@ impl<E: RaftRuntime> Peer<E> {
             held: self.confirmed.by(self.target, &vote),
             entries: heads,
         };
-        let is_in_contact =
-            head.held.is_some() && self.link.has_answered_within(self.timeouts.current().lease());
-        if !is_in_contact {
+        if head.held.is_none() || !self.link.is_in_contact(self.timeouts.current().lease()) {
             self.send_key_entries(vote);
         }
         let request = Request::Append(head);

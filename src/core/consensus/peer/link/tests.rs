@@ -136,6 +136,23 @@ async fn a_reset_fails_what_waits_and_the_next_request_dials_again() {
 }
 
 #[tokio::test]
+async fn an_answer_shows_contact_only_on_its_own_connection_while_that_is_open() {
+    let mut peer = peer().await;
+    let answered = tokio::spawn(peer.ask(PATIENT));
+    let (mut reader, mut writer) = peer.accept(2).await;
+    let id = next_request(&mut reader).await;
+    respond(&mut writer, id, 1).await;
+    answered.await.unwrap().unwrap();
+    assert!(peer.link.is_in_contact(PATIENT));
+    assert!(!peer.other.is_in_contact(PATIENT));
+    let lost = tokio::spawn(peer.ask(PATIENT));
+    next_request(&mut reader).await;
+    drop((reader, writer));
+    lost.await.unwrap().unwrap_err();
+    assert!(!peer.link.is_in_contact(PATIENT));
+}
+
+#[tokio::test]
 async fn a_silent_connection_is_given_up() {
     let mut peer = peer().await;
     let first = tokio::spawn(peer.ask(SILENCE_MAX + Duration::from_millis(50)));
