@@ -1,6 +1,7 @@
 """A handler's events are accepted with its acknowledgement, or not at all."""
 
 import asyncio
+import copy
 import dataclasses
 import json
 import pickle
@@ -222,8 +223,34 @@ def test_a_dataclass_derived_from_delivery_keeps_its_post_init() -> None:
         def __post_init__(self) -> None:
             seen.append(self.data)
 
-    dataclasses.replace(Order(data=1), data=2)
+    dataclasses.replace(Order(**dataclasses.asdict(Delivery(data=1))), data=2)
     assert seen == [1, 2]
+
+
+def test_a_dataclass_derived_from_delivery_adds_a_field_without_a_default() -> None:
+    @dataclasses.dataclass(frozen=True)
+    class Order(Delivery):
+        tenant: str
+
+    order = Order(*dataclasses.astuple(Delivery(data=1)), "a")
+    assert (order.data, order.body, order.tenant) == (1, b"1", "a")
+
+
+def test_the_vars_of_a_new_event_are_its_fields() -> None:
+    event = NewEvent(1)
+    assert vars(event) == dataclasses.asdict(event)
+    assert vars(event)["type"] == "event"
+    assert NewEvent(**vars(event)) == event
+
+
+def test_a_copy_of_a_new_event_gets_the_same_id_in_a_transaction(
+    client: Client, channel: str
+) -> None:
+    events = [(channel, NewEvent(1)), (channel, NewEvent(2, id="b"))]
+    ids = [each.id for each in client.transact(events, id=channel)]
+    for copied in (copy.deepcopy(events), pickle.loads(pickle.dumps(events))):
+        assert vars(copied[0][1]) == vars(events[0][1])
+        assert [each.id for each in client.transact(copied, id=channel)] == ids
 
 
 def test_a_delivery_for_a_test_shows_what_was_published() -> None:

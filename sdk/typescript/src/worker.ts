@@ -23,7 +23,12 @@ import { Steps } from "./transactions.js";
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
 
 /** A `Handler` that may publish. */
-export type JobHandler<T = unknown> = (delivery: Job<T>) => unknown;
+export type JobHandler<T = unknown> = {
+  (delivery: Job<T>): unknown;
+  // With a property, TypeScript compares this type in both directions as a method's parameter.
+  // So a subclass or a fake of `Client` may declare `work` with a `Handler`.
+  readonly name?: string;
+};
 
 /** How a worker runs. */
 export interface WorkOptions {

@@ -8,6 +8,7 @@ import asyncio
 import os
 import threading
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, TypedDict
 
@@ -163,6 +164,11 @@ def delivery(value: Delivery, named: EventFields) -> Event:
     assert_type(value.body, bytes)
     Delivery(1, "id", "source", "type", None, None, None, {}, b"", *lease)
     return Delivery(**named, body=b"", delivery=1, maybe_redelivered=False, fencing=None)
+
+
+@dataclass(frozen=True)
+class DerivedDelivery(Delivery):
+    tenant: str
 
 
 def gap(value: Gap) -> None:

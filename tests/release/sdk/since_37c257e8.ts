@@ -130,6 +130,16 @@ export function work(client: Client, handler: current.Handler<Date>, options: cu
   return [client.work("c", "p", handler), client.work<Date>("c", "p", handler, options)];
 }
 
+export class Subclass extends Client {
+  override work<T = unknown>(channel: string, proxy: string, handler: current.Handler<T>, options?: current.WorkOptions): Promise<void> {
+    return super.work(channel, proxy, handler, options);
+  }
+}
+
+export function fake(work: <T>(channel: string, proxy: string, handler: Handler<T>) => Promise<void>): Pick<Client, "work"> {
+  return { work };
+}
+
 export function stream(client: Client, options: current.StreamOptions): AsyncGenerator<current.Event<Date> | current.Gap>[] {
   return [client.stream("c"), client.stream<Date>("c", options)];
 }

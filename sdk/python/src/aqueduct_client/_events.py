@@ -47,11 +47,15 @@ class EventOptions(TypedDict, total=False):
 
 
 OPTIONS = EventOptions.__annotations__.keys()
+DEFAULTS = dict.fromkeys(("data", *OPTIONS)) | {"type": "event", "source": SOURCE}
 
 
 @dataclass(frozen=True, init=False)
 class NewEvent:
     """An event to publish. Its `data` goes as it is if it is bytes or text, and else as JSON."""
+
+    # The slot keeps the mark out of `vars`, which has exactly the fields.
+    __slots__ = ("__dict__", "__weakref__", "_has_random_id")
 
     data: Any
     _: KW_ONLY
@@ -76,10 +80,22 @@ class NewEvent:
     def __init__(self, data: Any, **options: Unpack[EventOptions]) -> None:
         if unknown := options.keys() - OPTIONS:
             raise TypeError(f"{min(unknown)!r} is no option; an event has {', '.join(OPTIONS)}")
-        given = {name: value for name, value in options.items() if value is not None}
-        if "id" not in given:
-            given.update(id=str(uuid.uuid4()), _has_random_id=True)
-        vars(self).update(given, data=data)
+        fields = vars(self)
+        fields.update(DEFAULTS, data=data)
+        for name, value in options.items():
+            if value is not None:
+                fields[name] = value
+        if fields["id"] is None:
+            fields["id"] = str(uuid.uuid4())
+            object.__setattr__(self, "_has_random_id", True)
+
+    # By themselves, `copy` and `pickle` cannot set a slot of a frozen class.
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | ({"_has_random_id": True} if hasattr(self, "_has_random_id") else {})
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        for name, value in state.items():
+            object.__setattr__(self, name, value)
 
 
 @dataclass(frozen=True)
@@ -147,28 +163,57 @@ class _NoBody(bytes):
     """The default of `Delivery.body`."""
 
 
-@dataclass(frozen=True)
+NO_BODY = _NoBody()
+
+
+@dataclass(frozen=True, init=False)
 class Delivery(Event):
     """An event that is leased to a handler. A test of a handler makes one as `Delivery(data=...)`."""
 
-    seq: int = 1
-    id: str = field(default_factory=lambda: str(uuid.uuid4()))
-    source: str = SOURCE
-    type: str = "event"
-    subject: str | None = None
-    key: str | None = None
-    data: Any = None
-    attributes: Mapping[str, Any] = field(default_factory=dict)
-    body: bytes = field(default=_NoBody(), repr=False)
+    body: bytes = field(repr=False)
     """The exact bytes that were published."""
-    delivery: int = 1
+    delivery: int
     """The number of this delivery of the event, from 1."""
-    maybe_redelivered: bool = False
-    fencing: int | None = None
+    maybe_redelivered: bool
+    fencing: int | None
     """The fencing token of an exclusive proxy. It rises with each new holder."""
     _: KW_ONLY
     # It is no field, so `asdict` and comparisons leave it out, while `replace` passes it on.
     _outbox: InitVar[Outbox | None] = None
+
+    # The fields have no defaults, so that a derived dataclass can add a field without one.
+    def __init__(
+        self,
+        seq: int = 1,
+        id: str | None = None,
+        source: str = SOURCE,
+        type: str = "event",
+        subject: str | None = None,
+        key: str | None = None,
+        data: Any = None,
+        attributes: Mapping[str, Any] | None = None,
+        body: bytes = NO_BODY,
+        delivery: int = 1,
+        maybe_redelivered: bool = False,
+        fencing: int | None = None,
+        *,
+        _outbox: Outbox | None = None,
+    ) -> None:
+        vars(self).update(
+            seq=seq,
+            id=str(uuid.uuid4()) if id is None else id,
+            source=source,
+            type=type,
+            subject=subject,
+            key=key,
+            data=data,
+            attributes={} if attributes is None else attributes,
+            body=body,
+            delivery=delivery,
+            maybe_redelivered=maybe_redelivered,
+            fencing=fencing,
+        )
+        Delivery.__post_init__(self, _outbox)
 
     def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> None:
         """Adds an event that is accepted together with this job's acknowledgement, or not at all.
