@@ -75,7 +75,7 @@ impl Cluster {
                 if leader.me() == id && self.slots().len() > 1 {
                     tokio::select! { biased;
                         _ = leader.transfer(None) => {}
-                        () = SimRuntime::sleep(AGAIN) => {}
+                        () = SimRuntime::sleep(deadline.saturating_sub(now())) => {}
                     }
                     SimRuntime::sleep(AGAIN).await;
                     continue;
