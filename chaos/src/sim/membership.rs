@@ -103,7 +103,9 @@ impl Cluster {
             let damage = || self.replica(slot).map(|replica| replica.status().damage);
             let quiet = || damage().is_some_and(|damage| damage.suspects.is_empty());
             let whole = || quiet() && self.is_repaired(slot);
-            if !until(longest, whole).await {
+            // A removal that was under way can end the node first.
+            let is_removed = || !self.slots().contains(&slot);
+            if !until(longest, || whole() || is_removed()).await {
                 return false;
             }
             if damage().is_some_and(|damage| damage.repaired > 0) {
