@@ -28,7 +28,7 @@ export interface TransactionOptions {
   /**
    * A repeat under the same id changes nothing, and gets the first call's sequences as duplicates. By default random.
    * Events without an id get one from this, their position and the user's name, which takes one more request.
-   * The same id with other events is refused.
+   * The same id with other data, types, subjects or keys is refused.
    */
   id?: string;
 }

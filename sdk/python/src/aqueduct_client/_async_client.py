@@ -143,7 +143,7 @@ class AsyncClient:
         were pulled without `work`, which are acknowledged in the same step. A repeat under the same
         `id` changes nothing, and gets the first call's sequences as duplicates. Events that were
         given no id get one from `id`, their position and the user's name, which takes one more
-        request. The same `id` with other events is refused.
+        request. The same `id` with other data, types, subjects or keys is refused.
         """
         return await transact(self._session(), events, ack, id, self._json_default)
 
