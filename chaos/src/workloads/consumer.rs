@@ -173,7 +173,9 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
                 _ => acks.push(delivery.seq),
             }
         }
-        let forgotten = self.held.len().saturating_sub(HELD_MAX);
+        // A long lease outlasts the run, so the drain must know every event that can be in flight.
+        let held_max = HELD_MAX.max(self.spec.max_in_flight as usize);
+        let forgotten = self.held.len().saturating_sub(held_max);
         self.held.drain(..forgotten);
         let delay_ms = behaviour.nack_delay.draw(&mut self.actor.rng);
         let groups = [
