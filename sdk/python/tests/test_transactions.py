@@ -236,6 +236,29 @@ def test_a_dataclass_derived_from_delivery_adds_a_field_without_a_default() -> N
     assert (order.data, order.body, order.tenant) == (1, b"1", "a")
 
 
+def test_a_copy_of_a_delivery_publishes_with_its_job_or_raises(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    @dataclasses.dataclass(frozen=True)
+    class Order(Delivery):
+        tenant: str
+
+    def handle(delivery: Delivery) -> None:
+        try:
+            Delivery(**dataclasses.asdict(delivery)).publish(out, 1)
+        except RuntimeError:
+            Order(**vars(delivery), tenant="a").publish(out, 2)
+
+    async def handle_on_loop(delivery: Delivery) -> None:
+        handle(delivery)
+
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
+    for handler in (handle, handle_on_loop):
+        client.publish(channel, 0)
+        client.work(channel, "p", handler, until_empty=True)
+    assert stored(cluster, out) == [2, 2]
+
+
 def test_the_vars_of_a_new_event_are_its_fields() -> None:
     event = NewEvent(1)
     assert vars(event) == dataclasses.asdict(event)

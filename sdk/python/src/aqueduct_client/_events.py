@@ -7,6 +7,7 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator, Mapping
+from contextvars import ContextVar
 from dataclasses import KW_ONLY, InitVar, dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
@@ -23,6 +24,7 @@ JSON_TYPES = ("/json", "+json")
 BYTES = (bytes, bytearray, memoryview)
 # In the text of an object that has none of its own. A later object may get the same address.
 ADDRESS = re.compile(" at 0x[0-9a-fA-F]+>")
+IN_HANDLER = ContextVar("aqueduct_in_handler", default=False)
 # A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
 UNIX_TIME_MIN = 1e9
 # The API's limits on a request.
@@ -230,11 +232,13 @@ class Delivery(Event):
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         # The `__post_init__` of a dataclass that was derived for 0.2.0 expects no argument.
-        cls.__annotations__["_outbox"] = ClassVar[None]
+        if cls.__post_init__ is not Delivery.__post_init__:
+            cls.__annotations__["_outbox"] = ClassVar[None]
 
     def __post_init__(self, _outbox: Outbox | None = None) -> None:  # noqa: RUF033
         # A test's delivery has no client, so it takes any type that a `json_default` could.
-        vars(self).update(_outbox=_outbox or Outbox(repr))
+        # One that a running handler makes is a copy, whose events no worker would send.
+        vars(self).update(_outbox=_outbox or Outbox(repr, is_open=not IN_HANDLER.get()))
         if not isinstance(self.body, _NoBody):
             return
         if isinstance(self.data, BYTES):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from ._errors import GiveUp, Retry
-from ._events import Delivery, Outbox
+from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import GENERATOR, Handler
 from ._leases import Verdict
 from ._nodes import log
@@ -143,6 +143,7 @@ class Jobs:
 
     def _run_in_thread(self, job: Job) -> None:
         job.began = time.monotonic()
+        IN_HANDLER.set(True)
         try:
             result = self._handler(job.delivery)
         except BaseException as error:  # noqa: BLE001 (it is logged)
@@ -171,6 +172,7 @@ class Jobs:
 
     async def _run_on_loop(self, job: Job, awaitable: Awaitable[object] | None) -> None:
         job.began = job.began or time.monotonic()
+        IN_HANDLER.set(True)
         try:
             result = self._handler(job.delivery) if awaitable is None else awaitable
             # A handler may return a coroutine whose `await` was forgotten. Its work must be done.
