@@ -144,7 +144,7 @@ async fn a_full_channel_blocks_a_schedule_and_a_copy_pauses_it() {
     let paused = must(&cluster, "cron pause default tick").await;
     assert!(paused["missed"].as_u64() > blocked["missed"].as_u64(), "{paused}");
 
-    // A new event clears `blocked` until the timer's next try, which the pause overtakes.
+    // A changed definition clears `blocked` until the timer's next try, which the pause overtakes.
     must(&cluster, "cron resume default tick").await;
     let blocked = until_tick(&cluster, &|report| report["blocked"].is_string()).await;
     cluster.lines(&["cron", "set", "default", "tick", "@every 1s", "other"]).await;
