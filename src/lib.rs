@@ -5,20 +5,19 @@
 //! re-exported here.
 //!
 //! `docs/COMPATIBILITY.md` says what later releases keep, and `docs/ARCHITECTURE.md` describes the
-//! private modules.
+//! internal crates.
 
-mod adapters;
 #[doc(hidden)]
-pub mod cli;
-mod compat;
-mod core;
-pub mod node;
-mod operations;
-mod support;
-#[doc(hidden)]
-pub mod unstable;
-
+pub use aqueduct_cli as cli;
 pub use aqueduct_client::{client, transport, types, wire};
-
+#[doc(inline)]
+pub use aqueduct_server::node;
 #[doc(hidden)]
-pub use self::compat::paths::*;
+pub use aqueduct_server::released::*;
+
+/// What the simulation and the tests use of the internal crates. It may change in any release.
+#[doc(hidden)]
+pub mod unstable {
+    pub use aqueduct_cli::unstable as local;
+    pub use aqueduct_server::unstable::*;
+}

@@ -12,11 +12,14 @@
 pub mod client;
 pub mod runtime;
 pub mod transport;
-pub mod types;
 #[doc(hidden)]
 pub mod unstable;
 pub mod wire;
 
+#[doc(inline)]
+pub use aqueduct_types as types;
+#[doc(hidden)]
+pub use aqueduct_types::debug_without_token;
 #[doc(inline)]
 pub use client::*;
 

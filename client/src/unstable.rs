@@ -10,9 +10,7 @@ pub use crate::transport::by_scheme::ByScheme;
 pub use crate::transport::network::destination;
 pub use crate::transport::resolve::{STAGGER, dial_each};
 pub use crate::transport::splice::splice_with_last;
-pub use crate::types::cloud_event::attributes::is_reserved_attribute;
-pub use crate::types::qos::QosEntry;
-pub use crate::types::subject::read_subject;
+pub use crate::types::unstable::*;
 #[cfg(feature = "admin")]
 pub use crate::wire::admin::server::{RequestHandler, mismatched_response, serve_requests};
 pub use crate::wire::handshake::BRIDGE_UPDATES_SINCE;

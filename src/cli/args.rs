@@ -62,7 +62,7 @@ use crate::types::{Name, QosSetting};
 #[derive(Debug, Parser)]
 #[command(
     name = "aqueduct",
-    version = crate::support::version::long(),
+    version = crate::server::version::long(),
     after_help = "Exit codes: 0 success, 1 a check or the command failed, 2 outcome unknown, \
                   3 refused by the cluster, 4 no node or no leader reachable, 64 usage error."
 )]
@@ -442,7 +442,7 @@ pub enum Channel {
         /// Name of the channel.
         name: Name,
         /// Labels to set. The others stay.
-        #[arg(value_name = "KEY=VALUE", value_parser = crate::cli::support::values::label)]
+        #[arg(value_name = "KEY=VALUE", value_parser = crate::support::values::label)]
         set: Vec<(String, String)>,
         /// Remove the label with this key; repeatable.
         #[arg(long, value_name = "KEY")]

@@ -4,7 +4,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::support::env::{Watch, WatchSender, watch};
+use crate::server::env::{Watch, WatchSender, watch};
 
 /// Forwards each connection to one of several addresses, in turn. Stops when dropped.
 pub struct Forwarder {

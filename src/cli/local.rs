@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 
 use super::support::options::Common;
 use crate::node::config;
-use crate::node::listeners::LISTENERS;
+use crate::server::node::LISTENERS;
 
 /// The only setting that the nodes inherit from the environment.
 const LOG_FILTER: &str = "AQUEDUCT_LOG";

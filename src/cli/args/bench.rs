@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::cli::support::values;
+use crate::support::values;
 use crate::types::{Name, QosSetting};
 
 #[derive(Debug, Subcommand)]

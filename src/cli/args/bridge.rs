@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::values::{item, property_value, server};
+use crate::support::values::{item, property_value, server};
 use crate::types::{Name, QosSetting, TypePattern};
 
 /// A bridge transfers events between this cluster and another, over a connection that this one

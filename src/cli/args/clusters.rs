@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::values::seconds;
+use crate::support::values::seconds;
 use crate::types::{ChannelSet, Name, parse};
 
 #[derive(Debug, Subcommand)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::publish::assignment;
-use crate::cli::support::values::{event_timeout, priority};
+use crate::support::values::{event_timeout, priority};
 use crate::types::{Name, Value};
 
 /// A schedule publishes one event for each of its times.

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::values::item;
+use crate::support::values::item;
 use crate::types::{Name, Seq, SeqRange};
 use crate::wire::admin::DeadLetterFilter;
 

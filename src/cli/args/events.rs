@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::ProxyName;
-use crate::cli::support::values::{start, type_pattern};
+use crate::support::values::{start, type_pattern};
 use crate::types::{Name, Seq, Start, TypePattern};
 
 /// A channel retains the events that are pending for a consumer, and its history.

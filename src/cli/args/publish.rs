@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::support::values::{body_size, event_timeout, priority, start_time, stop_time};
+use crate::support::values::{body_size, event_timeout, priority, start_time, stop_time};
 use crate::types::{Name, Value};
 
 #[derive(Debug, Args)]

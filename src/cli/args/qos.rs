@@ -4,7 +4,7 @@ use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Subcommand};
 
 use super::{NewWebhook, ProxyPurge, ProxySeek};
-use crate::cli::support::values::{
+use crate::support::values::{
     property_change, property_text, property_value, proxy_property, start, type_pattern,
 };
 use crate::types::parse::millis;

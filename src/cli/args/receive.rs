@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::cli::support::values::{lease, property_value, seconds, start, type_pattern};
+use crate::support::values::{lease, property_value, seconds, start, type_pattern};
 use crate::types::{Name, QosSetting, Start, TypePattern};
 
 #[derive(Debug, Args)]

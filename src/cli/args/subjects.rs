@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::events::{EventOutput, position};
-use crate::cli::support::values::{seconds, type_pattern};
+use crate::support::values::{seconds, type_pattern};
 use crate::types::{Name, Seq, Start, TypePattern};
 
 /// A channel with on_same_subject or keep_last knows the latest event of each subject.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::cli::support::values::{item, seconds};
-use crate::support::tls::CERTIFICATE_DAYS_MAX;
+use crate::server::tls::CERTIFICATE_DAYS_MAX;
+use crate::support::values::{item, seconds};
 use crate::types::parse::spells;
 use crate::types::{ChannelSet, Name};
 

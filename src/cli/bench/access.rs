@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use crate::cli::args::{BenchAccess, Common, Via};
-use crate::cli::local::{LocalCluster, Outlives};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
-use crate::support::tls::init_certificates;
+use crate::args::{BenchAccess, Common, Via};
+use crate::local::{LocalCluster, Outlives};
+use crate::server::tls::init_certificates;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{ChannelSet, Name, Right, Rights};
 
 /// The validity of a spawned cluster's certificates: long enough that no node warns of their end.

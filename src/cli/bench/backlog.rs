@@ -11,10 +11,10 @@ use super::consume::fill;
 use super::details::{Backlog, RECLAIMED_BYTES};
 use super::figures::Figures;
 use super::harness::{BenchCluster, event, progress, wait_until_healthy};
-use crate::cli::args::{BenchBacklog, BenchTarget, Common};
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchBacklog, BenchTarget, Common};
 use crate::client::{SubscribeOptions, Subscriber};
-use crate::core::storage::BALLAST;
+use crate::server::storage::BALLAST;
+use crate::support::exit::Failure;
 use crate::types::{Name, Qos, QosKey, Start, limits};
 
 /// The default number of nodes.

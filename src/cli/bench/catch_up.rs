@@ -11,10 +11,10 @@ use super::figures::Figures;
 use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use super::publish::open;
 use super::steady::SteadyLoad;
-use crate::cli::args::{BenchCatchUp, BenchTarget, Common};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchCatchUp, BenchTarget, Common};
 use crate::client::SubscribeOptions;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
 

@@ -7,9 +7,9 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::details::Idle;
 use super::figures::{Figures, histogram, record};
 use super::harness::{BenchCluster, progress};
-use crate::cli::args::{BenchChannels, Common};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchChannels, Common};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::Name;
 
 /// How long idle CPU use is measured, after [`COOLDOWN`].

@@ -10,10 +10,10 @@ use super::harness::{BenchCluster, consumer, mixed, progress};
 use super::http::{Consumer, Endpoint};
 use super::publish::{create_proxy, open};
 use super::selection::{Selection, until_settled};
-use crate::cli::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, values};
+use crate::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
+use crate::support::exit::Failure;
+use crate::support::{connect, values};
 use crate::types::{
     EventBytes, Level, Name, QosKey, Rejection, Right, Start, Subscription, limits,
 };

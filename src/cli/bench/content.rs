@@ -1,7 +1,7 @@
 //! Attributes and JSON bodies for filters to read. The help of [`BenchContent`] lists them.
 
-use crate::cli::args::BenchContent;
-use crate::cli::support::exit::Failure;
+use crate::args::BenchContent;
+use crate::support::exit::Failure;
 use crate::types::{Event, EventBytes, Value};
 
 /// The number of events after which the attributes repeat.

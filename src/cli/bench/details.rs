@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::support::output;
+use crate::support::output;
 
 /// Disk space counts as reclaimed when every node uses less than this.
 pub const RECLAIMED_BYTES: u64 = 200_000_000;

@@ -9,11 +9,11 @@ use super::figures::{Figures, histogram, record};
 use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use super::publish::Load;
 use super::waiting::WaitingConsumers;
-use crate::cli::args::{BenchFailover, BenchTarget, Common, LossBy};
-use crate::cli::local::LocalNode;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchFailover, BenchTarget, Common, LossBy};
 use crate::client::{LaneChoice, Publisher};
+use crate::local::LocalNode;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{EventBytes, Right};
 
 /// The default number of nodes.

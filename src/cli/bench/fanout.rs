@@ -5,8 +5,8 @@ use std::time::Instant;
 use super::consume::{fill, push, until_confirmed};
 use super::figures::Figures;
 use super::harness::{BenchCluster, consumer, progress};
-use crate::cli::args::{BenchFanout, Common};
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchFanout, Common};
+use crate::support::exit::Failure;
 use crate::types::Qos;
 
 /// Measures deliveries: they count when their acks are confirmed.

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::details::{Backlog, CatchUp, Idle};
 use super::meter::Used;
-use crate::cli::support::output;
+use crate::support::output;
 
 /// CPU steal, in percent, from which the text output mentions it.
 const STEAL_NOTE_PERCENT: f64 = 3.0;

@@ -12,10 +12,10 @@ use super::meter::Usage;
 use super::publish::{self, create_proxy};
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect, millis};
 use super::selection::until_settled;
-use crate::cli::args::{BenchContent, BenchFilters, BenchSupply, Common, FilterRow, LossBy};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{BenchContent, BenchFilters, BenchSupply, Common, FilterRow, LossBy};
 use crate::client::{SubscribeOptions, Subscriber};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{Event, Name, Start, Subscription, Tenure, Value};
 
 const JSON_BYTES: usize = 1024;

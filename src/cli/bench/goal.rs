@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::pace::Pace;
-use crate::cli::args::BenchLength;
+use crate::args::BenchLength;
 
 /// The default duration.
 const SECONDS: f64 = 10.0;

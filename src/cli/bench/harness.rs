@@ -6,11 +6,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::access::add_user;
 use super::meter::{Meter, Usage};
-use crate::cli::args::{BenchAccess, BenchOrder, BenchTarget, Common};
-use crate::cli::local::LocalCluster;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchAccess, BenchOrder, BenchTarget, Common};
 use crate::client::{AdminError, Client, SubscribeOptions};
+use crate::local::LocalCluster;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Code, Event, EventBytes, Name, Qos, QosKey, Right};
 use crate::wire::admin::Role;
 

@@ -16,10 +16,10 @@ use super::harness::{BenchCluster, consumer, event, progress};
 use super::http::{self, Consumer, Endpoint, Templates};
 use super::publish::open;
 use super::selection::Selection;
-use crate::cli::args::{BenchContent, BenchLatency, Common};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchContent, BenchLatency, Common};
 use crate::client::{Publisher, SubscribeOptions, Subscriber};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Event, EventBytes, Qos, Right, Subscription, limits};
 
 /// How long an event may take to arrive.

@@ -14,9 +14,9 @@ use super::harness::BenchCluster;
 use super::http::{self, Endpoint, Templates};
 use super::pace::Sender;
 use super::publish::open;
-use crate::cli::args::BenchSupply;
-use crate::cli::support::exit::Failure;
+use crate::args::BenchSupply;
 use crate::client::{AckRange, PublishOutcome, Publisher};
+use crate::support::exit::Failure;
 use crate::types::{EventBytes, limits};
 
 /// What a loop has published.

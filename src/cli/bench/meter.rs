@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::support::env::Ticks;
+use crate::server::env::Ticks;
 
 /// What a process has used since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

@@ -18,10 +18,10 @@ use super::loops::{self, Outcome};
 use super::pace::{Pace, Sender};
 use super::publish::{create_proxies, create_proxy, subscriptions};
 use super::selection::{Selection, until_settled};
-use crate::cli::args::{BenchPipeline, BenchSupply, Common};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchPipeline, BenchSupply, Common};
 use crate::client::{SubscribeOptions, Subscriber};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Name, Right, Start, Subscription, limits};
 use crate::wire::admin::ProxyReport;
 

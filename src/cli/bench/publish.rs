@@ -13,10 +13,10 @@ use super::harness::{BenchCluster, CONSUMER_EXPIRY_MS, event, progress};
 use super::loops::{self, Loop, Outcome, closed_loop};
 use super::selection::{Selection, until_settled};
 use super::spread;
-use crate::cli::args::{BenchLength, BenchPublish, BenchSupply, BenchTarget, Common};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{BenchLength, BenchPublish, BenchSupply, BenchTarget, Common};
 use crate::client::{Client, LaneChoice, PublishOptions, Publisher};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{
     Event, EventBytes, Header, Name, Qos, QosKey, Right, Start, Subscription, TypePattern, limits,
 };

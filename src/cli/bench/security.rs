@@ -7,9 +7,9 @@ use super::failover::kill_once;
 use super::harness::{BenchCluster, event};
 use super::publish;
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect, millis};
-use crate::cli::args::{BenchAccess, BenchSecurity, Common, SecurityRow, Via};
-use crate::cli::support::exit::{Exit, Failure};
+use crate::args::{BenchAccess, BenchSecurity, Common, SecurityRow, Via};
 use crate::client::LaneChoice;
+use crate::support::exit::{Exit, Failure};
 use crate::types::{Name, Right};
 
 /// The events of one turn.

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::harness::BenchCluster;
-use crate::cli::args::BenchContent;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, expression};
-use crate::core::filter::{Filter, Origin, Subject};
+use crate::args::BenchContent;
+use crate::server::filter::{Filter, Origin, Subject};
+use crate::support::exit::Failure;
+use crate::support::{connect, expression};
 use crate::types::{EventBytes, Name, Subscription, TypeRef};
 use crate::wire::admin::ProxyReport;
 

@@ -14,10 +14,10 @@ use super::goal::Goal;
 use super::harness::BenchCluster;
 use super::loops::{Loop, Outcome};
 use super::publish::{open, timed};
-use crate::cli::args::BenchSupply;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::BenchSupply;
 use crate::client::Publisher;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::limits::{ADMIN_REQUESTS_MAX, LANES_PER_SESSION_MAX};
 use crate::types::{EventBytes, Name};
 

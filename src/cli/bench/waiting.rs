@@ -7,10 +7,10 @@ use futures::future::try_join_all;
 
 use super::consume::fill_with;
 use super::harness::BenchCluster;
-use crate::cli::args::{BenchFailover, BenchOrder, BenchTarget};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::values;
+use crate::args::{BenchFailover, BenchOrder, BenchTarget};
 use crate::client::{Client, SubscribeOptions, Subscriber};
+use crate::support::exit::Failure;
+use crate::support::values;
 use crate::types::{Level, Name, Qos, QosKey, Rejection, Start};
 
 /// Connections that many consumers share.

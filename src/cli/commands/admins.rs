@@ -7,12 +7,12 @@ use super::dropping::{self, Change};
 use super::existing::{self, Existing};
 use super::proxies::lane_name;
 use super::qos::{brief, values};
-use crate::cli::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output::Extended;
-use crate::cli::support::{connect, expression, output, values};
-use crate::core::filter::with_existing_text;
-use crate::support::reports::{filters_of, other_qos, other_subscription};
+use crate::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
+use crate::server::filter::with_existing_text;
+use crate::server::reports::{filters_of, other_qos, other_subscription};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::Extended;
+use crate::support::{connect, expression, output, values};
 use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side};
 use crate::wire::admin::{
     AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,

@@ -11,15 +11,15 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use self::stream::Stream;
-use crate::cli::args::{Backup, Common, Restore};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output::{Extended, escape};
-use crate::cli::support::{connect, output};
-use crate::core::consensus::offline::{
+use crate::args::{Backup, Common, Restore};
+use crate::server::consensus::offline::{
     self, BackupHead, BackupReader, BackupWriter, OfflineError, Outgoing, Restored, RestoredAccess,
 };
-use crate::core::storage::FileInfo;
+use crate::server::storage::FileInfo;
+use crate::support::connect::Admin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::{Extended, escape};
+use crate::support::{connect, output};
 use crate::types::{Name, limits};
 use crate::wire::admin::{BackupFile, BackupPlan};
 

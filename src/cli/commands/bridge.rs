@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 pub use self::text::table;
 use super::existing::{self, Existing};
 use super::filter::report::lookup_bridges;
-use crate::cli::args::{Bridge, BridgeAdd, BridgeSet, Common};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{confirm, connect, output};
-use crate::support::reports::{DroppedEvents, bridge_warnings, details_of_bridges};
+use crate::args::{Bridge, BridgeAdd, BridgeSet, Common};
+use crate::server::reports::{DroppedEvents, bridge_warnings, details_of_bridges};
+use crate::support::connect::Admin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{confirm, connect, output};
 use crate::types::{Code, Name, Rejection};
 use crate::wire::admin::{
     Answer, BridgeChange, BridgeDetailList, BridgeFilters, BridgeReport, LegFilter,

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::receive::rfc3339;
-use crate::cli::args::{CertInit, Common};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output::{self, escape};
-use crate::support::tls::{Issued, init_certificates};
+use crate::args::{CertInit, Common};
+use crate::server::tls::{Issued, init_certificates};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::{self, escape};
 
 /// The output of `cert init`. Paths are absolute, since nodes run in other directories.
 #[derive(Serialize)]

@@ -7,11 +7,11 @@ use super::existing::{self, Existing};
 use super::filter::report::own_filters;
 use super::qos::brief;
 use super::{admins, dropping};
-use crate::cli::args::{Channel, ChannelCreate, Common};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output::Extended;
-use crate::cli::support::{confirm, connect, output, values};
-use crate::support::reports::{filters_of, if_supported, other_qos};
+use crate::args::{Channel, ChannelCreate, Common};
+use crate::server::reports::{filters_of, if_supported, other_qos};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::Extended;
+use crate::support::{confirm, connect, output, values};
 use crate::types::{Code, EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,

@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use crate::cli::args::{ClusterAction, Common};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::NodeId;
 use crate::wire::admin::{Answer, MemberEntry, Members, Transferred};
 

@@ -7,15 +7,15 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::existing::{self, Existing};
-use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::new_token::{Holder, NewToken};
-use crate::cli::support::token::{self, write_line};
-use crate::cli::support::{connect, output};
+use crate::args::{ClusterAdd, Clusters, Common, Format};
 use crate::client::AdminError;
-use crate::support::reports::if_supported;
+use crate::server::reports::if_supported;
+use crate::support::connect::Admin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Interrupts;
+use crate::support::new_token::{Holder, NewToken};
+use crate::support::token::{self, write_line};
+use crate::support::{connect, output};
 use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{
     Answer, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,

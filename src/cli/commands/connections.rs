@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cli::args::{Common, Connections};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Connections};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::wire::admin::{ConnectionConsumer, ConnectionReport};
 
 /// The most channels that a cell of the table names.

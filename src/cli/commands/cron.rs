@@ -7,9 +7,9 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::cli::args::{Common, Cron, CronSet};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Cron, CronSet};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::Event;
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
 use crate::wire::admin::{Answer, ScheduleReport, ScheduleSpec};

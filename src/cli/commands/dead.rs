@@ -7,11 +7,11 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use super::receive::{add_event, body_lines, rfc3339};
-use crate::cli::args::{Common, Dead, DeadLetterSelection};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{confirm, connect, output};
-use crate::support::reports::find_letters;
+use crate::args::{Common, Dead, DeadLetterSelection};
+use crate::server::reports::find_letters;
+use crate::support::connect::Admin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{confirm, connect, output};
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterList, DeadLetterOutcome,

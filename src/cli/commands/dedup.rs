@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output::count;
 use crate::client::AdminError;
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
+use crate::support::output::count;
 use crate::types::{Code, Name};
 
 /// The line about a channel's ids. It is empty if the channel has none, or the cluster's protocol

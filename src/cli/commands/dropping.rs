@@ -1,9 +1,9 @@
 //! Asks at a terminal before a change drops the pending events of proxies.
 
-use crate::cli::args::Common;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{confirm, connect, output};
-use crate::support::reports::filters_of;
+use crate::args::Common;
+use crate::server::reports::filters_of;
+use crate::support::exit::Failure;
+use crate::support::{confirm, connect, output};
 use crate::types::{Level, Qos, QosKey, QosSetting, Side, TypePattern};
 use crate::wire::admin::{ChannelReport, ProxyReport, Target};
 

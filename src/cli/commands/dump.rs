@@ -4,13 +4,13 @@ use std::ops::ControlFlow;
 
 use serde_json::json;
 
-use crate::cli::args::{Common, Format, LogDump, SnapshotDump};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
-use crate::core::consensus::offline::{
+use crate::args::{Common, Format, LogDump, SnapshotDump};
+use crate::server::consensus::offline::{
     Content, DumpedChannel, DumpedCommand, DumpedEntry, DumpedRegisters, DumpedSnapshot,
     DumpedState, DumpedStore, LogFilter, LogItem, dump_log, dump_store,
 };
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 
 /// Runs `log dump`. Exits with 1 if something is damaged.
 pub fn log(common: &Common, flags: &LogDump) -> Result<Exit, Failure> {

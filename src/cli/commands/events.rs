@@ -7,10 +7,10 @@ use std::io::Write;
 use self::pages::Pages;
 use super::filter::report::errors_text;
 use super::receive::{OutputFormat, say};
-use crate::cli::args::{Common, EventOutput, EventSelection, Events, EventsLs, EventsShow, Format};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, expression, output};
-use crate::core::filter::Origin;
+use crate::args::{Common, EventOutput, EventSelection, Events, EventsLs, EventsShow, Format};
+use crate::server::filter::Origin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, expression, output};
 use crate::types::{Name, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery};
 

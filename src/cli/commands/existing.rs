@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::cli::args::Format;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output;
+use crate::args::Format;
 use crate::client::AdminError;
+use crate::support::exit::Failure;
+use crate::support::output;
 use crate::types::{Code, Rejection};
 
 /// Whether a request was refused with this code.

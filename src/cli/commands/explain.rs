@@ -1,10 +1,10 @@
 //! `explain`: says what became of an event for each proxy, or why a proxy is idle or behind.
 
 use super::webhook::report::answer;
-use crate::cli::args::{Common, Explain};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
-use crate::support::reports::explain_by_id;
+use crate::args::{Common, Explain};
+use crate::server::reports::explain_by_id;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::ProxyCondition;
 use crate::wire::admin::ExplainReport;
 

@@ -5,10 +5,10 @@ mod test;
 
 use self::report::{error_text, errors_text};
 use super::dropping::{self, Change};
-use crate::cli::args::{Common, Filter, FilterTarget};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, expression, output};
-use crate::support::reports::filters_of;
+use crate::args::{Common, Filter, FilterTarget};
+use crate::server::reports::filters_of;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, expression, output};
 use crate::types::{Level, Side};
 use crate::wire::admin::{ChannelFilters, FilterChanged};
 

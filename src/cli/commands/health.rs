@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::node::environment;
-use crate::cli::args::{Common, Health};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::args::{Common, Health};
 use crate::node::config::load_settings;
-use crate::support::tls::TlsMode;
+use crate::server::tls::TlsMode;
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 use crate::transport::ByteStream;
 use aqueduct_client::unstable::tls::{Verifier, provider};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cli::args::{Common, Hosts};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Hosts};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::HostState;
 use crate::wire::admin::HostEntry;
 

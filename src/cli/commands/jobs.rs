@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cli::args::{Common, JobSelection, Jobs, ProxyName};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, JobSelection, Jobs, ProxyName};
+use crate::support::connect::Admin;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{JobPage, JobQuery, JobState, Seq, SeqRanges, limits};
 use crate::wire::admin::{Answer, JobsChanged};
 

@@ -8,12 +8,12 @@ use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use serde_json::Value;
 
-use crate::cli::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
-use crate::cli::support::parent;
+use crate::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
 use crate::node::config::load_settings;
 use crate::node::{self, ConfigError, Finding, Level, NodeError, Server};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
+use crate::support::parent;
 
 /// Runs a node until it is told to stop.
 pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
@@ -80,7 +80,7 @@ pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "cannot raise the limit on open files");
+        tracing::warn!(target: "aqueduct::cli::commands::node", %error, "cannot raise the limit on open files");
     }
 }
 
@@ -137,7 +137,7 @@ fn override_settings(flags: &NodeOverrides) -> Result<Vec<(String, String)>, Fai
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::storage::StorageError;
+    use crate::server::storage::StorageError;
     use crate::types::NodeId;
 
     #[test]

@@ -11,13 +11,11 @@ use super::dropping::{self, Change};
 use super::filter::report::own_filters;
 use super::qos::brief;
 use super::{repair, webhook};
-use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output::Extended;
-use crate::cli::support::{connect, expression, output, values};
-use crate::support::reports::{
-    FilterFields, backlogs_of, filters_of, filters_of_proxy, state_text,
-};
+use crate::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
+use crate::server::reports::{FilterFields, backlogs_of, filters_of, filters_of_proxy, state_text};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::Extended;
+use crate::support::{connect, expression, output, values};
 use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side};
 use crate::wire::admin::{
     BacklogList, ChannelFilters, ChannelReport, LaneReport, ProxyBacklog, ProxyReport, ProxySpec,

@@ -19,10 +19,10 @@ use self::input::Input;
 use self::records::{Records, too_large};
 use self::report::Report;
 use self::waiting::WaitNotes;
-use crate::cli::args::{Common, Publish};
-use crate::cli::support::connect;
-use crate::cli::support::exit::{Exit, Failure};
+use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
+use crate::support::connect;
+use crate::support::exit::{Exit, Failure};
 use crate::types::{EventBytes, limits};
 
 /// Maximum number of events passed to the lane in one call.

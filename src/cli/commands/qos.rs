@@ -4,11 +4,11 @@ use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
 use super::dropping::{self, Change};
-use crate::cli::args::{Common, Qos};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output, values};
-use crate::support::qos_warnings;
-use crate::support::reports::PropertyList;
+use crate::args::{Common, Qos};
+use crate::server::qos_warnings;
+use crate::server::reports::PropertyList;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output, values};
 use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation, Target};
 
@@ -169,7 +169,7 @@ pub fn brief(qos: &types::Qos) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::reports::PropertyDefinition;
+    use crate::server::reports::PropertyDefinition;
     use crate::types::{OnFilterError, Property};
 
     const DOCUMENT: &str = include_str!("../../../docs/QOS.md");

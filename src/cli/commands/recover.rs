@@ -5,14 +5,14 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::cli::args::{Common, Recover};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
-use crate::core::consensus::offline::{
+use crate::args::{Common, Recover};
+use crate::server::consensus::offline::{
     Destination, LostEvents, NewCluster, OfflineError, Outgoing, RecoveredChannel, Recovery,
     recover_as,
 };
-use crate::core::storage::{self, Identity, StorageError};
+use crate::server::storage::{self, Identity, StorageError};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 use crate::types::ClusterId;
 
 /// Runs `recover`.

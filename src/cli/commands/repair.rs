@@ -2,10 +2,10 @@
 
 use super::events::pages::warn_unreadable;
 use super::filter::report::errors_text;
-use crate::cli::args::{Common, ProxyName, ProxyPurge, ProxySeek};
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{confirm, connect, expression, output};
+use crate::args::{Common, ProxyName, ProxyPurge, ProxySeek};
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
+use crate::support::{confirm, connect, expression, output};
 use crate::types::Start;
 use crate::wire::admin::{ProxyMoved, Purged};
 

@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::proxies::lane_name;
-use crate::cli::args::{Common, Scheduler};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Scheduler};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{Name, QosKey, Side};
 use crate::wire::admin::{ChannelReport, LaneReport, Turns};
 

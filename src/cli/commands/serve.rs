@@ -16,10 +16,10 @@ use super::publish::input::{self, Input};
 use super::publish::note_best_effort;
 use super::publish::records::{Record, Records};
 use super::publish::report::Report;
-use crate::cli::args::{Common, Serve};
-use crate::cli::support::connect;
-use crate::cli::support::exit::{Exit, Failure};
+use crate::args::{Common, Serve};
 use crate::client::{AckRange, LaneChoice, PublishOptions, Publisher, Source};
+use crate::support::connect;
+use crate::support::exit::{Exit, Failure};
 use crate::types::EventBytes;
 
 /// Time without a poll or an answer after which a note says that `serve` waits.

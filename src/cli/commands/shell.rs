@@ -7,9 +7,9 @@ use anyhow::Context;
 use clap::{Arg, Command, CommandFactory};
 use clap_mangen::Man;
 
-use crate::cli::args::{Cli, Common, Completions, Manual, Shell};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::args::{Cli, Common, Completions, Manual, Shell};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 
 /// Runs `completions`.
 pub fn completions(flags: &Completions) -> Result<Exit, Failure> {

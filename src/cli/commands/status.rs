@@ -2,9 +2,9 @@
 
 use super::bridge;
 use super::proxies::state;
-use crate::cli::args::{Common, Format, Status};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Format, Status};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::wire::admin::{Answer, Audit, StatusReport, StretchedTiming};
 
 /// Refresh interval of `--watch`.

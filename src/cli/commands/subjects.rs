@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::events::Printer;
 use super::events::pages::Pages;
-use crate::cli::args::{Common, SubjectName, Subjects, SubjectsGet, SubjectsLs};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, expression, output};
+use crate::args::{Common, SubjectName, Subjects, SubjectsGet, SubjectsLs};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, expression, output};
 use crate::wire::admin::{EventQuery, SubjectCancelled};
 
 /// Runs a `subjects` command.

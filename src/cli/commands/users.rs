@@ -8,10 +8,10 @@ use std::path::Path;
 use futures::FutureExt;
 
 use super::existing::{self, Existing};
-use crate::cli::args::{Common, RoleChoice, User, UserRights};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::new_token::{Holder, NewToken};
-use crate::cli::support::{confirm, connect, output, patterns};
+use crate::args::{Common, RoleChoice, User, UserRights};
+use crate::support::exit::{Exit, Failure};
+use crate::support::new_token::{Holder, NewToken};
+use crate::support::{confirm, connect, output, patterns};
 use crate::types::{self, ChannelSet, Code, Name, Rejection, Rights, UserRole};
 use crate::wire::admin::{Answer, UserChange, UserReport};
 

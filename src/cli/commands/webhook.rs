@@ -7,10 +7,10 @@ use futures::FutureExt;
 use serde_json::json;
 
 use self::secret::Done;
-use crate::cli::args::{Common, NewWebhook, ProxyName, Webhook, WebhookSet};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
-use crate::core::access::new_webhook_secret;
+use crate::args::{Common, NewWebhook, ProxyName, Webhook, WebhookSet};
+use crate::server::access::new_webhook_secret;
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{Name, WebhookUrl};
 use crate::wire::admin::{ProxySpec, WebhookChange, WebhookSpec};
 

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::cli::args::Common;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::Common;
 use crate::client::{Client, LaneChoice, SubscribeOptions};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Event, EventBytes, Name, Qos, QosKey, Rejection, Start};
 
 const CHANNEL: &str = "alerts";

@@ -9,11 +9,11 @@ use futures::FutureExt;
 
 use self::report::{Report, Round};
 use super::traffic::{Outage, SharedTally, Traffic};
-use crate::cli::args::{self, Common};
-use crate::cli::support::connect::{self, Admin};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::{confirm, output};
+use crate::args::{self, Common};
+use crate::support::connect::{self, Admin};
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Interrupts;
+use crate::support::{confirm, output};
 use crate::types::{Name, NodeId, Qos, QosKey};
 use crate::wire::admin::{Audit, ClusterStatus, NodeReport, Role};
 

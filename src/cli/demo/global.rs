@@ -20,12 +20,12 @@ use tokio::task::JoinHandle;
 use super::tally::{Received, Tally};
 use super::traffic::{self, Outage, Plan, SharedTally};
 use super::{DOWNTIME, seconds};
-use crate::cli::args::{Common, Demo, Format};
-use crate::cli::forwarder::Forwarder;
-use crate::cli::local::{LocalCluster, Outlives};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Demo, Format};
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions, Subscriber};
+use crate::forwarder::Forwarder;
+use crate::local::{LocalCluster, Outlives};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{BridgeSpec, Direction, Leg, Name, Seq, Start};
 use crate::wire::admin::BridgeReport;
 

@@ -9,10 +9,10 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::args::Common;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::Common;
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions, Subscriber};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Event, Name, Rejection};
 
 const WORKERS: usize = 2;

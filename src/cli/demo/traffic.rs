@@ -8,11 +8,11 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::tally::{Received, Tally};
-use crate::cli::support::exit::Failure;
 use crate::client::{
     Client, Delivery, LaneChoice, PublishError, Publisher, Puller, Receipt, SubscribeOptions,
     Subscriber,
 };
+use crate::support::exit::Failure;
 use crate::types::{Event, Name, Start};
 
 /// Name of the push consumer.

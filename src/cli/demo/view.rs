@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write};
 
 use super::tally::Tally;
-use crate::cli::support::output;
+use crate::support::output;
 
 /// The values shown besides the tally.
 #[derive(Debug, Default, Clone)]

@@ -14,7 +14,7 @@ use super::exit::Failure;
 use super::options::Common;
 use super::{token, values};
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
-use crate::support::env::TokioRuntime;
+use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
 use crate::types::{Name, Right, TokenDigest};

@@ -2,7 +2,7 @@
 
 use super::exit::Failure;
 use super::output::escape;
-use crate::core::filter::{Filter, ParseError};
+use crate::server::filter::{Filter, ParseError};
 use crate::types::{Subscription, TypePattern};
 
 /// The advice for an expression that the shell has split into several arguments.

@@ -9,12 +9,12 @@ use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::args::Format;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::output::{self, escape};
-use crate::cli::support::token;
+use crate::args::Format;
 use crate::client::AdminError;
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Interrupts;
+use crate::support::output::{self, escape};
+use crate::support::token;
 use crate::types::{Name, TokenDigest};
 use crate::wire::admin::Answer;
 

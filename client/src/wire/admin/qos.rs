@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::ProxyReport;
-use crate::types::qos::QosEntry;
+use crate::types::unstable::QosEntry;
 use crate::types::{
     Definition, EventType, Level, Name, Property, PropertyValues, Qos, QosKey, QosSetting,
     QosValues, Rejection, Seq, SettingError, Side, Start, Subscription,

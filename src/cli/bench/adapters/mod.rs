@@ -14,10 +14,10 @@ use super::harness::{BenchCluster, event};
 use super::http::{Consumer, Endpoint};
 use super::publish::{self, create_proxy};
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect};
-use crate::cli::args::{AdapterRow, BenchAccess, BenchAdapters, BenchSupply, Common, Via};
-use crate::cli::support::connect;
-use crate::cli::support::exit::{Exit, Failure};
+use crate::args::{AdapterRow, BenchAccess, BenchAdapters, BenchSupply, Common, Via};
 use crate::client::SubscribeOptions;
+use crate::support::connect;
+use crate::support::exit::{Exit, Failure};
 use crate::types::{Start, Subscription, limits};
 
 /// The events of one turn: published one at a time, published in bulk, and consumed.

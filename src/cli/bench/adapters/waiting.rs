@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 
-use crate::cli::bench::harness::BenchCluster;
-use crate::cli::bench::http::{Connection, Endpoint};
-use crate::cli::bench::meter::Usage;
-use crate::cli::bench::publish::create_proxy;
-use crate::cli::bench::ratios::{BODY_BYTES, Comparison, Plan};
-use crate::cli::commands::node::raise_open_file_limit;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::bench::harness::BenchCluster;
+use crate::bench::http::{Connection, Endpoint};
+use crate::bench::meter::Usage;
+use crate::bench::publish::create_proxy;
+use crate::bench::ratios::{BODY_BYTES, Comparison, Plan};
+use crate::commands::node::raise_open_file_limit;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{Name, Start, Subscription};
 
 const WAITING: u64 = 5000;

@@ -6,13 +6,13 @@ use std::time::Instant;
 use futures::future::try_join_all;
 
 use super::{HTTP_SINGLE, SINGLE, publish_rate};
-use crate::adapters::webhook::limits::CONNECTIONS_EACH_MAX;
-use crate::cli::bench::harness::event;
-use crate::cli::bench::http::Receiver;
-use crate::cli::bench::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect};
-use crate::cli::bench::selection::until_settled;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::bench::harness::event;
+use crate::bench::http::Receiver;
+use crate::bench::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect};
+use crate::bench::selection::until_settled;
+use crate::server::webhook::limits::CONNECTIONS_EACH_MAX;
+use crate::support::connect;
+use crate::support::exit::Failure;
 
 pub(super) async fn measure(plan: &Plan<'_>) -> Result<Vec<Comparison>, Failure> {
     let (receiver, bench) = (Receiver::start().await?, Receiver::cluster(plan).await?);

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cli::support::output::escape;
+use crate::support::output::escape;
 use crate::transport::Stream;
 
 const HEAD_BYTES_MAX: usize = 64 << 10;

@@ -13,9 +13,9 @@ pub use self::consumer::Consumer;
 pub use self::receiver::Receiver;
 pub use self::supplier::{Supplier, Templates};
 use super::harness::{BenchCluster, wait_until_healthy};
-use crate::cli::args::BenchAccess;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::BenchAccess;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::transport::{Net, Network};
 use crate::types::parse;
 

@@ -7,11 +7,11 @@ use anyhow::Result;
 use tokio::task::JoinSet;
 
 use super::{Connection, Endpoint};
-use crate::cli::args::BenchAccess;
-use crate::cli::bench::harness::BenchCluster;
-use crate::cli::bench::ratios::Plan;
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
+use crate::args::BenchAccess;
+use crate::bench::harness::BenchCluster;
+use crate::bench::ratios::Plan;
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
 use crate::transport::{Listener, Net, Network};
 use crate::types::{Name, Start, Subscription, WebhookSecret};
 use crate::wire::admin::{ProxySpec, WebhookSpec};

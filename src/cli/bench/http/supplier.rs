@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 
 use super::{Connection, Endpoint};
-use crate::cli::bench::pace::{Position, Sender};
+use crate::bench::pace::{Position, Sender};
 use crate::types::{CloudDefaults, Event, Name};
 
 /// Stands for the id in a template, and has its length.

@@ -5,11 +5,11 @@ use std::time::Instant;
 use indicatif::ProgressBar;
 
 use super::expect;
-use crate::cli::bench::consume::{fill_from, push, until_confirmed};
-use crate::cli::bench::harness::{BenchCluster, consumer};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::bench::consume::{fill_from, push, until_confirmed};
+use crate::bench::harness::{BenchCluster, consumer};
 use crate::client::SubscribeOptions;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{EventBytes, Name, Qos, QosKey, Start, Subscription, limits};
 
 /// A cluster whose channel keeps a number of events as history, for new proxies to start on.

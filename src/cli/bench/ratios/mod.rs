@@ -13,10 +13,10 @@ use clap::ValueEnum;
 pub use self::backlog::Backlog;
 pub use self::report::Comparison;
 use self::report::Report;
-use crate::cli::args::{BenchLength, BenchSupply, BenchTarget, Common};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
-use crate::support::env::Ticks;
+use crate::args::{BenchLength, BenchSupply, BenchTarget, Common};
+use crate::server::env::Ticks;
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 use crate::types::Name;
 
 /// The size of bodies whose content does not matter.

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::cli::support::output;
+use crate::support::output;
 
 /// All comparisons of a run.
 #[derive(Debug, Serialize)]

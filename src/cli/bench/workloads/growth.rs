@@ -8,17 +8,17 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use indicatif::ProgressBar;
 
 use super::{EVENTS, TICK, memory, peak_megabytes};
-use crate::cli::args::BenchAccess;
-use crate::cli::bench::access::add_user;
-use crate::cli::bench::consume::{fill_each, fill_from, push, until_confirmed};
-use crate::cli::bench::harness::{BenchCluster, consumer, event, wait_until_healthy};
-use crate::cli::bench::http::Receiver;
-use crate::cli::bench::ratios::{BODY_BYTES, Comparison, Plan, expect};
-use crate::cli::bench::selection::until_settled;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, output};
+use crate::args::BenchAccess;
+use crate::bench::access::add_user;
+use crate::bench::consume::{fill_each, fill_from, push, until_confirmed};
+use crate::bench::harness::{BenchCluster, consumer, event, wait_until_healthy};
+use crate::bench::http::Receiver;
+use crate::bench::ratios::{BODY_BYTES, Comparison, Plan, expect};
+use crate::bench::selection::until_settled;
 use crate::client::SubscribeOptions;
-use crate::core::machine::{USERS_MAX, WEBHOOKS_MAX};
+use crate::server::machine::{USERS_MAX, WEBHOOKS_MAX};
+use crate::support::exit::Failure;
+use crate::support::{connect, output};
 use crate::types::{Event, Header, Name, Qos, QosKey, Right, Value, limits};
 
 const USERS: u64 = USERS_MAX as u64;

@@ -17,9 +17,9 @@ use super::harness::{BenchCluster, wait_until_healthy};
 use super::meter::Usage;
 use super::ratios::{Comparison, Plan, expect};
 use super::{pipeline, publish, spread};
-use crate::cli::args::{BenchSupply, BenchWorkloads, Common, WorkloadRow};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::args::{BenchSupply, BenchWorkloads, Common, WorkloadRow};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 
 /// The events of one turn: enough for the nodes to take snapshots meanwhile.
 const EVENTS: u64 = 1_000_000;

@@ -7,17 +7,17 @@ use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 
 use super::{memory, peak_megabytes};
-use crate::cli::args::Common;
-use crate::cli::bench::consume::fill_from;
-use crate::cli::bench::figures::{histogram, record};
-use crate::cli::bench::harness::{BenchCluster, event};
-use crate::cli::bench::http::Endpoint;
-use crate::cli::bench::publish::{create_proxies, open};
-use crate::cli::bench::ratios::{BODY_BYTES, Comparison, Plan, expect};
-use crate::cli::bench::spread::create_channels;
-use crate::cli::bench::steady::SteadyLoad;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, output};
+use crate::args::Common;
+use crate::bench::consume::fill_from;
+use crate::bench::figures::{histogram, record};
+use crate::bench::harness::{BenchCluster, event};
+use crate::bench::http::Endpoint;
+use crate::bench::publish::{create_proxies, open};
+use crate::bench::ratios::{BODY_BYTES, Comparison, Plan, expect};
+use crate::bench::spread::create_channels;
+use crate::bench::steady::SteadyLoad;
+use crate::support::exit::Failure;
+use crate::support::{connect, output};
 use crate::types::limits::{LANE_IN_FLIGHT_MAX, PROXIES_PER_CHANNEL_MAX};
 use crate::types::{Name, Subscription};
 

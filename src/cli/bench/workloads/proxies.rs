@@ -1,11 +1,11 @@
 //! Whether a new proxy costs more when its channel has many.
 
 use super::TICK;
-use crate::cli::bench::harness::{BenchCluster, wait_until_healthy};
-use crate::cli::bench::publish::create_proxy;
-use crate::cli::bench::ratios::{BODY_BYTES, Comparison, Plan, millis};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::bench::harness::{BenchCluster, wait_until_healthy};
+use crate::bench::publish::create_proxy;
+use crate::bench::ratios::{BODY_BYTES, Comparison, Plan, millis};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::limits::PROXIES_PER_CHANNEL_MAX;
 use crate::types::{Name, Start, Subscription};
 

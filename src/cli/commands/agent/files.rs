@@ -6,12 +6,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use crate::cli::support::exit::Failure;
-use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::token;
-use crate::operations::agent::TokenSource;
-use crate::support::env::secret_files::{Changes, LOOK_EVERY, Look, is_pipe};
+use crate::server::agent::TokenSource;
+use crate::server::env::secret_files::{Changes, LOOK_EVERY, Look, is_pipe};
+use crate::support::exit::Failure;
+use crate::support::interrupt::Interrupts;
+use crate::support::token;
 use crate::transport::{Dialer, Dialing, Net, Network};
+
+/// Log filters name the public crate, and not this one.
+const LOG_TARGET: &str = "aqueduct::cli::commands::agent::files";
 
 /// Reads a file and puts it in force, or says why not.
 type Take = Box<dyn Fn(&Path) -> Result<(), String> + Send>;
@@ -64,7 +67,7 @@ impl Files {
         loop {
             let is_told = tokio::time::timeout(LOOK_EVERY, hangups.any()).await.is_ok();
             if is_told {
-                info!("SIGHUP received; reading the token and CA files again");
+                info!(target: LOG_TARGET, "SIGHUP received; reading the token and CA files again");
             }
             match tokio::task::spawn_blocking(move || self.look(is_told)).await {
                 Ok(files) => self = files,
@@ -79,8 +82,10 @@ impl Files {
             // A pipe has given all that it has at the start.
             for path in changes.paths().iter().filter(|path| is_due && !is_pipe(path)) {
                 match take(path) {
-                    Ok(()) => info!(?path, "read a file again"),
-                    Err(error) => warn!(?path, error, "the agent keeps what this file held before"),
+                    Ok(()) => info!(target: LOG_TARGET, ?path, "read a file again"),
+                    Err(error) => {
+                        warn!(target: LOG_TARGET, ?path, error, "the agent keeps what this file held before")
+                    }
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use crate::cli::support::exit::Failure;
+use crate::support::exit::Failure;
 
 /// An open stream, and what messages call it.
 pub struct Stream {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::commands::existing::other_flags;
-use crate::core::filter::with_existing_text;
-use crate::support::reports::other_qos;
+use crate::commands::existing::other_flags;
+use crate::server::filter::with_existing_text;
+use crate::server::reports::other_qos;
 use crate::types::{BridgeSpec, BridgeUpdate, Direction, Leg, Name, QosKey};
 use crate::wire::admin::{BridgeFilters, BridgeReport, LegReport};
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::cli::args::{BridgeAdd, BridgeSet};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{expression, token, values};
+use crate::args::{BridgeAdd, BridgeSet};
+use crate::support::exit::Failure;
+use crate::support::{expression, token, values};
 use crate::types::{
     BridgeSpec, BridgeUpdate, Direction, Leg, LegUpdate, Level, Name, QosKey, Subscription,
     TypePattern,

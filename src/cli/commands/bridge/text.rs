@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::commands::filter::report::errors_text;
-use crate::cli::support::output;
-use crate::support::reports::DroppedEvents;
+use crate::commands::filter::report::errors_text;
+use crate::server::reports::DroppedEvents;
+use crate::support::output;
 use crate::types::Name;
 use crate::wire::admin::{BridgeDetails, BridgeFilters, BridgeReport, LegFilter};
 

@@ -1,10 +1,10 @@
 //! Reads a channel's retained events page by page, and notes on stderr what is left out.
 
-use crate::cli::args::Common;
-use crate::cli::commands::receive::say;
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, output};
+use crate::args::Common;
+use crate::commands::receive::say;
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
+use crate::support::{connect, output};
 use crate::types::{FilterErrors, Name, Start};
 use crate::wire::admin::{EventPage, EventQuery, UnreadableEvent};
 

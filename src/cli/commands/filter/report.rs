@@ -1,9 +1,9 @@
 //! Filters and their errors in the output of any command.
 
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output::{self, escape};
-use crate::support::reports::{FilterFields, if_supported};
+use crate::server::reports::{FilterFields, if_supported};
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
+use crate::support::output::{self, escape};
 use crate::types::{FilterError, FilterErrors, Name, OnFilterError};
 use crate::wire::admin::{BridgeFilters, ChannelFilters, ProxyReport};
 

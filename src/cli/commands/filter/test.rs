@@ -4,14 +4,14 @@ use std::io::{IsTerminal, Write};
 
 use serde::Serialize;
 
-use crate::cli::args::{Common, FilterTest, Format};
-use crate::cli::commands::events::pages::Pages;
-use crate::cli::commands::publish::form::{EventFormat, Item};
-use crate::cli::commands::publish::input;
-use crate::cli::commands::publish::records::{Framing, Records};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{expression, output};
-use crate::core::filter::{Filter, Origin, Subject, Value};
+use crate::args::{Common, FilterTest, Format};
+use crate::commands::events::pages::Pages;
+use crate::commands::publish::form::{EventFormat, Item};
+use crate::commands::publish::input;
+use crate::commands::publish::records::{Framing, Records};
+use crate::server::filter::{Filter, Origin, Subject, Value};
+use crate::support::exit::Failure;
+use crate::support::{expression, output};
 use crate::types::{Name, Seq, Start, limits};
 use crate::wire::admin::EventQuery;
 

@@ -3,12 +3,12 @@
 use serde::Serialize;
 
 use super::{duration_text, state, target};
-use crate::cli::args::{Common, ProxyName};
-use crate::cli::commands::qos::values;
-use crate::cli::commands::webhook::report as webhooks;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, output};
-use crate::support::reports::{FilterFields, backlogs_of, filters_of};
+use crate::args::{Common, ProxyName};
+use crate::commands::qos::values;
+use crate::commands::webhook::report as webhooks;
+use crate::server::reports::{FilterFields, backlogs_of, filters_of};
+use crate::support::exit::Failure;
+use crate::support::{connect, output};
 use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
 use crate::wire::admin::{ProxyBacklog, ProxyReport, WebhookReport};
 

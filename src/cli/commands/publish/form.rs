@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::records::{Framing, InputPosition, Record, too_large};
 use super::times;
-use crate::cli::args::Publish;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output;
+use crate::args::Publish;
+use crate::support::exit::Failure;
+use crate::support::output;
 use crate::types::{DedupKey, Event, EventBytes, Header, Name, OrderKey, Recipients, Value};
 
 /// An event and its position in the input.

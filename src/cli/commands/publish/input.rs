@@ -10,8 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::form::{EventFormat, Item};
 use super::records::Record;
-use crate::cli::support::exit::Failure;
 use crate::client::Client;
+use crate::support::exit::Failure;
 use crate::types::limits;
 
 /// Opens a file, or else stdin.

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, Read};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::cli::support::exit::Failure;
+use crate::support::exit::Failure;
 use crate::types::{Code, Rejection, limits};
 
 /// Where a record begins in the input.

@@ -8,11 +8,11 @@ use serde_json::json;
 
 use super::form::Item;
 use super::records::InputPosition;
-use crate::cli::args::Format;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::args::Format;
 use crate::client::{Ack, AckRange, PublishOutcome, Publisher};
-use crate::support::event_times::time_warning;
+use crate::server::event_times::time_warning;
+use crate::support::exit::{Exit, Failure};
+use crate::support::output;
 use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
 
 /// The outcomes of one run of `pub` or `serve`.

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::cli::args::{Common, Publish};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::{connect, output};
-use crate::support::event_times::UNIX_SECONDS;
-use crate::support::qos_warnings;
+use crate::args::{Common, Publish};
+use crate::server::event_times::UNIX_SECONDS;
+use crate::server::qos_warnings;
+use crate::support::exit::Failure;
+use crate::support::{connect, output};
 use crate::types::{EventQos, Name, QosKey, Side};
 use crate::wire::admin::{PropertyValue, Target};
 

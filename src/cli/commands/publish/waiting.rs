@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 
-use crate::cli::support::values::FOREVER_SECS;
 use crate::client::{Client, ConnectionEvent, Publisher};
+use crate::support::values::FOREVER_SECS;
 
 /// How often to call [`WaitNotes::remind`] or [`WaitNotes::idle`].
 pub const TICK: Duration = Duration::from_millis(250);

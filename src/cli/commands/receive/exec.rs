@@ -10,8 +10,8 @@ use tokio::process::{Child, Command};
 
 use super::environment::Environment;
 use super::notes;
-use crate::cli::support::interrupt::Shutdown;
 use crate::client::Delivery;
+use crate::support::interrupt::Shutdown;
 use crate::types::Name;
 
 /// How long the command has between SIGTERM and SIGKILL.

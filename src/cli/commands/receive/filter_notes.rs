@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use super::notes::{LOOKUP_MAX, say};
-use crate::cli::args::Common;
-use crate::cli::commands::filter::report::{errors_text, on_error_word};
-use crate::cli::support::connect::{self, Admin};
+use crate::args::Common;
 use crate::client::Settler;
+use crate::commands::filter::report::{errors_text, on_error_word};
+use crate::support::connect::{self, Admin};
 use crate::types::{FilterErrors, Name};
 use crate::wire::admin::ProxyFilter;
 

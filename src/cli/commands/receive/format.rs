@@ -4,11 +4,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-use crate::cli::commands::publish::body_base64;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output::escape;
 use crate::client::Delivery;
-use crate::core::filter::Origin;
+use crate::commands::publish::body_base64;
+use crate::server::filter::Origin;
+use crate::support::exit::Failure;
+use crate::support::output::escape;
 use crate::types::{self, CloudDefaults, EventBytes, EventQos, Name, Route};
 
 /// How events are printed.

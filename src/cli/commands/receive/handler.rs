@@ -6,12 +6,12 @@ use super::exec;
 use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
-use crate::cli::args::{Common, Format, Handling, SubAck};
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::interrupt::Shutdown;
+use crate::args::{Common, Format, Handling, SubAck};
 use crate::client::{Client, Delivery, Settler};
-use crate::core::filter::Origin;
+use crate::server::filter::Origin;
+use crate::support::connect;
+use crate::support::exit::Failure;
+use crate::support::interrupt::Shutdown;
 use crate::types::{Code, Name, Rejection, Seq};
 
 /// Handles the events of one run of `sub` or `pull`.

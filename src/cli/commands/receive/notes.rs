@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::io::Write;
 use std::time::Duration;
 
-use crate::cli::args::Common;
-use crate::cli::commands::proxies::state;
-use crate::cli::support::connect;
+use crate::args::Common;
 use crate::client::SubscribeOptions;
+use crate::commands::proxies::state;
+use crate::support::connect;
 use crate::types::{Name, Start};
 
 /// Time limit for a lookup that only serves a note.

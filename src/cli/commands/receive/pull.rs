@@ -6,11 +6,11 @@ use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote, explain_empty_fetch};
 use super::source::{Source, consumer_qos};
-use crate::cli::args::{Common, Pull, PullAck, SubAck};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Shutdown;
-use crate::cli::support::{connect, expression};
+use crate::args::{Common, Pull, PullAck, SubAck};
 use crate::client::{LeaseTerms, SubscribeOptions};
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Shutdown;
+use crate::support::{connect, expression};
 use crate::types::Start;
 
 /// Runs `pull`.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::args::{Common, Format, Nack, Token};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output};
+use crate::args::{Common, Format, Nack, Token};
 use crate::client::{self, Client, Settlements, Verdict};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{connect, output};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::LEASES_SINCE;
 

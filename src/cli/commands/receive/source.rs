@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::settle::unconfirmed;
-use crate::cli::args::{Common, ConsumerSettings};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::interrupt::Shutdown;
-use crate::cli::support::{connect, values};
+use crate::args::{Common, ConsumerSettings};
 use crate::client::{Delivery, Puller, Settler, Subscriber};
+use crate::support::exit::Failure;
+use crate::support::interrupt::Shutdown;
+use crate::support::{connect, values};
 use crate::types::{Code, Level, Qos, QosKey, Rejection, Seq, SeqRange};
 
 /// Time limit for detaching. After it, the cluster sees the connection close instead.

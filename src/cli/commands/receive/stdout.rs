@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::cli::support::interrupt::Shutdown;
+use crate::support::interrupt::Shutdown;
 
 /// Pipe writes up to this size are atomic, so a reader never sees part of a small event.
 const ATOMIC_BYTES: usize = libc::PIPE_BUF;

@@ -6,11 +6,11 @@ use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote};
 use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
-use crate::cli::args::{Common, SubAck, Subscribe};
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Shutdown;
-use crate::cli::support::{connect, expression};
+use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Shutdown;
+use crate::support::{connect, expression};
 use crate::types::{Name, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.

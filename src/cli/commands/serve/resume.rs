@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cli::args::{Common, Serve};
-use crate::cli::commands::publish::records::{Record, Records};
-use crate::cli::commands::publish::report::Report;
-use crate::cli::support::connect;
-use crate::cli::support::exit::Failure;
+use crate::args::{Common, Serve};
 use crate::client::{Client, PublishOptions, Publisher, SubscribeOptions};
+use crate::commands::publish::records::{Record, Records};
+use crate::commands::publish::report::Report;
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::types::{DedupKey, Event, EventBytes, LaneId, Name, Right, Start, limits};
 
 /// Number of the channel's latest events to read first; they usually include some of the lane's.

@@ -5,10 +5,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde_json::json;
 
 use super::warn_if_open;
-use crate::cli::args::{Common, UserKey};
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output::Extended;
-use crate::cli::support::{connect, output};
+use crate::args::{Common, UserKey};
+use crate::support::exit::Failure;
+use crate::support::output::Extended;
+use crate::support::{connect, output};
 use crate::types::AccessKey;
 use crate::wire::admin::AccessKeyReport;
 

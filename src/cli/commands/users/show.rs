@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cli::commands::receive::rfc3339;
-use crate::cli::support::output::{self, escape};
+use crate::commands::receive::rfc3339;
+use crate::support::output::{self, escape};
 use crate::types::{Right, Rights, UserRole};
 use crate::wire::admin::{CallerReport, UserReport};
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::cli::support::connect::Admin;
-use crate::cli::support::exit::Failure;
-use crate::cli::support::output::{self, count, escape};
-use crate::support::reports::if_supported;
+use crate::server::reports::if_supported;
+use crate::support::connect::Admin;
+use crate::support::exit::Failure;
+use crate::support::output::{self, count, escape};
 use crate::types::Name;
 use crate::wire::admin::{ProxyCreated, WebhookAnswer, WebhookReport};
 

@@ -7,11 +7,11 @@ use std::path::Path;
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
-use crate::cli::args::Format;
-use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::{output, token};
+use crate::args::Format;
 use crate::client::AdminError;
+use crate::support::exit::{Exit, Failure};
+use crate::support::interrupt::Interrupts;
+use crate::support::{output, token};
 use crate::types::WebhookSecret;
 
 /// The most that is read of a secret file. White space around the secret counts.

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::cli::demo::tally::{Received, Tally};
-use crate::cli::support::exit::Exit;
-use crate::cli::support::output;
+use crate::demo::tally::{Received, Tally};
+use crate::support::exit::Exit;
+use crate::support::output;
 use crate::types::NodeId;
 
 /// The closing report. Its JSON is a stable interface.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::cli::support::output;
+use crate::support::output;
 use crate::wire::admin::NodeReport;
 
 /// The most bytes of a command's output that are shown.

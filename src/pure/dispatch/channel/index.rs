@@ -1,0 +1,388 @@
+//! An index of a channel's events by priority, start time and stop time. It is derived from the
+//! replicated state and shared by all proxies of the channel.
+//!
+//! Only *marked* events, those with a delivery attribute, are indexed. Marked events of equal rank
+//! form a *class*. All other events have the *ordinary* rank and are found by sequence, so a
+//! channel without priorities and times costs nothing here.
+//!
+//! Nor does settled history: a new index omits it. A proxy that is created in that history, as by a
+//! seek, has it added. A plain subscriber needs only start times, and those to come are all indexed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::interests::Interests;
+use crate::dispatch::content::channel::ChannelFilters;
+use crate::dispatch::{SlotView, StateView};
+use crate::types::{
+    ChannelId, Order, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits,
+};
+
+/// The index is rebuilt when the entries added exceed twice its size after the last rebuild by this
+/// many.
+const SLACK: usize = 65_536;
+
+/// A position in a proxy's delivery order. The lowest rank goes first, then the lowest sequence.
+pub(crate) type Rank = i64;
+
+/// Later stop times count as this one, whose rank is still below that of events that never end.
+const LAST_STOP: Timestamp = Timestamp(Rank::MAX as u64 - 1);
+
+/// The rank of an event for a proxy with this QoS.
+pub(crate) fn rank(service: &ProxyQos, slot: &SlotView) -> Rank {
+    let by_class = class_rank(service, slot);
+    match (service.order, service.timeout_ms) {
+        // The proxy's timeout may expire the event before its own stop time.
+        (Order::Deadline, 1..) => {
+            by_class.min(end_rank(slot.accepted.plus_millis(service.timeout_ms)))
+        }
+        _ => by_class,
+    }
+}
+
+/// The rank by the event's own attributes, without the proxy's timeout.
+pub(crate) fn class_rank(service: &ProxyQos, slot: &SlotView) -> Rank {
+    match service.order {
+        Order::Fifo => 0,
+        Order::Priority => -Rank::from(slot.priority),
+        Order::Deadline if service.stop_time_supported && slot.stop > Timestamp(0) => {
+            end_rank(slot.stop)
+        }
+        Order::Deadline => Rank::MAX,
+    }
+}
+
+/// The rank of an event that expires at `end`.
+fn end_rank(end: Timestamp) -> Rank {
+    end.min(LAST_STOP).0 as Rank
+}
+
+/// The rank of unmarked events.
+pub(crate) fn ordinary(order: Order) -> Rank {
+    match order {
+        Order::Fifo | Order::Priority => 0,
+        Order::Deadline => Rank::MAX,
+    }
+}
+
+/// The marked events of a channel. May still list events that every proxy has settled.
+#[derive(Debug, Default)]
+pub(crate) struct EventIndex {
+    /// Events before this sequence are indexed.
+    known: Seq,
+    /// Before this sequence, events that were settled at the last build may be omitted.
+    complete_from: Seq,
+    /// The proxies at the last build. They wait for no omitted event.
+    built_for: BTreeSet<ProxyId>,
+    /// The first omitted event that had started lately, and the time of the build.
+    omitted_lately: Option<(Seq, Timestamp)>,
+    /// The channel's definition counter when its proxies were last read.
+    pub definitions: Option<u64>,
+    /// The type subscriptions of proxies and plain subscribers.
+    pub interests: Interests,
+    /// The filters of proxies and plain subscribers.
+    pub filters: ChannelFilters,
+    /// Proxies with a type filter were notified of events before this sequence.
+    notified: Seq,
+    /// When to propose the collected `filtered` settlements.
+    filter_due: Option<Timestamp>,
+    /// Events by priority rank, except those of the ordinary rank.
+    priorities: BTreeMap<Rank, SeqRanges>,
+    /// By stop time, until it has passed.
+    stops: BTreeMap<Timestamp, SeqRanges>,
+    /// By start time, until it has passed.
+    starts: BTreeMap<Timestamp, SeqRanges>,
+    /// Events whose start time passed recently, by start time.
+    started_lately: BTreeMap<Timestamp, SeqRanges>,
+    /// The index was rebuilt: events no longer retained were dropped, so their start is never
+    /// reported.
+    rebuilt: bool,
+    /// The union of `priorities`; the next two are those of `stops` and `starts`.
+    with_priority: SeqRanges,
+    with_stop: SeqRanges,
+    with_start: SeqRanges,
+    /// Events whose stop time has passed. A proxy that ignores stop times ranks them as never
+    /// expiring.
+    ended: SeqRanges,
+    /// Events being discarded for all proxies, kept until no proxy waits for them.
+    pub discarded: SeqRanges,
+    /// Until this time nothing is discarded, because consumers may still claim what an earlier leader
+    /// gave them.
+    pub claims_until: Option<Timestamp>,
+    /// Entries added since the last rebuild; `kept` is the size right after it.
+    entered: usize,
+    kept: usize,
+}
+
+impl EventIndex {
+    /// Indexes the events accepted since the last call.
+    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let Some(next) = view.next_seq(channel) else { return };
+        if self.known == 0 || self.entered > 2 * self.kept + SLACK {
+            self.build(view, channel, now);
+            self.complete_from = next;
+        } else {
+            view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
+        }
+        self.known = next;
+    }
+
+    /// Indexes the events that are pending, or whose start is still to be reported.
+    ///
+    /// Of the settled events that started lately it takes only the oldest. Those leave the history
+    /// first, and then the index alone can tell a resumed subscriber of the gap.
+    fn build(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let unreported = self.starts.keys().next().map(|first| Timestamp(first.0 - 1));
+        let reported = unreported.map_or(now, |time| time.min(now));
+        self.clear();
+        let mut started = 0;
+        for (seq, slot) in view.active(channel, 0, lately_after(reported)) {
+            started += u64::from(slot.waiting == 0 && slot.start <= reported);
+            if started > limits::HISTORY_EVENTS {
+                self.omitted_lately = Some((seq, now));
+                view.active(channel, seq, reported).for_each(|(seq, slot)| self.enter(seq, &slot));
+                break;
+            }
+            self.enter(seq, &slot);
+        }
+        self.built_for = view.proxies(channel).into_iter().collect();
+        self.kept = std::mem::take(&mut self.entered);
+    }
+
+    /// Adds the omitted events that a new proxy among these waits for. Their start times have passed.
+    pub fn cover(&mut self, view: &impl StateView, channel: ChannelId, proxies: &[ProxyId]) {
+        let new = proxies.iter().filter(|id| !self.built_for.contains(id));
+        let first = new.filter_map(|id| view.next_unsettled(*id, 0)).min();
+        let Some(first) = first.filter(|first| *first < self.complete_from) else { return };
+        // Gathered apart and merged, because each insertion would shift the ranges behind it.
+        let mut older = EventIndex::default();
+        for (seq, slot) in
+            view.marked(channel, first).take_while(|(seq, _)| *seq < self.complete_from)
+        {
+            older.enter(seq, &SlotView { start: Timestamp(0), ..slot });
+        }
+        merge(&mut self.priorities, older.priorities);
+        merge(&mut self.stops, older.stops);
+        self.with_priority.insert_all(&older.with_priority);
+        self.with_stop.insert_all(&older.with_stop);
+        self.kept += older.entered;
+        self.complete_from = first;
+    }
+
+    /// How many events were entered by the last build and since.
+    #[cfg(test)]
+    pub fn indexed(&self) -> usize {
+        self.kept + self.entered
+    }
+
+    /// Whether the events before `next` are indexed.
+    pub fn knows_until(&self, next: Seq) -> bool {
+        self.known >= next
+    }
+
+    /// Proxies with a type filter were notified of events before this sequence.
+    pub fn notified(&self) -> Seq {
+        self.notified
+    }
+
+    /// Takes the new events of which proxies with a type filter must be notified. The first call
+    /// returns none: proxies scan the events that already exist.
+    pub fn unnotified(&mut self, next: Seq) -> Option<SeqRange> {
+        let notified = std::mem::replace(&mut self.notified, next);
+        (0 < notified && notified < next && !self.interests.is_empty())
+            .then(|| SeqRange { first: notified, last: next - 1 })
+    }
+
+    /// Schedules `filtered` settlements to be proposed at `due` at the latest.
+    pub fn flush_filtered_at(&mut self, due: Timestamp) {
+        self.filter_due = Some(self.filter_due.map_or(due, |set| set.min(due)));
+    }
+
+    /// Whether `filtered` settlements are due; clears the timer if so.
+    pub fn take_filter_due(&mut self, now: Timestamp) -> bool {
+        self.filter_due.take_if(|due| *due <= now).is_some()
+    }
+
+    /// Whether the index has seen all events and definitions of the channel.
+    pub fn is_current(&self, view: &impl StateView, channel: ChannelId) -> bool {
+        view.next_seq(channel) == Some(self.notified)
+            && self.definitions == Some(view.definitions(channel))
+    }
+
+    fn clear(&mut self) {
+        self.rebuilt = self.known > 0;
+        self.entered = 0;
+        self.omitted_lately = None;
+        self.priorities.clear();
+        self.stops.clear();
+        self.starts.clear();
+        self.started_lately.clear();
+        (self.with_priority, self.with_stop) = (SeqRanges::new(), SeqRanges::new());
+        (self.with_start, self.ended) = (SeqRanges::new(), SeqRanges::new());
+    }
+
+    fn enter(&mut self, seq: Seq, slot: &SlotView) {
+        self.entered += 1;
+        if slot.priority != 0 {
+            self.priorities.entry(-Rank::from(slot.priority)).or_default().insert(seq);
+            self.with_priority.insert(seq);
+        }
+        if slot.stop > Timestamp(0) {
+            self.stops.entry(slot.stop.min(LAST_STOP)).or_default().insert(seq);
+            self.with_stop.insert(seq);
+        }
+        if slot.start > Timestamp(0) {
+            self.starts.entry(slot.start).or_default().insert(seq);
+            self.with_start.insert(seq);
+        }
+    }
+
+    /// Takes the events whose start time has come.
+    pub fn started(&mut self, now: Timestamp) -> SeqRanges {
+        let lately = |time: Timestamp| time > lately_after(now);
+        for (time, events) in self.starts.range(..=now).filter(|(time, _)| lately(**time)) {
+            self.started_lately.entry(*time).or_default().insert_all(events);
+        }
+        while self.started_lately.first_key_value().is_some_and(|(time, _)| !lately(*time)) {
+            self.started_lately.pop_first();
+        }
+        let started = take_due(&mut self.starts, now);
+        self.with_start.remove_all(&started);
+        started
+    }
+
+    /// The events of a range whose start time came lately.
+    pub fn started_lately_within(
+        &self,
+        view: &impl StateView,
+        channel: ChannelId,
+        range: SeqRange,
+        now: Timestamp,
+    ) -> SeqRanges {
+        let found = self.started_lately.values().flat_map(|events| events.overlap(range));
+        let mut found = sorted(found.collect());
+        let after = lately_after(now);
+        if let Some((first, _)) = self.omitted_lately.filter(|(_, built)| *built > after) {
+            let events = view.active(channel, first.max(range.first), after);
+            let events = events.take_while(|(seq, _)| *seq <= range.last);
+            let started = events.filter(|(_, slot)| after < slot.start && slot.start <= now);
+            found.insert_all(&started.map(|(seq, _)| seq).collect());
+        }
+        found
+    }
+
+    /// Whether the index was rebuilt since the last call.
+    pub fn take_rebuilt(&mut self) -> bool {
+        std::mem::take(&mut self.rebuilt)
+    }
+
+    /// Whether the stop time of an event has come.
+    pub fn has_ended(&self, seq: Seq) -> bool {
+        self.ended.contains(seq)
+    }
+
+    /// The events whose stop time has come.
+    pub fn ended(&self) -> &SeqRanges {
+        &self.ended
+    }
+
+    /// Takes the events whose stop time has just come.
+    pub fn stopped(&mut self, now: Timestamp) -> SeqRanges {
+        let stopped = take_due(&mut self.stops, now);
+        self.ended.insert_all(&stopped);
+        stopped
+    }
+
+    /// When the next timer is due.
+    pub fn next_due(&self) -> Option<Timestamp> {
+        let first = |times: &BTreeMap<Timestamp, SeqRanges>| times.keys().next().copied();
+        [first(&self.starts), first(&self.stops), self.filter_due, self.claims_until]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// The events that are not to be delivered yet.
+    pub fn unstarted(&self) -> &SeqRanges {
+        &self.with_start
+    }
+
+    /// The lowest rank in use at or above `from`, the ordinary rank included, with its
+    /// [`class`](EventIndex::class).
+    pub fn next_class(&self, order: Order, from: Rank) -> Option<(Rank, Option<&SeqRanges>)> {
+        if let Some(class) = self.class(order, from) {
+            // Usually the rank is the same as in the last call.
+            return Some((from, Some(class)));
+        }
+        let ordinary = Some(ordinary(order)).filter(|rank| *rank >= from).map(|rank| (rank, None));
+        let marked = match order {
+            Order::Fifo => None,
+            Order::Priority => {
+                self.priorities.range(from..).next().map(|(rank, class)| (*rank, Some(class)))
+            }
+            Order::Deadline => {
+                let from = Timestamp(from.max(0).unsigned_abs());
+                self.stops.range(from..).next().map(|(stop, class)| (stop.0 as Rank, Some(class)))
+            }
+        };
+        marked.into_iter().chain(ordinary).min_by_key(|(rank, _)| *rank)
+    }
+
+    /// The highest rank in use at or below `upto`, the ordinary rank included.
+    pub fn last_rank(&self, order: Order, upto: Rank) -> Option<Rank> {
+        let ordinary = Some(ordinary(order)).filter(|rank| *rank <= upto);
+        let marked = match order {
+            Order::Priority => self.priorities.range(..=upto).next_back().map(|(rank, _)| *rank),
+            Order::Fifo | Order::Deadline => None,
+        };
+        marked.into_iter().chain(ordinary).max()
+    }
+
+    /// The first sequence at or after `seq` that has no stop time in the future.
+    pub fn next_endless(&self, seq: Seq) -> Option<Seq> {
+        let Some(run) = self.with_stop.around(seq) else { return Some(seq) };
+        let ended = self.ended.next_from(seq).filter(|ended| *ended <= run.last);
+        ended.or(run.last.checked_add(1))
+    }
+
+    /// The events that are not of the ordinary rank.
+    pub fn marked(&self, order: Order) -> &SeqRanges {
+        match order {
+            Order::Fifo | Order::Priority => &self.with_priority,
+            Order::Deadline => &self.with_stop,
+        }
+    }
+
+    /// The events of a rank; `None` for the ordinary one, whose events are in no class.
+    pub fn class(&self, order: Order, rank: Rank) -> Option<&SeqRanges> {
+        match order {
+            Order::Fifo => None,
+            Order::Priority => self.priorities.get(&rank),
+            Order::Deadline => self.stops.get(&Timestamp(rank.max(0).unsigned_abs())),
+        }
+    }
+}
+
+/// An event has started *lately* if it did so after this time.
+fn lately_after(now: Timestamp) -> Timestamp {
+    Timestamp(now.0.saturating_sub(limits::RESUME_STARTS_MS * 1000))
+}
+
+fn merge<K: Ord>(classes: &mut BTreeMap<K, SeqRanges>, more: BTreeMap<K, SeqRanges>) {
+    for (key, events) in more {
+        classes.entry(key).or_default().insert_all(&events);
+    }
+}
+
+fn take_due(times: &mut BTreeMap<Timestamp, SeqRanges>, now: Timestamp) -> SeqRanges {
+    let mut due = Vec::new();
+    while let Some(entry) = times.first_entry().filter(|entry| *entry.key() <= now) {
+        due.extend(entry.remove().iter());
+    }
+    sorted(due)
+}
+
+/// The set of these ranges. Inserted as they come, each would shift the ones behind it.
+fn sorted(mut ranges: Vec<SeqRange>) -> SeqRanges {
+    ranges.sort_unstable_by_key(|range| range.first);
+    ranges.into_iter().collect()
+}

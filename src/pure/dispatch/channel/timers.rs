@@ -1,0 +1,367 @@
+//! Channel-wide work of the dispatcher: keeping each channel's index current, firing start and stop
+//! times, and discarding events from a channel whose queue is too long.
+
+use std::collections::BTreeSet;
+
+use super::index::EventIndex;
+use crate::dispatch::StateView;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::queue::Queue;
+use crate::dispatch::settle::discard;
+use crate::dispatch::settle::expiry::ChannelBacklog;
+use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
+
+/// The next due time of each channel that has one.
+#[derive(Debug, Default)]
+pub(crate) struct ChannelTimers(BTreeSet<(Timestamp, ChannelId)>);
+
+impl ChannelTimers {
+    /// The earliest due time.
+    pub fn next(&self) -> Option<Timestamp> {
+        self.0.first().map(|(due, _)| *due)
+    }
+
+    fn set(&mut self, channel: ChannelId, old: Option<Timestamp>, new: Option<Timestamp>) {
+        if old == new {
+            return;
+        }
+        if let Some(old) = old {
+            self.0.remove(&(old, channel));
+        }
+        if let Some(new) = new {
+            self.0.insert((new, channel));
+        }
+    }
+
+    fn pop(&mut self, now: Timestamp) -> Option<ChannelId> {
+        let due = *self.0.first().filter(|(due, _)| *due <= now)?;
+        self.0.remove(&due);
+        Some(due.1)
+    }
+}
+
+impl Dispatcher {
+    /// Refreshes the channels whose replicated state changed, and fires the timers that are due.
+    pub(crate) fn refresh(&mut self, view: &impl StateView, now: Timestamp) {
+        if !std::mem::replace(&mut self.initialized, true) {
+            self.stale.extend(view.channels());
+        }
+        for channel in std::mem::take(&mut self.stale) {
+            self.refresh_channel(view, channel, now);
+        }
+        while let Some(channel) = self.channel_timers.pop(now) {
+            self.fire_timers(view, channel, now);
+        }
+    }
+
+    /// Refreshes a channel that changed before the driver reported it. Serving always uses the
+    /// current state.
+    pub(crate) fn refresh_if_stale(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        now: Timestamp,
+    ) {
+        let known = self.indexes.get(&channel);
+        if known.is_none_or(|index| !index.is_current(view, channel)) {
+            self.stale.insert(channel);
+            self.refresh(view, now);
+        }
+    }
+
+    fn refresh_channel(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let Some(next) = view.next_seq(channel) else {
+            self.wake_all(channel);
+            if let Some(index) = self.indexes.remove(&channel) {
+                self.channel_timers.set(channel, index.next_due(), None);
+            }
+            self.run_queue.forget_channel(channel);
+            return;
+        };
+        let index = self.indexes.entry(channel).or_default();
+        let due = index.next_due();
+        index.extend(view, channel, now);
+        let definitions = view.definitions(channel);
+        let known = index.definitions.replace(definitions);
+        if known != Some(definitions) {
+            if let Some(proxies) = known.and_then(|known| view.redefined_proxies(channel, known)) {
+                self.define_proxies(view, channel, &proxies, next);
+                proxies.into_iter().for_each(|id| self.run_queue.wake(Owner::Proxy(id)));
+            } else {
+                let mut proxies = view.proxies(channel);
+                let selective = index.interests.proxies().chain(index.filters.proxies());
+                proxies.extend(selective.filter(|id| view.proxy(*id).is_none()));
+                self.run_queue.set_policy(channel, view.scheduling(channel));
+                self.define_proxies(view, channel, &proxies, next);
+                self.wake_all(channel);
+            }
+        }
+        self.notify_filters(view, channel, next, now);
+        if self.indexes.get(&channel).is_some_and(|index| !index.filters.is_empty()) {
+            self.filter_work.wake(channel);
+        }
+        let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
+        self.channel_timers.set(channel, due, due_now);
+        self.discard_overflow(view, channel);
+    }
+
+    /// Reads the definitions of these proxies, some of which may be gone. `next` is the channel's next
+    /// sequence.
+    fn define_proxies(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        proxies: &[ProxyId],
+        next: Seq,
+    ) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        index.cover(view, channel, proxies);
+        let (changed, notified) =
+            (index.interests.define(view, channel, proxies), index.notified());
+        self.start_unattended_proxies(view, proxies);
+        for id in changed {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.restart_filter(if notified == 0 { next } else { notified });
+            }
+        }
+        self.define_filters(view, channel, proxies);
+    }
+
+    /// A policy settlement of this proxy was lost, so its channel must choose its discards again.
+    pub(crate) fn reset_discards(&mut self, proxy: ProxyId) {
+        let Some(queue) = self.queues.get(&proxy) else { return };
+        let channel = queue.definition.channel;
+        if let Some(index) = self.indexes.get_mut(&channel) {
+            index.discarded = SeqRanges::new();
+            self.stale.insert(channel);
+        }
+    }
+
+    /// Notifies proxies with a type filter of the new events that match, and schedules the rest to
+    /// be settled as `filtered`.
+    fn notify_filters(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        next: Seq,
+        now: Timestamp,
+    ) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let Some(unnotified) = index.unnotified(next) else { return };
+        for (stretch, kind) in index.interests.register_types(view, channel, unnotified) {
+            for owner in index.interests.wanted_by(kind) {
+                if let Owner::Proxy(id) = owner
+                    && let Some(queue) = self.queues.get_mut(&id)
+                {
+                    queue.want(stretch);
+                    // Otherwise the proxy has no work until the `filtered` settlements are due.
+                    if !queue.attached.is_empty() || queue.definition.service.acts_alone() {
+                        self.run_queue.wake(owner);
+                    }
+                }
+            }
+        }
+        match view.is_scarce(channel) {
+            true => self.flush_filtered(channel),
+            false => index.flush_filtered_at(now.plus_millis(limits::FILTER_PAUSE_MS)),
+        }
+    }
+
+    /// Calls [`Dispatcher::flush_filtered`] at `due` at the latest.
+    pub(crate) fn flush_filtered_at(&mut self, channel: ChannelId, due: Timestamp) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let before = index.next_due();
+        index.flush_filtered_at(due);
+        self.channel_timers.set(channel, before, index.next_due());
+    }
+
+    /// Makes the channel's proxies propose their `filtered` settlements now.
+    pub(crate) fn flush_filtered(&mut self, channel: ChannelId) {
+        let Some(index) = self.indexes.get(&channel) else { return };
+        for id in index.filters.proxies() {
+            if let Some(filter) = self.queues.get_mut(&id).and_then(|q| q.filter.as_mut()) {
+                filter.request_report();
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
+        for id in index.interests.proxies() {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.type_filter.request_flush();
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
+    }
+
+    /// Creates the soft state of proxies that have work even without a consumer.
+    fn start_unattended_proxies(&mut self, view: &impl StateView, proxies: &[ProxyId]) {
+        for &id in proxies {
+            let acts = view.proxy(id).is_some_and(|proxy| proxy.acts_alone());
+            if acts && self.queue(view, id).is_ok() {
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
+    }
+
+    fn fire_timers(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let (started, stopped) = (index.started(now), index.stopped(now));
+        let filter_due = index.take_filter_due(now);
+        let claims_ended = index.claims_until.take_if(|until| *until <= now).is_some();
+        self.channel_timers.set(channel, None, index.next_due());
+        if claims_ended {
+            self.wake_all(channel);
+            self.discard_overflow(view, channel);
+        }
+        let Some(index) = self.indexes.get(&channel) else { return };
+        if filter_due {
+            for owner in index.filters.owners() {
+                if let Owner::Volatile(consumer) = owner
+                    && let Some(filter) =
+                        self.cursors.get_mut(&consumer).and_then(|c| c.filter.as_mut())
+                {
+                    filter.request_report();
+                    self.run_queue.wake(owner);
+                }
+            }
+            self.filter_work.wake(channel);
+            self.flush_filtered(channel);
+        }
+        if !stopped.is_empty() {
+            self.apply_filters(view, channel);
+        }
+        if started.is_empty() && stopped.is_empty() {
+            return;
+        }
+        if !started.is_empty() {
+            self.start_for_subscribers(channel, &started);
+        }
+        for id in view.proxies(channel) {
+            if !stopped.is_empty()
+                && self.waits_for_any(view, id, &stopped)
+                && let Ok(queue) = self.queue(view, id)
+            {
+                queue.stopped(view, &stopped);
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+            if let Some(queue) = self.queues.get_mut(&id).filter(|_| !started.is_empty()) {
+                queue.started(&started);
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
+    }
+
+    /// Applies all type filters, so that unwanted events end as `filtered`, not expired or
+    /// discarded.
+    fn apply_filters(&mut self, view: &impl StateView, channel: ChannelId) {
+        let Some(index) = self.indexes.get(&channel) else { return };
+        for id in index.interests.proxies() {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.apply_filter(view, index);
+            }
+        }
+    }
+
+    fn waits_for_any(&self, view: &impl StateView, id: ProxyId, events: &SeqRanges) -> bool {
+        let any = |range: SeqRange| {
+            view.next_unsettled(id, range.first).is_some_and(|seq| seq <= range.last)
+        };
+        events.iter().any(any)
+    }
+
+    /// Defers a channel's discards at the start of a tenure, if its pending events may be in flight.
+    /// Young leases have no record, so only their claims tell.
+    pub(crate) fn defer_discards(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        now: Timestamp,
+    ) {
+        let has_limit = |id: ProxyId| {
+            view.overflow(channel).is_some()
+                || view.proxy(id).is_some_and(|of| of.service.max_events > 0)
+        };
+        if view.proxies(channel).into_iter().any(|id| view.pending(id) > 0 && has_limit(id)) {
+            let index = self.indexes.entry(channel).or_default();
+            let before = index.next_due();
+            index.claims_until = Some(now.plus_millis(limits::CLAIM_WAIT_MS));
+            self.channel_timers.set(channel, before, index.next_due());
+        }
+    }
+
+    /// Discards events when too many wait in a channel that does not refuse new ones instead. An event
+    /// that is in flight at any proxy does not count.
+    fn discard_overflow(&mut self, view: &impl StateView, channel: ChannelId) {
+        let index = self.indexes.get_mut(&channel);
+        let Some(index) = index.filter(|index| index.claims_until.is_none()) else { return };
+        let Some((excess, policy)) = view.overflow(channel).filter(|(excess, _)| *excess > 0)
+        else {
+            index.discarded = SeqRanges::new();
+            return;
+        };
+        let has_patterns = !index.interests.is_empty();
+        // Events that a filter has not evaluated may turn out to need no room.
+        let mut evaluated = view.next_seq(channel).unwrap_or_default();
+        let end = evaluated;
+        for id in index.filters.proxies().collect::<Vec<_>>() {
+            let Some(queue) = self.queues.get_mut(&id) else { continue };
+            queue.take_filter_results(view, index);
+            evaluated = evaluated.min(view.next_unsettled(id, queue.watermark()).unwrap_or(end));
+        }
+        let excess = excess.saturating_sub(end - evaluated);
+        let seqs = index.discarded.iter().flat_map(|range| range.first..=range.last);
+        let waited = |seq: &u64| view.slot(channel, *seq).is_some_and(|slot| slot.waiting > 0);
+        index.discarded = seqs.filter(waited).collect();
+        let discarded = index.discarded.count();
+        let proxies = view.proxies(channel);
+        if has_patterns {
+            self.apply_filters(view, channel);
+        }
+        let leaving = discarded.max(self.count_settling(view, &proxies));
+        let count = excess.saturating_sub(leaving + self.count_in_flight_at_any(&proxies));
+        let index = &self.indexes[&channel];
+        let candidates = ChannelBacklog {
+            view,
+            proxies: proxies.iter().map(|id| (*id, self.queues.get(id))).collect(),
+            channel,
+            discarded: &index.discarded,
+            evaluated,
+        };
+        let chosen = discard::choose(&candidates, index, policy, count);
+        for id in proxies {
+            let Ok(queue) = self.queue(view, id) else { continue };
+            chosen.iter().for_each(|range| queue.end_pending(view, range, Outcome::Discarded));
+            self.run_queue.wake(Owner::Proxy(id));
+        }
+        if let Some(index) = self.indexes.get_mut(&channel) {
+            chosen.iter().for_each(|range| index.discarded.insert_range(range));
+        }
+    }
+
+    /// How many events are in flight at any of these proxies.
+    fn count_in_flight_at_any(&self, proxies: &[ProxyId]) -> u64 {
+        let slots =
+            proxies.iter().filter_map(|id| self.queues.get(id)).flat_map(|of| of.window.iter());
+        let mut seqs: Vec<Seq> =
+            slots.filter(|slot| slot.state.is_in_flight()).map(|slot| slot.seq).collect();
+        seqs.sort();
+        seqs.dedup();
+        seqs.len() as u64
+    }
+
+    /// How many events are pending only until settlements already made are applied.
+    fn count_settling(&self, view: &impl StateView, proxies: &[ProxyId]) -> u64 {
+        let mut settling = SeqRanges::new();
+        let queues = proxies.iter().filter_map(|id| self.queues.get(id));
+        queues.flat_map(Queue::leaving).for_each(|leaving| settling.insert_all(leaving));
+        let (mut waited, mut stays) = (SeqRanges::new(), SeqRanges::new());
+        for id in proxies {
+            let mut own = view.unsettled_among(*id, &settling);
+            waited.insert_all(&own);
+            let leaving = self.queues.get(id).into_iter().flat_map(Queue::leaving);
+            leaving.for_each(|leaving| own.remove_all(leaving));
+            stays.insert_all(&own);
+        }
+        waited.count() - stays.count()
+    }
+}

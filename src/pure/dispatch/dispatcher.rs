@@ -1,0 +1,751 @@
+//! The [`Dispatcher`]: routes inputs to proxies and cursors, and serves those that have work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
+
+use super::channel::index::EventIndex;
+use super::channel::run_queue::{RunQueue, TurnStats};
+use super::channel::timers::ChannelTimers;
+use super::content::FilterWork;
+use super::content::subscriber::SubscriberFilter;
+use super::fanout::Cursor;
+use super::flow::consumers::{Consumers, Origin};
+use super::jobs::activity::RecentWork;
+use super::leases::LeaseActions;
+use super::owner::Owner;
+use super::proxy::failures::FailureCounts;
+use super::proxy::queue::Queue;
+use super::proxy::serve::DispatchContext;
+use super::proxy::timers::ProxyTimers;
+use super::settle::proposals::Retry;
+use super::workers::Workers;
+use super::{Action, Attachment, ConsumerKey, Departure, Failure, Mode, Pull, Reasons, StateView};
+use crate::fairness::Claim;
+use crate::planted::{Bug, planted};
+use crate::types::{
+    ChannelId, Code, ConsumerIdentity, ProxyId, RedeliveryDelays, Rejection, SeqRange, SeqRanges,
+    Tenure, Timestamp, limits,
+};
+
+/// Extra turns per poll for proxies with more to settle. Each covers thousands of events, while
+/// other proxies wait.
+const EXTRA_TURNS_MAX: usize = 16;
+
+/// All soft delivery state of a leader; the module doc has its invariants.
+///
+/// Unless a method says otherwise, inputs about unknown consumers or proxies are ignored: they are
+/// late messages about something that was removed.
+#[derive(Debug)]
+pub struct Dispatcher {
+    pub(super) tenure: Tenure,
+    /// The previous leader handed over in order, so no event can have crashed it.
+    pub(super) handed_over: bool,
+    pub(super) consumers: Consumers,
+    pub(super) workers: Workers,
+    pub(super) failure_counts: FailureCounts,
+    pub(super) queues: BTreeMap<ProxyId, Queue>,
+    pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
+    by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
+    /// The owners that have work.
+    pub(super) run_queue: RunQueue,
+    /// Proxies with more to settle or to read than one poll allows.
+    unfinished: Vec<ProxyId>,
+    /// Extra turns given to such proxies in this poll.
+    extra_turns: usize,
+    timers: ProxyTimers,
+    pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
+    pub(super) channel_timers: ChannelTimers,
+    pub(super) filter_work: FilterWork,
+    pub(super) recent_work: RecentWork,
+    /// Whether leases are recorded.
+    pub(super) is_recording: bool,
+    pub(super) lease_actions: LeaseActions,
+    /// Channels whose replicated state changed since their last refresh.
+    pub(super) stale: BTreeSet<ChannelId>,
+    /// Whether every channel was refreshed once.
+    pub(super) initialized: bool,
+}
+
+impl Dispatcher {
+    /// A dispatcher for this tenure, with nobody attached.
+    pub fn new(tenure: Tenure) -> Dispatcher {
+        Dispatcher {
+            tenure,
+            handed_over: false,
+            consumers: Consumers::default(),
+            workers: Workers::default(),
+            failure_counts: FailureCounts::default(),
+            queues: BTreeMap::new(),
+            cursors: BTreeMap::new(),
+            by_channel: BTreeMap::new(),
+            run_queue: RunQueue::default(),
+            unfinished: Vec::new(),
+            extra_turns: 0,
+            timers: ProxyTimers::default(),
+            indexes: BTreeMap::new(),
+            channel_timers: ChannelTimers::default(),
+            filter_work: FilterWork::default(),
+            recent_work: RecentWork::default(),
+            is_recording: false,
+            lease_actions: LeaseActions::default(),
+            stale: BTreeSet::new(),
+            initialized: false,
+        }
+    }
+
+    /// A dispatcher that follows a leader which handed over in order.
+    pub fn taking_over(tenure: Tenure) -> Dispatcher {
+        Dispatcher { handed_over: true, ..Dispatcher::new(tenure) }
+    }
+
+    pub(crate) fn tenure(&self) -> Tenure {
+        self.tenure
+    }
+
+    /// Attaches a consumer. `identity` stays the same across its connections. Refused if the target
+    /// does not exist or the key is in use.
+    pub fn attach(
+        &mut self,
+        view: &impl StateView,
+        (consumer, identity): (ConsumerKey, ConsumerIdentity),
+        to: Attachment,
+        mode: Mode,
+    ) -> Result<(), Rejection> {
+        if self.consumers.origin(consumer).is_some() {
+            let message = format!("consumer {} is attached already", consumer.0);
+            return Err(Rejection::new(Code::BadRequest, message).hint("detach it first"));
+        }
+        let (owner, origin) = match to {
+            Attachment::Durable(proxy) => {
+                let queue = self.queue(view, proxy)?;
+                queue.join(consumer, identity);
+                let origin = Origin { proxy: Some(proxy), channel: queue.definition.channel };
+                (Owner::Proxy(proxy), origin)
+            }
+            Attachment::Volatile { channel, next_seq, types, resumes } => {
+                let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
+                let next = next_seq.min(end).max(1);
+                let mut cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
+                if resumes.is_none() {
+                    cursor.gaps_from = view.last_events_end(channel, next);
+                }
+                if types.filter().is_some() {
+                    let filter = SubscriberFilter::new(types, view.on_filter_error(channel));
+                    cursor.filter = Some(Box::new(filter));
+                } else if types.has_patterns() {
+                    let interests = &mut self.indexes.entry(channel).or_default().interests;
+                    interests.join(view, channel, consumer, types);
+                }
+                self.cursors.insert(consumer, cursor);
+                let owner = Owner::Volatile(consumer);
+                self.by_channel.entry(channel).or_default().insert(owner);
+                (owner, Origin { proxy: None, channel })
+            }
+        };
+        self.consumers.insert(consumer, origin, mode);
+        self.run_queue.wake(owner);
+        Ok(())
+    }
+
+    /// The soft state of a proxy, made if there is none yet.
+    pub(super) fn queue(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+    ) -> Result<&mut Queue, Rejection> {
+        let known = view.proxy(proxy).ok_or_else(unknown_proxy)?;
+        self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
+        let (tenure, handed_over) = (self.tenure, self.handed_over);
+        let make = || {
+            let mut queue =
+                Queue::new(proxy, known.clone(), view.key_qos(proxy), tenure, handed_over);
+            let records = view.leases(proxy);
+            queue.records.is_on = self.is_recording && records.is_some();
+            queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
+            queue.seek_end = view.seek_end(proxy);
+            queue
+        };
+        let queue = self.queues.entry(proxy).or_insert_with(make);
+        // A change of holder takes effect only when the proxy is served.
+        if queue.definition.fencing == known.fencing {
+            queue.update_definition(known);
+        }
+        Ok(queue)
+    }
+
+    /// Detaches a consumer. Its waiting pulls are not answered.
+    pub fn detach(&mut self, consumer: ConsumerKey, departure: Departure) {
+        let Some(origin) = self.consumers.remove(consumer) else { return };
+        match origin.proxy {
+            Some(proxy) => {
+                if let Some(queue) = self.queues.get_mut(&proxy) {
+                    queue.leave(consumer, departure);
+                }
+                self.run_queue.wake(Owner::Proxy(proxy));
+            }
+            None => {
+                self.cursors.remove(&consumer);
+                if let Some(index) = self.indexes.get_mut(&origin.channel) {
+                    index.interests.leave(consumer);
+                    index.filters.remove(Owner::Volatile(consumer));
+                }
+                self.forget_owner(origin.channel, Owner::Volatile(consumer));
+            }
+        }
+    }
+
+    /// Grants push credit on top of what is left, up to the limits. Refused for a pull consumer.
+    pub fn credit(
+        &mut self,
+        consumer: ConsumerKey,
+        events: u32,
+        bytes: u64,
+    ) -> Result<(), Rejection> {
+        self.consumers.grant(consumer, events, bytes)?;
+        if planted(Bug::CreditWakesNobody) {
+            return Ok(());
+        }
+        self.wake(consumer);
+        Ok(())
+    }
+
+    /// Ends the leases of a consumer that has claimed events and never attached.
+    pub(crate) fn abandon_claim(&mut self, proxy: ProxyId, key: ConsumerKey, departure: Departure) {
+        self.report(proxy, |queue| queue.leave(key, departure));
+    }
+
+    /// Queues a pull request. Refused for a push consumer, or if too many are waiting.
+    pub fn pull(&mut self, consumer: ConsumerKey, pull: Pull) -> Result<(), Rejection> {
+        self.consumers.request(consumer, pull)?;
+        self.wake(consumer);
+        Ok(())
+    }
+
+    pub(super) fn wake(&mut self, consumer: ConsumerKey) {
+        let Some(origin) = self.consumers.origin(consumer) else { return };
+        let owner = match origin.proxy {
+            Some(proxy) => {
+                if let Some(queue) = self.queues.get_mut(&proxy) {
+                    queue.wake(consumer);
+                }
+                Owner::Proxy(proxy)
+            }
+            None => Owner::Volatile(consumer),
+        };
+        self.run_queue.wake(owner);
+    }
+
+    /// Checks a consumer's fencing token: for an exclusive proxy it must be the current one.
+    pub fn check_fencing(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        fencing: u64,
+    ) -> Result<(), Rejection> {
+        let Some(known) = view.proxy(proxy).filter(|known| known.service.exclusive) else {
+            return Ok(());
+        };
+        let served =
+            self.queues.get(&proxy).map_or(known.fencing, |queue| queue.definition.fencing);
+        match (known.fencing, served) == (fencing, fencing) {
+            true => Ok(()),
+            false => Err(Rejection::fenced(proxy, fencing, known.fencing)),
+        }
+    }
+
+    /// Reports the result of an [`Action::Hold`].
+    pub fn held(&mut self, proxy: ProxyId, applied: bool, now: Timestamp) {
+        self.report(proxy, |queue| queue.held(applied, now));
+    }
+
+    /// Reports that the holder of an exclusive proxy ran inside a leader, and so has ended with it
+    /// unless it is attached.
+    pub(crate) fn expect_no_return(&mut self, proxy: ProxyId) {
+        self.report(proxy, |queue| queue.holder_state.expect_no_return());
+    }
+
+    /// The standby consumers of an exclusive proxy, in order of arrival.
+    pub fn standby(&self, proxy: ProxyId) -> Vec<ConsumerIdentity> {
+        self.queues.get(&proxy).map(|queue| queue.standby().collect()).unwrap_or_default()
+    }
+
+    /// Acknowledges events; returns how many of them were offered to the proxy. Other sequences are
+    /// ignored, and for 0 no settlement follows.
+    ///
+    /// The events leave the window now. The next poll returns one [`Action::Settle`] for all acks
+    /// since the last poll, repeated ones included; its result confirms this ack. After a refusal
+    /// it comes with the first poll after the pause.
+    ///
+    /// Needs no attached consumer. Refused if the proxy does not exist, or if too many settlements
+    /// wait for the pause to end.
+    pub fn ack(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        ranges: &SeqRanges,
+    ) -> Result<u64, Rejection> {
+        self.settle_for_consumer(view, proxy, ranges, |queue, events| queue.ack(events))
+    }
+
+    /// Dead-letters events that a consumer can never process, with its reason. Otherwise like
+    /// [`Dispatcher::ack`].
+    pub fn term(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        ranges: &SeqRanges,
+        why: &str,
+    ) -> Result<u64, Rejection> {
+        let mut reason = format!("terminated by consumer: {why}");
+        while reason.len() > limits::REASON_BYTES_MAX {
+            reason.pop();
+        }
+        self.settle_for_consumer(view, proxy, ranges, |queue, events| {
+            let entries = events.iter().flat_map(|range| queue.window.range(range));
+            let attempts = entries.filter(|entry| entry.state.is_in_flight()).count();
+            if attempts > 0 {
+                queue.failures.count(attempts as u64, Failure::reported(why));
+            }
+            events.iter().for_each(|range| queue.terminate(view, range, &reason));
+        })
+    }
+
+    fn settle_for_consumer(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        ranges: &SeqRanges,
+        end: impl Fn(&mut Queue, &SeqRanges),
+    ) -> Result<u64, Rejection> {
+        let queue = self.queue(view, proxy)?;
+        if queue.is_backlogged() {
+            return Err(backlog_full());
+        }
+        queue.hear_from(None);
+        let (channel, start) = (queue.definition.channel, queue.definition.start_seq);
+        let end_seq = view.next_seq(channel).unwrap_or(start);
+        let offered = SeqRange { first: start, last: end_seq.saturating_sub(1) };
+        let events = ranges.within(offered);
+        events.iter().for_each(|range| queue.block_keys(view, range, true));
+        end(queue, &events);
+        self.run_queue.wake(Owner::Proxy(proxy));
+        Ok(events.count())
+    }
+
+    /// Counts a failed attempt and redelivers the events after `delay_ms` at the earliest (capped
+    /// by [`limits::NACK_DELAY_MS_MAX`]). With `from`, events in flight at another consumer are
+    /// left alone. Events not delivered in this tenure are ignored.
+    pub fn nack(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        ranges: &SeqRanges,
+        delay_ms: u64,
+        now: Timestamp,
+    ) {
+        self.nack_with(proxy, from, (ranges, &Reasons::new()), delay_ms, now);
+    }
+
+    /// Like [`Dispatcher::nack`], with the consumer's reasons.
+    pub(crate) fn nack_with(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        (ranges, reasons): (&SeqRanges, &Reasons),
+        delay_ms: u64,
+        now: Timestamp,
+    ) {
+        let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
+        let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
+        self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, reasons, now));
+    }
+
+    /// Like [`Dispatcher::nack`] without a delay. If the proxy has no `redelivery_delay`, `delay_ms` gives
+    /// one for each event's number of failures.
+    pub(crate) fn back_off(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        (ranges, reasons): (&SeqRanges, &Reasons),
+        delay_ms: fn(u32) -> u64,
+        now: Timestamp,
+    ) {
+        self.change(proxy, ranges, |queue, range| {
+            let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE;
+            let in_flight = queue.window.range(range).filter(|slot| slot.state.is_in_flight());
+            let failures: Vec<_> = in_flight.map(|slot| (slot.seq, slot.failed)).collect();
+            for (seq, before) in failures {
+                let until = (!has_own).then(|| now.plus_millis(delay_ms(before.saturating_add(1))));
+                queue.nack(SeqRange::one(seq), from, until, reasons, now);
+            }
+        });
+    }
+
+    /// Whether an [`Action::Delay`] is to come.
+    pub fn has_delays(&self, proxy: ProxyId) -> bool {
+        self.queues.get(&proxy).is_some_and(|queue| queue.unproposed.has_delays())
+    }
+
+    /// Detached consumers that still have events in flight, which another consumer may settle.
+    pub fn departed(&self, proxy: ProxyId) -> BTreeSet<ConsumerKey> {
+        self.queues.get(&proxy).map(|queue| queue.departed()).unwrap_or_default()
+    }
+
+    /// The keys that a consumer had on earlier connections, if they may still have events in
+    /// flight.
+    pub fn former(&self, proxy: ProxyId, consumer: ConsumerKey) -> Vec<ConsumerKey> {
+        self.former_of_all(proxy, &[consumer])
+    }
+
+    /// [`Dispatcher::former`] for all the consumers of a session at once.
+    pub(crate) fn former_of_all(&self, proxy: ProxyId, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
+        self.queues.get(&proxy).map(|queue| queue.former(own)).unwrap_or_default()
+    }
+
+    /// Redelivers events that the driver could not send, not before `until`. No attempt is counted.
+    pub fn postpone(
+        &mut self,
+        proxy: ProxyId,
+        from: ConsumerKey,
+        ranges: &SeqRanges,
+        until: Timestamp,
+    ) {
+        self.change(proxy, ranges, |queue, range| queue.postpone(range, from, until));
+    }
+
+    /// Restarts the leases of these events. `from` is as for [`Dispatcher::nack`].
+    pub fn touch(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        ranges: &SeqRanges,
+        now: Timestamp,
+    ) {
+        self.change(proxy, ranges, |queue, range| queue.touch(range, from, now));
+    }
+
+    /// Reports that a proposal was applied, so its events are settled. With `stale`, its policy
+    /// settlements were ignored because the proxy's definition had changed.
+    pub fn applied(&mut self, proxy: ProxyId, proposal: u64, stale: bool, now: Timestamp) {
+        self.report(proxy, |queue| queue.applied(proposal, stale, now));
+        if stale {
+            self.reset_discards(proxy);
+        }
+    }
+
+    /// Reports that a proposal was refused for now and is in no log. Its events are not
+    /// redelivered: a poll after a pause proposes it again, merged with newer settlements. Returns
+    /// false if it will not be proposed again.
+    pub fn refused(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) -> bool {
+        let again = self.report(proxy, |queue| queue.refused(proposal, now));
+        let again = again.unwrap_or(Retry::Nothing);
+        if again != Retry::All {
+            self.reset_discards(proxy);
+        }
+        again != Retry::Nothing
+    }
+
+    /// Reports that a proposal was refused for good or that its outcome is unknown. Its events that
+    /// are still pending are redelivered, unless another settlement covers them or their deliveries
+    /// are exhausted.
+    pub fn failed(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) {
+        self.report(proxy, |queue| queue.failed(proposal, now));
+        self.reset_discards(proxy);
+    }
+
+    /// Reports that a transaction has acknowledged events. Until then their leases went on.
+    pub(crate) fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges) {
+        self.report(proxy, |queue| queue.transacted(events));
+    }
+
+    /// Reports that an administrator settled events of a proxy, so that they leave its window.
+    pub(crate) fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
+        self.report(proxy, |queue| queue.forget_purged(view));
+    }
+
+    fn change(&mut self, proxy: ProxyId, ranges: &SeqRanges, apply: impl Fn(&mut Queue, SeqRange)) {
+        self.report(proxy, |queue| ranges.iter().for_each(|range| apply(queue, range)));
+    }
+
+    pub(super) fn report<T>(
+        &mut self,
+        proxy: ProxyId,
+        apply: impl FnOnce(&mut Queue) -> T,
+    ) -> Option<T> {
+        let queue = self.queues.get_mut(&proxy)?;
+        self.run_queue.wake(Owner::Proxy(proxy));
+        Some(apply(queue))
+    }
+
+    /// Reports that the replicated state of a channel or its proxies changed. Proxies with type
+    /// patterns or a filter are woken only when a matching event arrives.
+    pub fn channel_touched(&mut self, channel: ChannelId) {
+        self.stale.insert(channel);
+        let index = self.indexes.get(&channel);
+        // All three are ascending, so one pass replaces two lookups for each owner.
+        let mut by_type = index.into_iter().flat_map(|index| index.interests.proxies()).peekable();
+        let mut by_filter = index.into_iter().flat_map(|index| index.filters.proxies()).peekable();
+        for owner in self.by_channel.get(&channel).into_iter().flatten() {
+            let selects = |id| advance_to(&mut by_type, id) || advance_to(&mut by_filter, id);
+            if !owner.proxy().is_some_and(selects) {
+                self.run_queue.wake(*owner);
+            }
+        }
+    }
+
+    /// Returns events whose start time has come to the plain subscribers that skipped them.
+    pub(super) fn start_for_subscribers(&mut self, channel: ChannelId, started: &SeqRanges) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let rebuilt = index.take_rebuilt();
+        for owner in self.by_channel.get(&channel).into_iter().flatten() {
+            if let Owner::Volatile(consumer) = owner
+                && let Some(cursor) = self.cursors.get_mut(consumer)
+            {
+                match rebuilt {
+                    true => cursor.start_all_but(index.unstarted()),
+                    false => cursor.start(started),
+                }
+                self.run_queue.wake(*owner);
+            }
+        }
+    }
+
+    /// Wakes every owner in a channel.
+    pub(super) fn wake_all(&mut self, channel: ChannelId) {
+        for owner in self.by_channel.get(&channel).into_iter().flatten() {
+            self.run_queue.wake(*owner);
+        }
+    }
+
+    /// Fires timers and serves every owner that has work; returns the actions, in order. If the
+    /// work did not fit into one poll, [`Dispatcher::next_wakeup`] is due at once.
+    pub fn poll(&mut self, view: &impl StateView, now: Timestamp) -> Vec<Action> {
+        let mut out = Vec::new();
+        self.refresh(view, now);
+        while let Some(proxy) = self.timers.pop(now) {
+            self.run_queue.wake(Owner::Proxy(proxy));
+        }
+        let mut budget = limits::DISPATCH_EVENTS_MAX;
+        while budget > 0 {
+            self.enqueue_woken(view, now);
+            let Some((channel, owner, most)) = self.run_queue.front() else { break };
+            let turn = budget.min(most);
+            let given = match owner {
+                Owner::Proxy(proxy) => self.serve_proxy(view, now, proxy, turn, &mut out),
+                Owner::Volatile(consumer) => {
+                    self.refresh_if_stale(view, channel, now);
+                    self.serve_volatile(view, now, consumer, turn, &mut out)
+                }
+            };
+            budget -= given;
+            self.run_queue.ended(channel, owner, given, given == turn, now);
+        }
+        self.extra_turns = 0;
+        for proxy in std::mem::take(&mut self.unfinished) {
+            if let Some(queue) = self.queues.get_mut(&proxy) {
+                queue.reads_left = limits::DISPATCH_EVENTS_MAX;
+            }
+            self.run_queue.wake(Owner::Proxy(proxy));
+        }
+        self.plan_filter_jobs(view, now);
+        self.release_pulls();
+        // Pulls expire last, so that available events win over a deadline that has just passed. A
+        // pull whose owner has not had its turn keeps waiting.
+        let run_queue = &self.run_queue;
+        self.consumers.expire(now, |channel, owner| run_queue.waits(channel, owner), &mut out);
+        out
+    }
+
+    /// Moves the woken owners into their channels' schedulers.
+    fn enqueue_woken(&mut self, view: &impl StateView, now: Timestamp) {
+        for owner in self.run_queue.woken() {
+            let (channel, claim) = match owner {
+                Owner::Proxy(proxy) => match self.queues.get_mut(&proxy) {
+                    Some(queue) => {
+                        let channel = queue.definition.channel;
+                        if let Some(index) = self.indexes.get(&channel) {
+                            queue.count_arrivals(&DispatchContext { view, index, now });
+                        }
+                        (channel, queue.claim())
+                    }
+                    None => continue,
+                },
+                Owner::Volatile(consumer) => match self.cursors.get(&consumer) {
+                    Some(cursor) => (cursor.channel, Claim::default()),
+                    None => continue,
+                },
+            };
+            self.run_queue.contend(channel, owner, claim, now);
+        }
+    }
+
+    /// The scheduler statistics of a durable proxy.
+    pub fn turn_stats(&self, proxy: ProxyId) -> TurnStats {
+        let queue = self.queues.get(&proxy);
+        let stats =
+            |queue: &Queue| self.run_queue.stats(queue.definition.channel, Owner::Proxy(proxy));
+        queue.map(stats).unwrap_or_default()
+    }
+
+    /// The scheduler statistics of a plain subscriber.
+    pub fn subscriber_turns(&self, channel: ChannelId, consumer: ConsumerKey) -> TurnStats {
+        self.run_queue.stats(channel, Owner::Volatile(consumer))
+    }
+
+    /// When to poll next although no input comes; a time long past means at once.
+    pub fn next_wakeup(&self) -> Option<Timestamp> {
+        if !self.run_queue.is_empty() || !self.stale.is_empty() || !self.initialized {
+            return Some(Timestamp(0));
+        }
+        let times =
+            [self.timers.next(), self.consumers.next_deadline(), self.channel_timers.next()];
+        times.into_iter().flatten().min()
+    }
+
+    /// How many events of a durable proxy were delivered in this tenure and are not settled: in
+    /// flight, or awaiting redelivery.
+    pub fn in_flight(&self, proxy: ProxyId) -> u64 {
+        self.queues.get(&proxy).map_or(0, |queue| queue.window.len() as u64)
+    }
+
+    /// How many consumers are attached to a durable proxy.
+    pub(crate) fn clients(&self, proxy: ProxyId) -> u64 {
+        self.queues.get(&proxy).map_or(0, |queue| queue.attached.len() as u64)
+    }
+
+    /// Events whose settlement waits or is on its way.
+    #[cfg(test)]
+    pub(super) fn settling(&self, proxy: ProxyId) -> SeqRanges {
+        self.queues.get(&proxy).map(|queue| queue.settling.clone()).unwrap_or_default()
+    }
+
+    fn serve_proxy(
+        &mut self,
+        view: &impl StateView,
+        now: Timestamp,
+        proxy: ProxyId,
+        turn: usize,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let Some(known) = view.proxy(proxy) else {
+            self.close_proxy(view, proxy, out);
+            return 0;
+        };
+        self.refresh_if_stale(view, known.channel, now);
+        let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
+        queue.update_definition(known);
+        queue.forget_cancelled(view);
+        queue.pass_time(view, now);
+        self.failure_counts.collect(view, queue, now);
+        let index = self.indexes.entry(queue.definition.channel).or_default();
+        queue.take_filter_results(view, index);
+        let more = queue.settle_unattended(view, index, now);
+        let context = DispatchContext { view, index, now };
+        let given = queue.serve(&context, turn, &mut self.consumers, out);
+        queue.key_order.refresh();
+        self.filter_work.after_turn(view, queue, &mut index.filters, now);
+        if given > 0 || queue.unproposed.has_acks() {
+            self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
+        }
+        queue.record_lasting(now);
+        let records = queue.records.propose(now);
+        self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));
+        self.lease_actions.deferred.append(&mut queue.records.deferred);
+        queue.flush(now, out);
+        queue.resume_batching(index);
+        out.extend(queue.propose_holder(now));
+        self.timers.set(proxy, queue.next_due());
+        match queue.is_idle() {
+            true => drop(self.forget_queue(proxy)),
+            false if queue.reads_left == 0 => self.unfinished.push(proxy),
+            false if more && self.extra_turns < EXTRA_TURNS_MAX => {
+                self.extra_turns += 1;
+                self.run_queue.wake(Owner::Proxy(proxy));
+            }
+            false if more => self.unfinished.push(proxy),
+            false => {}
+        }
+        given
+    }
+
+    fn serve_volatile(
+        &mut self,
+        view: &impl StateView,
+        now: Timestamp,
+        consumer: ConsumerKey,
+        turn: usize,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let Some(cursor) = self.cursors.get_mut(&consumer) else { return 0 };
+        let channel = cursor.channel;
+        if view.next_seq(channel).is_some() {
+            let index = self.indexes.entry(channel).or_default();
+            let mut may_plan = cursor.take_filter_results(view, index, now);
+            let context = DispatchContext { view, index, now };
+            let given = cursor.serve(&context, turn, &mut self.consumers, out);
+            // The cursor's progress may have made room for more results.
+            may_plan |= cursor.take_filter_results(view, index, now);
+            if self.filter_work.after_subscriber_turn(cursor, &mut index.filters, may_plan) {
+                // So that the same errors are not counted again after a reconnect.
+                cursor.report_position(&mut self.consumers, out);
+            }
+            return given;
+        }
+        self.detach(consumer, Departure::Returned);
+        out.push(Action::Close { consumer, rejection: unknown_channel() });
+        0
+    }
+
+    fn close_proxy(&mut self, view: &impl StateView, proxy: ProxyId, out: &mut Vec<Action>) {
+        let Some(mut queue) = self.forget_queue(proxy) else { return };
+        let channel = queue.definition.channel;
+        let rejection = match view.next_seq(channel) {
+            Some(_) => unknown_proxy(),
+            None => unknown_channel(),
+        };
+        // Propose the last settlements, so that clients waiting for them get the refusal.
+        queue.flush_all(out);
+        for consumer in queue.attached() {
+            self.consumers.remove(consumer);
+            out.push(Action::Close { consumer, rejection: rejection.clone() });
+        }
+    }
+
+    fn forget_queue(&mut self, proxy: ProxyId) -> Option<Queue> {
+        let queue = self.queues.remove(&proxy)?;
+        self.timers.set(proxy, None);
+        self.forget_owner(queue.definition.channel, Owner::Proxy(proxy));
+        Some(queue)
+    }
+
+    fn forget_owner(&mut self, channel: ChannelId, owner: Owner) {
+        self.run_queue.forget(channel, owner);
+        if let Some(owners) = self.by_channel.get_mut(&channel) {
+            owners.remove(&owner);
+            if owners.is_empty() {
+                self.by_channel.remove(&channel);
+            }
+        }
+    }
+}
+
+/// Skips the ascending ids before `id`. Returns whether `id` is next.
+fn advance_to(ids: &mut Peekable<impl Iterator<Item = ProxyId>>, id: ProxyId) -> bool {
+    while ids.next_if(|next| *next < id).is_some() {}
+    ids.peek() == Some(&id)
+}
+
+pub(super) fn unknown_proxy() -> Rejection {
+    Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
+        .hint("it may have been removed: attach by name to create it again")
+}
+
+fn backlog_full() -> Rejection {
+    let message = "too many settlements wait for room in the log";
+    Rejection::new(Code::Overloaded, message).hint("wait for answers, then send again")
+}
+
+fn unknown_channel() -> Rejection {
+    Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
+        .hint("it may have been removed: create it first")
+}

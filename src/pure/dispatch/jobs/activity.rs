@@ -1,0 +1,228 @@
+//! Counts a proxy's jobs, and decides its condition.
+
+use std::collections::BTreeMap;
+
+use super::list::recorded_failures;
+use crate::dispatch::proxy::window::State;
+use crate::dispatch::{Dispatcher, StateView};
+use crate::types::{ProxyActivity, ProxyCondition, ProxyId, Timestamp};
+
+/// The time after which a job is stuck, a proxy is abandoned, and a failure is no longer recent.
+const RECENT_MS: u64 = 60_000;
+/// For this long after a success, a single failure does not make a proxy failing.
+const SUCCESS_MS: u64 = 5_000;
+/// A job that has failed so often makes its proxy failing.
+const REPEATED_FAILURES: u32 = 3;
+/// Beyond so many separate runs of delayed events, their count is reused for [`CACHE_MS`].
+const UNCACHED_RUNS_MAX: usize = 1024;
+const CACHE_MS: u64 = 10_000;
+
+/// What the proxies did lately. It outlasts their queues, which end when they are idle.
+#[derive(Debug, Default)]
+pub(crate) struct RecentWork {
+    /// The start of the tenure. Nothing is known of the time before.
+    pub began: Timestamp,
+    times: BTreeMap<ProxyId, WorkTimes>,
+    due: BTreeMap<ProxyId, DueEvents>,
+    pruned: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct WorkTimes {
+    /// The last delivery or success.
+    active: Timestamp,
+    /// The last acknowledgement, or removal of a job by an operator.
+    succeeded: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct DueEvents {
+    counted: Timestamp,
+    unstarted: u64,
+    oldest_ms: u64,
+}
+
+impl RecentWork {
+    /// Notes a delivery or a success.
+    pub fn note(&mut self, proxy: ProxyId, is_success: bool, now: Timestamp) {
+        self.prune(now);
+        let times = self.times.entry(proxy).or_default();
+        times.active = now;
+        if is_success {
+            times.succeeded = now;
+        }
+    }
+
+    fn prune(&mut self, now: Timestamp) {
+        if now.millis_since(self.pruned) > RECENT_MS {
+            self.pruned = now;
+            self.times.retain(|_, times| now.millis_since(times.active) <= RECENT_MS);
+            self.due.retain(|_, due| now.millis_since(due.counted) < CACHE_MS);
+        }
+    }
+}
+
+/// What a condition follows from.
+#[derive(Debug, Default)]
+struct Facts {
+    activity: ProxyActivity,
+    ack_wait_ms: u64,
+    /// The pending events that wait for no start time.
+    due: u64,
+    /// Those of them that have failed, and the most failures of one.
+    failed: u64,
+    most_failures: u32,
+    since_failure_ms: Option<u64>,
+    since_success_ms: u64,
+    since_work_ms: u64,
+    /// The proxy is not suspended, and no consumer asks for events.
+    lacks_demand: bool,
+}
+
+impl Facts {
+    fn count_failures(&mut self, failures: u32) {
+        self.failed += u64::from(failures > 0);
+        self.most_failures = self.most_failures.max(failures);
+    }
+
+    fn condition(&self) -> ProxyCondition {
+        let ProxyActivity { running, oldest_due_ms, longest_running_ms, .. } = self.activity;
+        let failed_last = self
+            .since_failure_ms
+            .is_some_and(|ms| ms < RECENT_MS && ms.max(SUCCESS_MS) < self.since_success_ms);
+        // A second attempt that is running may well succeed.
+        let all_failed = running == 0 && self.failed >= self.due.max(1);
+        let unattended_ms = oldest_due_ms.min(self.since_work_ms);
+        if longest_running_ms > RECENT_MS.max(self.ack_wait_ms) {
+            ProxyCondition::Stuck
+        } else if failed_last || all_failed || self.most_failures >= REPEATED_FAILURES {
+            ProxyCondition::Failing
+        } else if self.lacks_demand && running == 0 && unattended_ms > RECENT_MS {
+            ProxyCondition::Abandoned
+        } else {
+            ProxyCondition::Ok
+        }
+    }
+}
+
+impl Dispatcher {
+    /// The condition of a proxy and the totals of its jobs. `None` if there is no such proxy.
+    pub(crate) fn activity(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        now: Timestamp,
+    ) -> Option<ProxyActivity> {
+        let definition = view.proxy(proxy)?;
+        let pending = view.pending(proxy);
+        let due =
+            if pending > 0 { self.due_events(view, proxy, now)? } else { DueEvents::default() };
+        let times = self.recent_work.times.get(&proxy).copied().unwrap_or_default();
+        let failures = self.failed_attempts(proxy);
+        let mut receivers = self.queues.get(&proxy).into_iter().flat_map(|queue| queue.receivers());
+        let mut facts = Facts {
+            ack_wait_ms: definition.service.ack_wait_ms,
+            due: pending.saturating_sub(due.unstarted),
+            since_failure_ms: failures.map(|failures| now.millis_since(failures.latest_at)),
+            since_success_ms: now.millis_since(times.succeeded),
+            since_work_ms: now.millis_since(times.active.max(self.recent_work.began)),
+            lacks_demand: !definition.rests && !receivers.any(|key| self.consumers.wants(key)),
+            ..Facts::default()
+        };
+        facts.activity.delayed = due.unstarted.min(pending);
+        facts.activity.oldest_due_ms = due.oldest_ms;
+        facts.activity.failed_attempts = failures.map_or(0, |failures| failures.count);
+        let mut earliest = now;
+        for entry in self.window_of(proxy) {
+            facts.count_failures(entry.failed);
+            if let State::InFlight { since, .. } = entry.state {
+                facts.activity.running += 1;
+                earliest = earliest.min(since);
+            } else {
+                facts.activity.retrying += 1;
+            }
+        }
+        for seq in self.inherited_retries(view, proxy) {
+            facts.count_failures(recorded_failures(view, proxy, seq));
+            facts.activity.retrying += 1;
+        }
+        facts.activity.longest_running_ms = now.millis_since(earliest);
+        facts.activity.condition = facts.condition();
+        Some(facts.activity)
+    }
+
+    fn due_events(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        now: Timestamp,
+    ) -> Option<DueEvents> {
+        let channel = view.proxy(proxy)?.channel;
+        self.refresh_if_stale(view, channel, now);
+        self.recent_work.prune(now);
+        let cached = self.recent_work.due.get(&proxy);
+        if let Some(cached) = cached.filter(|due| now.millis_since(due.counted) < CACHE_MS) {
+            return Some(*cached);
+        }
+        let (count, oldest) = self.due(view, proxy, now)?;
+        let due = DueEvents {
+            counted: now,
+            unstarted: view.pending(proxy).saturating_sub(count),
+            oldest_ms: oldest.map_or(0, |oldest| now.millis_since(oldest)),
+        };
+        if self.indexes.get(&channel)?.unstarted().range_count() > UNCACHED_RUNS_MAX {
+            self.recent_work.due.insert(proxy, due);
+        }
+        Some(due)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Edit = fn(&mut Facts);
+
+    /// The condition of a proxy with ten events, at which nothing has happened for 100 s.
+    fn condition(edits: &[Edit]) -> &'static str {
+        let mut facts = Facts {
+            due: 10,
+            since_success_ms: 100_000,
+            since_work_ms: 100_000,
+            ..Facts::default()
+        };
+        facts.activity.oldest_due_ms = 100_000;
+        edits.iter().for_each(|edit| edit(&mut facts));
+        facts.condition().as_str()
+    }
+
+    #[test]
+    fn a_job_is_stuck_after_a_minute_and_its_ack_wait() {
+        let long: Edit = |f| f.activity.longest_running_ms = 61_000;
+        assert_eq!(condition(&[long]), "stuck");
+        assert_eq!(condition(&[long, |f| f.ack_wait_ms = 90_000]), "ok");
+        assert_eq!(condition(&[|f| f.activity.longest_running_ms = 59_000]), "ok");
+    }
+
+    #[test]
+    fn occasional_failures_do_not_make_a_proxy_failing() {
+        let recent: Edit = |f| f.since_failure_ms = Some(10);
+        assert_eq!(condition(&[recent, |f| f.due = 0]), "failing");
+        assert_eq!(condition(&[|f| f.failed = 10]), "failing");
+        assert_eq!(condition(&[|f| f.count_failures(3)]), "failing");
+        assert_eq!(
+            condition(&[recent, |f| f.since_success_ms = 20, |f| f.count_failures(2)]),
+            "ok"
+        );
+        assert_eq!(condition(&[|f| f.since_failure_ms = Some(61_000), |f| f.due = 0]), "ok");
+    }
+
+    #[test]
+    fn a_proxy_with_a_busy_or_recent_worker_is_not_abandoned() {
+        let no_demand: Edit = |f| f.lacks_demand = true;
+        assert_eq!(condition(&[no_demand]), "abandoned");
+        assert_eq!(condition(&[no_demand, |f| f.activity.running = 1]), "ok");
+        assert_eq!(condition(&[no_demand, |f| f.since_work_ms = 10]), "ok");
+        assert_eq!(condition(&[no_demand, |f| f.activity.oldest_due_ms = 10]), "ok");
+    }
+}

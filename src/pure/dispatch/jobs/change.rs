@@ -1,0 +1,104 @@
+//! Retries a job, or gives it up, for an operator.
+
+use super::list::recorded_failures;
+use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::window::State;
+use crate::dispatch::{Dispatcher, StateView};
+use crate::types::{Code, JobState, ProxyId, Rejection, Seq, SeqRange, Timestamp};
+
+impl Dispatcher {
+    /// Ends a job's lease or its wait for a retry, without counting a failure. The caller ends the
+    /// delay in the replicated state.
+    pub(crate) fn retry_job(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
+        self.check_unsettled(view, proxy, seq)?;
+        let state = self.job(view, proxy, seq, now).map(|job| job.state);
+        if state == Some(JobState::Delayed) {
+            let message = format!("event {seq} waits for its start time, not for a retry");
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("to run it now, give it up and replay its dead letter"));
+        }
+        if state.is_none() {
+            let message = format!("event {seq} is neither running nor waiting for a retry");
+            return Err(
+                Rejection::new(Code::NotAllowed, message).hint("`explain` says what it waits for")
+            );
+        }
+        self.report(proxy, |queue| {
+            let state = queue.window.get(seq).map(|entry| entry.state);
+            if let Some(State::InFlight { consumer, .. }) = state
+                && queue.attached.contains_key(&consumer)
+            {
+                // A worker that hangs may have credit left, so the others go first.
+                queue.turns.remove(consumer);
+                queue.turns.insert(consumer);
+            }
+            if state != Some(State::Ready) {
+                queue.requeue(seq, None);
+            }
+            // Without a record, the worker could claim the lease from the next leader.
+            queue.record(seq);
+        });
+        Ok(())
+    }
+
+    /// Makes a pending event a dead letter, whoever has it. Its state and last error follow `reason`.
+    pub(crate) fn give_up_job(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+        reason: &str,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
+        self.check_unsettled(view, proxy, seq)?;
+        let mut reason = reason.to_string();
+        if let Some(ms) = self.job(view, proxy, seq, now).and_then(|job| job.running_ms) {
+            reason += &format!("; it had run for {} s", ms / 1000);
+        }
+        if self.is_suspect(proxy, seq) {
+            reason += "; it was suspected of killing its workers";
+        }
+        if let Some(failure) = self.last_failure(proxy, seq) {
+            reason += &format!("; last error: {failure}");
+        }
+        let queue = self.queue(view, proxy)?;
+        let range = SeqRange::one(seq);
+        let is_delivered = queue.window.holds(seq);
+        queue.block_keys(view, range, is_delivered);
+        if is_delivered {
+            queue.terminate(view, range, &reason);
+        } else {
+            let failures = recorded_failures(view, proxy, seq);
+            queue.record_attempts(seq, failures - view.attempts(proxy, seq));
+            queue.dead_letter(range, &reason);
+        }
+        self.recent_work.note(proxy, true, now);
+        self.run_queue.wake(Owner::Proxy(proxy));
+        Ok(())
+    }
+
+    /// Whether the settlement of an event waits for its commit.
+    pub(crate) fn is_settling(&self, proxy: ProxyId, seq: Seq) -> bool {
+        self.queues.get(&proxy).is_some_and(|queue| queue.settling.contains(seq))
+    }
+
+    fn check_unsettled(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+    ) -> Result<(), Rejection> {
+        if view.is_pending(proxy, seq) && !self.is_settling(proxy, seq) {
+            return Ok(());
+        }
+        let message = format!("event {seq} is not pending for this proxy");
+        Err(Rejection::new(Code::AlreadySettled, message)
+            .hint("`explain` says what became of it; `dead replay` retries a dead letter"))
+    }
+}

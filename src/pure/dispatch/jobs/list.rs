@@ -1,0 +1,132 @@
+//! Lists a proxy's jobs. The work is bounded by its `max_in_flight`, whatever its backlog.
+
+use crate::dispatch::proxy::window::{State, WindowEntry};
+use crate::dispatch::{Dispatcher, StateView};
+use crate::types::{JobPage, JobQuery, JobReport, JobState, ProxyId, Seq, Timestamp, limits};
+
+/// The most delayed events that one page passes over because the proxy has settled them.
+const SKIPS_MAX: usize = 4096;
+
+impl Dispatcher {
+    /// One page of a proxy's jobs. `None` if there is no such proxy.
+    pub(crate) fn jobs(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        query: JobQuery,
+        now: Timestamp,
+    ) -> Option<JobPage> {
+        let mut page = JobPage::default();
+        page.activity = self.activity(view, proxy, now)?;
+        let max = query.max.clamp(1, limits::JOBS_PER_REQUEST_MAX) as usize;
+        let wants = |state| query.state.is_none_or(|wanted| wanted == state);
+        let delivered = self.window_of(proxy).filter(|entry| wants(state_of(entry)));
+        let mut seqs: Vec<Seq> = delivered.map(|entry| entry.seq).collect();
+        if wants(JobState::Retrying) {
+            seqs.extend(self.inherited_retries(view, proxy));
+        }
+        if wants(JobState::Delayed) {
+            page.next = self.add_unstarted(view, proxy, query.from, max, &mut seqs);
+        }
+        seqs.retain(|seq| *seq >= query.from && page.next.is_none_or(|next| *seq < next));
+        seqs.sort();
+        seqs.dedup();
+        page.next = seqs.get(max).copied().or(page.next);
+        let jobs = seqs.into_iter().take(max).filter_map(|seq| self.job(view, proxy, seq, now));
+        page.jobs = jobs.filter(|job| wants(job.state)).collect();
+        Some(page)
+    }
+
+    /// Adds up to `max` pending events that wait for their start time. Returns where more may follow.
+    fn add_unstarted(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        mut from: Seq,
+        max: usize,
+        seqs: &mut Vec<Seq>,
+    ) -> Option<Seq> {
+        let definition = view.proxy(proxy).filter(|of| of.service.start_time_supported)?;
+        let unstarted = self.indexes.get(&definition.channel)?.unstarted();
+        let full = seqs.len() + max;
+        for _ in 0..max + SKIPS_MAX {
+            let seq = unstarted.next_from(from)?;
+            from = view.next_unsettled(proxy, seq)?;
+            if from == seq {
+                if seqs.len() == full {
+                    break;
+                }
+                seqs.push(seq);
+                from += 1;
+            }
+        }
+        Some(from)
+    }
+
+    /// One job. `None` if the event is settled, or only waits for its first delivery.
+    pub(crate) fn job(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+        now: Timestamp,
+    ) -> Option<JobReport> {
+        let definition = view.proxy(proxy).filter(|_| view.is_pending(proxy, seq))?;
+        let slot = view.slot(definition.channel, seq)?;
+        let mut job = JobReport::default();
+        job.seq = seq;
+        job.age_ms = now.millis_since(slot.accepted);
+        job.suspect = self.is_suspect(proxy, seq);
+        job.worker = self.worker_of(proxy, seq).map(String::from);
+        job.last_error = self.last_failure(proxy, seq).map(ToString::to_string);
+        if let Some(entry) = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq)) {
+            job.state = state_of(entry);
+            job.attempts = entry.delivery;
+            job.failed_attempts = entry.failed;
+            match entry.state {
+                State::InFlight { since, due, .. } => {
+                    job.running_ms = Some(now.millis_since(since));
+                    job.lease_ends_us = Some(due.0);
+                }
+                State::Delayed { until } => job.next_try_us = Some(until.0),
+                State::Ready | State::Vacant => {}
+            }
+        } else if definition.service.start_time_supported && slot.start > now {
+            job.state = JobState::Delayed;
+            job.next_try_us = Some(slot.start.0);
+        } else {
+            let record = view.leases(proxy).and_then(|records| records.get(seq));
+            job.state = JobState::Retrying;
+            job.failed_attempts = recorded_failures(view, proxy, seq);
+            job.attempts = job.failed_attempts.max(record.map_or(0, |of| of.lease.delivery));
+            job.next_try_us = view.delay(proxy, seq).map(|delay| delay.until.0);
+        }
+        job.next_try_us = job.next_try_us.filter(|time| *time > now.0);
+        (job.attempts > 0 || job.state == JobState::Delayed).then_some(job)
+    }
+
+    pub(super) fn window_of(&self, proxy: ProxyId) -> impl Iterator<Item = &WindowEntry> {
+        self.queues.get(&proxy).into_iter().flat_map(|queue| queue.window.iter())
+    }
+
+    /// The events that an earlier leader has delivered, and that this one has not come to yet.
+    pub(crate) fn inherited_retries(&self, view: &impl StateView, proxy: ProxyId) -> Vec<Seq> {
+        let mut seqs = view.attempted(proxy);
+        if let Some(queue) = self.queues.get(&proxy) {
+            seqs.retain(|seq| !queue.window.holds(*seq) && !queue.settling.contains(*seq));
+        }
+        seqs
+    }
+}
+
+fn state_of(entry: &WindowEntry) -> JobState {
+    if entry.state.is_in_flight() { JobState::Running } else { JobState::Retrying }
+}
+
+/// The failed attempts of an event, as far as the replicated state knows them.
+pub(super) fn recorded_failures(view: &impl StateView, proxy: ProxyId, seq: Seq) -> u32 {
+    let record = view.leases(proxy).and_then(|records| records.get(seq));
+    view.attempts(proxy, seq)
+        .max(view.delay(proxy, seq).map_or(0, |delay| delay.failed))
+        .max(record.map_or(0, |record| record.failed))
+}

@@ -1,0 +1,736 @@
+//! The soft state of one durable proxy, and its handling of acks, nacks and leases.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::exclusive::HolderState;
+use super::failures::{Failure, Failures, Reasons};
+use super::key_order::{KeyOrder, KeyRules};
+use super::progress::{PassedEvents, Progress};
+use super::records::Records;
+use super::retries::Retries;
+use super::window::{State, Window, WindowEntry};
+use crate::dispatch::channel::index::Rank;
+use crate::dispatch::content::proxy::ProxyFilter;
+use crate::dispatch::flow::pacing::Pacing;
+use crate::dispatch::flow::rate::Rate;
+use crate::dispatch::settle::pending::PendingSettlements;
+use crate::dispatch::settle::proposals::Proposals;
+use crate::dispatch::settle::type_filter::TypeFilter;
+use crate::dispatch::{Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey};
+use crate::fairness::{Claim, RoundRobin};
+use crate::planted::{Bug, planted};
+use crate::types::{
+    ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
+};
+
+/// Leases are scanned at most this many times per lease duration.
+const LEASE_GRAINS: u64 = 64;
+/// Bounds on the interval between those scans, in milliseconds.
+const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
+
+/// The soft state of a durable proxy.
+///
+/// An unsettled event is in exactly one of these places:
+/// - ahead of `progress`: not delivered in this tenure;
+/// - in `window`: delivered, and now in flight, ready for redelivery or delayed;
+/// - in `settling`: its settlement waits to be proposed or applied;
+/// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
+/// - in the channel's index: skipped because its start time has not come;
+/// - in `key_order`: read ahead, or skipped because of other events of its key;
+/// - in `filter`: skipped because it did not pass.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    pub(crate) id: ProxyId,
+    pub(crate) definition: ProxyView,
+    pub(crate) tenure: Tenure,
+    pub(crate) progress: Progress,
+    pub(crate) window: Window,
+    /// If set, no event in the window was delivered to another user than this one.
+    pub(crate) sole_user: Option<UserKey>,
+    /// The slots of the window in state `Ready`, in order, except those in `retries` and the parked ones.
+    pub(crate) ready: BTreeSet<(Rank, Seq)>,
+    pub(crate) retries: Retries,
+    pub(crate) failures: Failures,
+    pub(crate) records: Records,
+    /// Events before this sequence may have been delivered before a seek.
+    pub(crate) seek_end: Seq,
+    /// The channel's count of cancellations when the window was last checked for them.
+    cancellations: u64,
+    /// The slots of the window in state `Delayed`.
+    delayed: BTreeSet<(Timestamp, Seq)>,
+    pub(crate) passed: PassedEvents,
+    pub(crate) key_order: KeyOrder,
+    /// How many more events may move into `key_order` in this poll.
+    pub(crate) reads_left: usize,
+    pub(crate) type_filter: TypeFilter,
+    pub(crate) filter: Option<Box<ProxyFilter>>,
+    pub(crate) settling: SeqRanges,
+    /// A search hint: the position of the last lookup in `settling`.
+    pub(crate) near_settling: usize,
+    /// Events that were delivered, and then settled by policy, left to wait for their key, or being
+    /// settled at a change of order. Their next delivery is not the first.
+    pub(crate) had: SeqRanges,
+    /// Events in `settling` that reached `max_deliveries`; they are not delivered again in this
+    /// tenure.
+    pub(crate) exhausted: SeqRanges,
+    pub(crate) unproposed: PendingSettlements,
+    pub(crate) proposals: Proposals,
+    pub(crate) pacing: Pacing,
+    pub(crate) rate: Rate,
+    /// Events before this sequence were already checked against the proxy's timeout.
+    pub(crate) timed_out: Seq,
+    /// When the next event times out.
+    pub(crate) timeout_due: Option<Timestamp>,
+    /// Returned events that must be checked for having expired meanwhile.
+    pub(crate) given_back: SeqRanges,
+    /// No lease ends before this.
+    lease_check: Option<Timestamp>,
+    /// How many more events of earlier tenures get an attempt recorded at their first delivery.
+    pub(crate) heads_to_count: u32,
+    pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// Detached consumers that still have events in flight.
+    pub(crate) left: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// The size of `left` after those without events in flight were last removed.
+    left_pruned: usize,
+    pub(crate) holder_state: HolderState,
+    /// The attached consumers that may have demand.
+    pub(crate) turns: RoundRobin<ConsumerKey>,
+    /// The consumers that got an event in the current round.
+    pub(crate) round: Vec<ConsumerKey>,
+}
+
+impl Queue {
+    /// Creates the state. `handed_over`: the previous leader handed over in order.
+    pub fn new(
+        id: ProxyId,
+        definition: ProxyView,
+        keys: KeyQos,
+        tenure: Tenure,
+        handed_over: bool,
+    ) -> Queue {
+        let type_filter = TypeFilter::new(definition.start_seq, definition.start_seq);
+        Queue {
+            id,
+            tenure,
+            progress: Progress::new(&definition.service, definition.start_seq),
+            timed_out: definition.start_seq,
+            timeout_due: None,
+            pacing: Pacing::default(),
+            rate: Rate::default(),
+            heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
+            key_order: KeyOrder::new(KeyRules::of(&definition, keys)),
+            definition,
+            window: Window::default(),
+            sole_user: None,
+            ready: BTreeSet::new(),
+            retries: Retries::default(),
+            failures: Failures::default(),
+            records: Records::default(),
+            seek_end: 0,
+            cancellations: 0,
+            delayed: BTreeSet::new(),
+            passed: PassedEvents::default(),
+            reads_left: limits::DISPATCH_EVENTS_MAX,
+            type_filter,
+            filter: None,
+            settling: SeqRanges::new(),
+            near_settling: 0,
+            had: SeqRanges::new(),
+            exhausted: SeqRanges::new(),
+            unproposed: PendingSettlements::default(),
+            proposals: Proposals::default(),
+            given_back: SeqRanges::new(),
+            lease_check: None,
+            attached: BTreeMap::new(),
+            left: BTreeMap::new(),
+            left_pruned: 0,
+            holder_state: HolderState::default(),
+            turns: RoundRobin::default(),
+            round: Vec::new(),
+        }
+    }
+
+    /// The proxy's claim in its channel's scheduler.
+    pub fn claim(&self) -> Claim {
+        let service = &self.definition.service;
+        let deadline = self.progress.next_end(self.key_order.first_rank());
+        Claim { weight: service.weight, priority: service.urgency, deadline }
+    }
+
+    pub fn join(&mut self, consumer: ConsumerKey, identity: ConsumerIdentity) {
+        self.attached.insert(consumer, identity);
+        // It may have claimed events under this key.
+        self.left.remove(&consumer);
+        self.records.awaited.remove(&consumer);
+        self.turns.insert(consumer);
+        self.find_active();
+    }
+
+    /// The consumer got new credit or a new pull.
+    pub fn wake(&mut self, consumer: ConsumerKey) {
+        self.turns.insert(consumer);
+    }
+
+    pub fn attached(&self) -> impl Iterator<Item = ConsumerKey> + '_ {
+        self.attached.keys().copied()
+    }
+
+    /// Whether all of this state can be derived again from the replicated state.
+    pub fn is_idle(&self) -> bool {
+        self.attached.is_empty()
+            && self.window.is_empty()
+            && self.settling.is_empty()
+            && self.passed.is_empty()
+            && self.key_order.is_empty()
+            && self.holder_state.is_idle()
+            && !self.definition.acts_alone()
+            && self.filter.is_none()
+            && self.unproposed.is_empty()
+            && self.proposals.is_empty()
+            && self.records.is_idle()
+    }
+
+    /// Whether so many settlements wait for a pause to end that new ones are refused. The limit
+    /// leaves room for every event in flight.
+    pub fn is_backlogged(&self) -> bool {
+        let most = limits::SETTLING_RANGES_MAX + self.definition.service.max_in_flight as usize;
+        self.proposals.pause.until().is_some() && self.unproposed.range_count() >= most
+    }
+
+    /// Detaches a consumer. Its events in flight become ready at once, unless it leaves its leases
+    /// behind.
+    pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
+        let identity = self.attached.remove(&consumer);
+        self.turns.remove(consumer);
+        self.find_active();
+        if departure == Departure::LeavesLeases {
+            self.left.extend(identity.map(|identity| (consumer, identity)));
+            // Pruning visits the whole window, and thousands of pull consumers may leave at once.
+            if self.left.len() > self.left_pruned + self.window.len() / 16 {
+                self.prune_left();
+            }
+            return;
+        }
+        self.left.remove(&consumer);
+        self.records.protected.remove(&consumer);
+        self.records.awaited.remove(&consumer);
+        let held: Vec<Seq> =
+            self.window.iter().filter(|s| s.state.is_at(consumer)).map(|s| s.seq).collect();
+        for seq in held {
+            if departure == Departure::Lost {
+                self.fail(seq, None, Failure::ConnectionLost);
+            } else {
+                self.requeue(seq, None);
+            }
+        }
+    }
+
+    /// Forgets the detached consumers that have no events any more.
+    fn prune_left(&mut self) {
+        let departed = self.departed();
+        let is_used = |key: &ConsumerKey| departed.contains(key) || self.attached.contains_key(key);
+        self.records.protected.retain(|consumer, _| is_used(consumer));
+        self.records.awaited.retain(is_used);
+        self.left.retain(|consumer, _| departed.contains(consumer));
+        self.left_pruned = self.left.len();
+    }
+
+    /// Acknowledges events, even undelivered ones: an earlier leader may have delivered them.
+    pub fn ack(&mut self, events: &SeqRanges) {
+        self.unproposed.ack(events);
+        self.start_settling(events);
+    }
+
+    /// Like [`Queue::ack`], for an acknowledgement that is committed already.
+    pub fn transacted(&mut self, events: &SeqRanges) {
+        self.hear_from(None);
+        self.start_settling(events);
+        self.settled(events);
+    }
+
+    /// Dead-letters events for a consumer. Attempts are recorded first, so that the dead letters
+    /// report them.
+    pub fn terminate(&mut self, view: &impl StateView, range: SeqRange, reason: &str) {
+        let unrecorded = |slot: &WindowEntry| {
+            let is_attempt = matches!(slot.state, State::InFlight { .. }) || slot.failed == 0;
+            (slot.seq, u32::from(slot.unrecorded) + u32::from(is_attempt && !slot.counted))
+        };
+        let mut attempts: Vec<(Seq, u32)> = self.window.range(range).map(unrecorded).collect();
+        // An earlier leader delivered these. Attempts on record may include the last one already.
+        let inherited = (range.first..=range.last).filter(|seq| {
+            let is_known = self.window.holds(*seq) || self.settling.contains(*seq);
+            !is_known
+                && view.is_pending(self.id, *seq)
+                && view.attempts(self.id, *seq) == 0
+                && view
+                    .slot(self.definition.channel, *seq)
+                    .is_some_and(|s| s.key.index < self.tenure.0)
+        });
+        let failed = |seq| view.delay(self.id, seq).map_or(0, |delay| delay.failed);
+        attempts.extend(inherited.map(|seq| (seq, failed(seq).saturating_add(1))));
+        attempts.into_iter().for_each(|(seq, count)| self.record_attempts(seq, count));
+        self.dead_letter(range, reason);
+    }
+
+    /// Puts attempts on record for the dead letter that an event is about to become.
+    pub fn record_attempts(&mut self, seq: Seq, count: u32) {
+        (0..count.min(limits::ATTEMPTS_TOLD_MAX)).for_each(|_| self.unproposed.count(seq));
+    }
+
+    /// Queues a dead-letter settlement.
+    pub fn dead_letter(&mut self, range: SeqRange, reason: &str) {
+        self.unproposed.dead_letter(range, reason);
+        self.start_settling(&SeqRanges::from_iter([range]));
+    }
+
+    /// Queues a policy settlement under the current definition.
+    pub fn settle_by_policy(&mut self, range: SeqRange, outcome: Outcome) {
+        let had = &mut self.had;
+        self.window.range(range).for_each(|slot| had.insert(slot.seq));
+        self.unproposed.add_policy(range, outcome, self.definition.revision);
+        self.start_settling(&SeqRanges::from_iter([range]));
+    }
+
+    fn start_settling(&mut self, events: &SeqRanges) {
+        let ranges = self.settling.range_count() + events.range_count();
+        if ranges <= limits::UNCONFIRMED_RANGES_MAX {
+            self.forget(events.iter(), |_| {});
+            return self.remember_settling(events);
+        }
+        let mut known = Vec::new();
+        self.forget(events.iter(), |seq| known.push(seq));
+        if known.len() as u64 == events.count() {
+            return self.remember_settling(events);
+        }
+        // Acks of events we did not deliver are only remembered within bounds: forgetting one
+        // costs a duplicate at worst.
+        known.sort_unstable();
+        for range in events.iter() {
+            let first = known.partition_point(|seq| *seq < range.first);
+            let is_known = known.get(first).is_some_and(|seq| *seq <= range.last);
+            if is_known || self.settling.range_count() < limits::UNCONFIRMED_RANGES_MAX {
+                self.remember_settling(&SeqRanges::from_iter([range]));
+            }
+        }
+    }
+
+    fn remember_settling(&mut self, events: &SeqRanges) {
+        self.passed.remove_all(events);
+        if self.key_order.waiting() > 0 {
+            events.iter().for_each(|range| self.key_order.forget(range));
+        }
+        self.settling.insert_all(events);
+    }
+
+    /// Forgets events that the replicated state shows as settled.
+    pub fn settled(&mut self, events: &SeqRanges) {
+        let before = self.settling.count();
+        self.settling.remove_all(events);
+        // Events in `settling` have already left the window.
+        if before - self.settling.count() < events.count() {
+            self.forget(events.iter(), |_| {});
+        }
+        self.passed.remove_all(events);
+        events.iter().for_each(|range| self.release_keys(range));
+        self.exhausted.remove_all(events);
+        self.had.remove_all(events);
+    }
+
+    /// Forgets the delivered events that were settled without this proxy's doing.
+    pub fn forget_purged(&mut self, view: &impl StateView) {
+        let mut seqs: Vec<Seq> = self.window.iter().map(|slot| slot.seq).collect();
+        // An event of an inherited batch holds its key before it enters the window.
+        seqs.extend(self.key_order.outstanding.keys().filter(|seq| !self.settling.contains(**seq)));
+        seqs.retain(|seq| !view.is_pending(self.id, *seq));
+        seqs.sort_unstable();
+        self.settled(&seqs.into_iter().collect());
+        let first_pending = view.next_unsettled(self.id, 0).unwrap_or(Seq::MAX);
+        self.key_order.forget(SeqRange { first: 0, last: first_pending.saturating_sub(1) });
+        self.filter.iter_mut().for_each(|filter| filter.request_report());
+    }
+
+    /// Forgets the events that were delivered while their cancellation was being committed.
+    pub fn forget_cancelled(&mut self, view: &impl StateView) {
+        let count = view.cancellations(self.definition.channel);
+        if std::mem::replace(&mut self.cancellations, count) != count && !self.window.is_empty() {
+            self.forget_purged(view);
+        }
+    }
+
+    /// The events that are pending but will not be delivered: those being settled, and those that
+    /// did not pass the filter.
+    pub fn leaving(&self) -> impl Iterator<Item = &SeqRanges> {
+        std::iter::once(&self.settling).chain(self.filter.iter().map(|filter| &filter.excluded))
+    }
+
+    /// Takes events that did not pass the filter out of the window. If a later filter passes them,
+    /// they are marked as redelivered.
+    pub fn withdraw(&mut self, range: SeqRange) {
+        self.had.insert_range(range);
+        self.forget_range(range);
+    }
+
+    /// Whether the event may have been delivered in this tenure, although it is not in the window.
+    pub fn was_delivered(&self, seq: Seq) -> bool {
+        self.passed.was_delivered(seq) || self.had.contains(seq)
+    }
+
+    /// Makes events deliverable again when no settlement covers them any more.
+    pub fn redeliver(&mut self, range: SeqRange) {
+        let failed: Vec<SeqRange> = self.settling.overlap(range).collect();
+        for part in failed {
+            self.type_filter.rewind(part.first);
+            self.settling.remove_range(part);
+            self.unblock_unseen(part);
+            self.passed.put_back(self.progress.passed(part));
+        }
+    }
+
+    /// Removes ascending ranges from the window, and calls `visit` for each event removed, in no
+    /// particular order.
+    pub fn forget(
+        &mut self,
+        ranges: impl Iterator<Item = SeqRange> + Clone,
+        mut visit: impl FnMut(Seq),
+    ) {
+        let (ready, delayed) = (&mut self.ready, &mut self.delayed);
+        let retries = &mut self.retries.ready;
+        let rules = self.key_order.rules;
+        let mut keyed = Vec::new();
+        self.window.vacate(ranges, |slot| {
+            if rules.apply_to(slot.key) {
+                keyed.push(((slot.rank, slot.seq), slot.key, slot.state));
+            }
+            match slot.state {
+                State::Ready => {
+                    ready.remove(&(slot.rank, slot.seq));
+                    retries.remove(&(slot.rank, slot.seq));
+                }
+                State::Delayed { until } => {
+                    delayed.remove(&(until, slot.seq));
+                }
+                State::InFlight { .. } | State::Vacant => {}
+            }
+            visit(slot.seq);
+        });
+        for (place, key, state) in keyed {
+            self.count_for_key(place, key, state, State::Vacant);
+        }
+    }
+
+    /// Takes a range out of the window.
+    pub fn forget_range(&mut self, range: SeqRange) {
+        self.forget([range].into_iter(), |_| {});
+    }
+
+    /// Counts a failed attempt. Events in flight at another consumer are left alone; events that
+    /// already wait are delayed until at least `until`.
+    pub fn nack(
+        &mut self,
+        range: SeqRange,
+        from: Option<ConsumerKey>,
+        until: Option<Timestamp>,
+        reasons: &Reasons,
+        now: Timestamp,
+    ) {
+        self.hear_from(from);
+        let slots: Vec<(Seq, State)> =
+            self.window.range(range).map(|slot| (slot.seq, slot.state)).collect();
+        for (seq, state) in slots {
+            if planted(Bug::NackLosesEvent) && matches!(state, State::InFlight { .. }) {
+                self.forget_range(SeqRange::one(seq));
+                continue;
+            }
+            match state {
+                State::InFlight { .. } if from.is_none_or(|c| state.is_at(c)) => {
+                    let failure = Failure::reported(reasons.get(&seq).map_or("", String::as_str));
+                    self.fail(seq, until.or_else(|| self.pause_after(seq, now)), failure);
+                }
+                State::Ready if until.is_some() => self.retry(seq, until),
+                State::Delayed { until: now } if until.is_some_and(|t| t > now) => {
+                    self.retry(seq, until);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Requeues those of these events that are at this consumer, not before `until`, without
+    /// counting an attempt.
+    pub fn postpone(&mut self, range: SeqRange, from: ConsumerKey, until: Timestamp) {
+        let slots = self.window.range(range).filter(|slot| slot.state.is_at(from));
+        let seqs: Vec<Seq> = slots.map(|slot| slot.seq).collect();
+        seqs.into_iter().for_each(|seq| self.requeue(seq, Some(until)));
+    }
+
+    /// The number of events that are at consumers.
+    pub fn in_flight(&self) -> u64 {
+        let returned = self.ready.len() + self.retries.ready.len() + self.delayed.len();
+        self.window.len().saturating_sub(returned + self.key_order.parked.len()) as u64
+    }
+
+    /// Restarts the leases of these events, each with its own length.
+    pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
+        self.hear_from(from);
+        let is_pulled = |key| self.records.protected.get(&key).is_some_and(|by| by.pulls);
+        let pulls = from.is_none_or(is_pulled);
+        let usual = self.lease_from(now);
+        let theirs: Vec<Seq> = self.window.range(range).map(|slot| slot.seq).collect();
+        for seq in theirs {
+            let Some(slot) = self.window.get_mut(seq) else { continue };
+            if let State::InFlight { consumer, due, .. } = &mut slot.state
+                && from.is_none_or(|c| c == *consumer)
+            {
+                *due = slot.length_ms.map_or(usual, |ms| now.plus_millis(ms.into()));
+                if slot.has_record && (pulls || slot.length_ms.is_some()) {
+                    self.record(seq);
+                }
+            }
+        }
+    }
+
+    /// Lets a lease end in `length_ms`, and records that. Without a length it lasts the proxy's
+    /// `ack_wait`, or as long as before if a longer time was chosen.
+    pub fn touch_by_token(&mut self, seq: Seq, length_ms: Option<u32>, now: Timestamp) {
+        self.hear_from(None);
+        let end = self.lease_of(length_ms, now);
+        let Some(slot) = self.window.get_mut(seq) else { return };
+        let State::InFlight { consumer, due, .. } = &mut slot.state else { return };
+        if length_ms.is_some() || slot.length_ms.is_none() || *due < end {
+            (*due, slot.length_ms) = (end, length_ms);
+        }
+        if self.records.protected.contains_key(consumer) {
+            self.record(seq);
+        }
+    }
+
+    /// The end of a lease of the proxy's `ack_wait` that is granted now.
+    pub fn lease_from(&mut self, now: Timestamp) -> Timestamp {
+        self.lease_of(None, now)
+    }
+
+    /// The end of a lease that is granted now, of this length or else of the proxy's `ack_wait`.
+    pub fn lease_of(&mut self, length_ms: Option<u32>, now: Timestamp) -> Timestamp {
+        let length_ms = length_ms.map_or(self.definition.service.ack_wait_ms, u64::from);
+        self.lease_until(now.plus_millis(length_ms))
+    }
+
+    /// Schedules the lease scan for a lease that ends at `due`, and returns that time.
+    pub fn lease_until(&mut self, due: Timestamp) -> Timestamp {
+        self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
+        due
+    }
+
+    /// The end of the backoff for an event that fails now.
+    fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
+        let failures = self.window.get(seq)?.failed.saturating_add(1);
+        let pause = self.definition.service.backoff.after(failures);
+        (pause > 0).then(|| now.plus_millis(pause))
+    }
+
+    /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
+    fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
+        if self.count_failure(seq, until, failure) {
+            let unrecorded = self.window.get(seq).map_or(0, |slot| slot.unrecorded);
+            self.record_attempts(seq, unrecorded.into());
+            self.exhaust(SeqRange::one(seq));
+        }
+    }
+
+    /// Counts a failed attempt, and requeues the event. Returns whether the attempt was its last.
+    fn count_failure(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) -> bool {
+        let max = self.definition.service.max_deliveries;
+        let Some(slot) = self.window.get_mut(seq) else { return false };
+        slot.failed = slot.failed.saturating_add(1);
+        let counted = std::mem::take(&mut slot.counted);
+        let spent = max > 0 && slot.failed >= max;
+        // Record the last attempt too: dead-lettering may take long to commit.
+        match (counted, max) {
+            (true, _) => {}
+            (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
+            (false, _) => self.unproposed.count(seq),
+        }
+        self.note_failure(seq, failure, spent);
+        // The lease is over, even if a dead letter is lost with this leader.
+        self.retry(seq, until.filter(|_| !spent));
+        spent
+    }
+
+    /// Requeues a failed event and records its delay, if any.
+    fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
+        if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
+            self.unproposed.delay(seq, Delay { until, failed: slot.failed });
+        }
+        self.requeue(seq, until);
+    }
+
+    /// Dead-letters events that reached `max_deliveries`, each with the reason of its last failure.
+    pub fn exhaust(&mut self, range: SeqRange) {
+        let max = self.definition.service.max_deliveries;
+        self.exhausted.insert_range(range);
+        for seq in range.first..=range.last {
+            let reason = match self.failures.last(seq) {
+                None | Some(Failure::Unexplained) => format!("max deliveries ({max}) reached"),
+                Some(failure) => format!("max deliveries ({max}) reached: {failure}"),
+            };
+            let end = reason.floor_char_boundary(limits::DEAD_LETTER_REASON_BYTES_MAX);
+            self.dead_letter(SeqRange::one(seq), &reason[..end]);
+        }
+    }
+
+    pub(crate) fn requeue(&mut self, seq: Seq, until: Option<Timestamp>) {
+        let Some(slot) = self.window.get_mut(seq) else { return };
+        if let State::Delayed { until } = slot.state {
+            self.delayed.remove(&(until, seq));
+        }
+        let before = slot.state;
+        let ends_record = slot.has_record && matches!(slot.state, State::InFlight { .. });
+        match until {
+            Some(until) => {
+                slot.state = State::Delayed { until };
+                self.ready.remove(&(slot.rank, seq));
+                self.retries.ready.remove(&(slot.rank, seq));
+                self.delayed.insert((until, seq));
+                self.given_back.insert(seq);
+            }
+            None => {
+                slot.state = State::Ready;
+                if planted(Bug::PriorityLost) {
+                    slot.rank = Rank::MAX;
+                }
+                match Retries::is_for(slot.failed, &self.definition.service) {
+                    true => self.retries.ready.insert((slot.rank, seq)),
+                    false => self.ready.insert((slot.rank, seq)),
+                };
+                self.given_back.insert(seq);
+            }
+        }
+        let WindowEntry { key, rank, state, .. } = *slot;
+        self.count_for_key((rank, seq), key, before, state);
+        if ends_record {
+            self.record(seq);
+        }
+    }
+
+    /// Detached consumers that still have events in flight.
+    pub fn departed(&self) -> BTreeSet<ConsumerKey> {
+        let holders = self.window.iter().filter_map(|slot| match slot.state {
+            State::InFlight { consumer, .. } => Some(consumer),
+            _ => None,
+        });
+        holders.filter(|consumer| !self.attached.contains_key(consumer)).collect()
+    }
+
+    /// The keys whose events in flight these consumers may settle: their own earlier connections, and
+    /// detached consumers of the same client.
+    pub fn former(&self, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
+        let own: BTreeMap<_, _> =
+            own.iter().filter_map(|key| Some((*self.attached.get(key)?, *key))).collect();
+        // Older clients do not say who they are.
+        let clients: BTreeSet<_> = own.keys().map(|id| id.client).filter(|id| *id > 0).collect();
+        let is_earlier = |key: &ConsumerKey, identity| {
+            own.get(identity).is_some_and(|own| key < own || key.is_inherited())
+        };
+        let left = self.left.iter().filter(|(key, identity)| match own.contains_key(identity) {
+            true => is_earlier(key, *identity),
+            false => clients.contains(&identity.client),
+        });
+        let here = self.attached.iter().filter(|(key, id)| id.client > 0 && is_earlier(key, *id));
+        left.chain(here).map(|(key, _)| *key).collect()
+    }
+
+    /// Whether delivery is stopped: the proxy is suspended, or waits for a new holder or a claim.
+    pub fn is_halted(&self) -> bool {
+        self.definition.rests || self.successor().is_some() || self.awaits_claim()
+    }
+
+    /// When the next timer is due.
+    pub fn next_due(&self) -> Option<Timestamp> {
+        let delay = self.delayed.first().map(|(until, _)| *until);
+        let pause = self.proposals.pause.until().filter(|_| !self.unproposed.is_empty());
+        let holder_state = self.holder_state.next_due(!self.attached.is_empty());
+        let report = self.filter.as_ref().and_then(|filter| filter.next_due());
+        let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
+        let own = own.into_iter().chain([self.records.next_due()]);
+        // These timers are moot while delivery is stopped; serving sets them again.
+        let limits = [self.pacing.next_due(), self.rate.next_due()];
+        let awaits_filter = self.filter.as_ref().is_some_and(|filter| filter.awaits_barrier());
+        let limits = limits.into_iter().filter(|_| !self.is_halted() && !awaits_filter);
+        own.chain(limits).flatten().min()
+    }
+
+    /// Ends the delays and leases that are due.
+    pub fn pass_time(&mut self, view: &impl StateView, now: Timestamp) {
+        self.holder_state.pass_time(now);
+        while let Some(&(until, seq)) = self.delayed.first() {
+            if until > now {
+                break;
+            }
+            self.requeue(seq, None);
+        }
+        if self.lease_check.is_some_and(|check| check <= now) {
+            self.expire_leases(view, now);
+        }
+        if self.awaits_claim() {
+            self.prune_left();
+        }
+    }
+
+    /// Scans all leases. This is rare enough (see `LEASE_GRAINS`) to be cheaper than keeping them
+    /// sorted at every delivery and touch.
+    fn expire_leases(&mut self, view: &impl StateView, now: Timestamp) {
+        let mut expired = Vec::new();
+        let mut earliest: Option<Timestamp> = None;
+        for slot in self.window.iter() {
+            match slot.state {
+                State::InFlight { consumer, due, .. } if due <= now => {
+                    let failure = match slot.length_ms {
+                        Some(0) => Failure::Unexplained,
+                        _ if self.records.awaited.contains(&consumer) => Failure::ConnectionLost,
+                        _ => Failure::LeaseExpired,
+                    };
+                    expired.push((slot.seq, consumer, due, failure));
+                }
+                State::InFlight { due, .. } => {
+                    earliest = Some(earliest.map_or(due, |e| e.min(due)));
+                }
+                _ => {}
+            }
+        }
+        let (least, most) = LEASE_GRAIN_MS;
+        let grain = (self.definition.service.ack_wait_ms / LEASE_GRAINS).clamp(least, most);
+        self.lease_check = earliest.map(|due| due.max(now.plus_millis(grain)));
+        if planted(Bug::LeasesNeverEnd) {
+            return;
+        }
+        let awaits_demand = !expired.is_empty() && view.dead_letters_on_demand(self.id);
+        for (seq, consumer, due, failure) in expired {
+            if self.falls_silent(consumer, due) {
+                self.requeue(seq, None);
+            } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
+                self.count_failure(seq, self.pause_after(seq, now), failure);
+            } else {
+                self.fail(seq, self.pause_after(seq, now), failure);
+            }
+        }
+    }
+
+    /// Hands the settlements and attempts collected so far to the driver, unless they are to wait.
+    pub fn flush(&mut self, now: Timestamp, out: &mut Vec<Action>) {
+        out.extend(self.holder_state.take_final_proposals());
+        if self.proposals.pause.lasts(now) {
+            return;
+        }
+        match self.unproposed.only_filters() && !self.type_filter.is_due(&self.unproposed) {
+            true => self.proposals.make_attempts(&mut self.unproposed, self.id, out),
+            false => self.flush_all(out),
+        }
+    }
+
+    /// Hands them to the driver without waiting.
+    pub fn flush_all(&mut self, out: &mut Vec<Action>) {
+        out.extend(self.holder_state.take_final_proposals());
+        let said = (self.definition.revision, self.definition.fencing);
+        self.proposals.make(&mut self.unproposed, self.id, said, out);
+    }
+}

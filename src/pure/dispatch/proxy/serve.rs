@@ -1,0 +1,468 @@
+//! Gives a durable proxy's events to its consumers.
+//!
+//! Only the module `next` chooses events. [`Queue::serve`] applies suspension, pacing and the rate
+//! limit before it.
+
+use super::next::Next;
+use super::progress::Scope;
+use super::queue::Queue;
+use super::retries::Retries;
+use super::window::{State, WindowEntry};
+use crate::dispatch::channel::index::{EventIndex, Rank};
+use crate::dispatch::flow::consumers::Consumers;
+use crate::dispatch::flow::demand::Terms;
+use crate::dispatch::flow::pacing::Pacing;
+use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey};
+use crate::planted::{Bug, planted};
+use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
+
+/// A deliverable event.
+struct Candidate {
+    next: Next,
+    event: SlotView,
+}
+
+/// The consumers that may get events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recipients {
+    All,
+    Pullers,
+}
+
+/// The inputs of serving: the replicated state, the channel's index and the time.
+#[derive(Debug)]
+pub(crate) struct DispatchContext<'a, F> {
+    pub view: &'a F,
+    pub index: &'a EventIndex,
+    pub now: Timestamp,
+}
+
+impl Queue {
+    /// Delivers up to `events_max` events; returns how many. Fewer means that nothing more can be
+    /// delivered now.
+    pub fn serve<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        events_max: usize,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let mut given = 0;
+        // Once the reads are used up, only the end of the poll renews them.
+        if self.reads_left > 0 {
+            self.reads_left = limits::DISPATCH_EVENTS_MAX;
+        }
+        let may_deliver = self.may_deliver();
+        if self.filter.is_some() {
+            let has_demand = may_deliver && self.receivers().any(|key| consumers.wants(key));
+            if self.awaits_evaluation(context.view, has_demand) {
+                return 0;
+            }
+        }
+        self.count_arrivals(context);
+        if self.key_order.rules.is_fair {
+            self.find_keys(context);
+        }
+        let settled = self.settled_unreported(context);
+        if may_deliver && self.paces_beside_pulls(consumers) {
+            let allowed = self.rate.allows(self.definition.service.rate, context.now);
+            let batch = events_max.min(usize::try_from(allowed).unwrap_or(usize::MAX));
+            given = self.deliver(context, (batch, Recipients::Pullers), consumers, out);
+            self.rate.spend(given as u64);
+        }
+        while may_deliver && given < events_max {
+            let paced = self.allowance(context, consumers, settled);
+            let allowed = paced.min(self.rate.allows(self.definition.service.rate, context.now));
+            let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
+            let gone = self.deliver(context, (batch, Recipients::All), consumers, out);
+            self.rate.spend(gone as u64);
+            self.pacing.spend(gone as u64);
+            if gone < batch
+                && self.turns.front().is_some()
+                && self.may_grow()
+                && self.reads_left > 0
+            {
+                // The rest of the batch is not deliverable yet; it will be collected into a new
+                // batch.
+                self.pacing.spend(u64::MAX);
+            }
+            given += gone;
+            if gone == 0 || gone < batch || paced == u64::MAX {
+                break;
+            }
+            self.end_round(consumers, out);
+        }
+        if given < events_max {
+            self.end_round(consumers, out);
+            self.end_demand();
+        }
+        given
+    }
+
+    /// Notes newly arrived events if a consumer has demand, since they may come first in the order.
+    pub fn count_arrivals<F: StateView>(&mut self, context: &DispatchContext<F>) {
+        if self.may_deliver() && self.turns.front().is_some() {
+            let service = self.definition.service;
+            self.progress.count_arrivals(context.view, self.scope(context, &service));
+        }
+    }
+
+    fn may_deliver(&self) -> bool {
+        if planted(Bug::SuspensionIgnored) {
+            return true;
+        }
+        !self.is_halted()
+    }
+
+    pub(super) fn scope<'a, F>(
+        &self,
+        context: &DispatchContext<'a, F>,
+        service: &'a ProxyQos,
+    ) -> Scope<'a> {
+        let DispatchContext { index, now, .. } = *context;
+        let (channel, end) = (self.definition.channel, self.watermark());
+        Scope { proxy: self.id, channel, service, index, end, now }
+    }
+
+    fn end_round(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        self.round.drain(..).for_each(|consumer| consumers.end_round(consumer, out));
+    }
+
+    /// How many events in `settling` the replicated state already shows as settled. Only pacing
+    /// needs this.
+    fn settled_unreported<F: StateView>(&self, context: &DispatchContext<F>) -> u64 {
+        match self.definition.service.pacing_ms {
+            0 => 0,
+            _ => {
+                let pending = context.view.unsettled_among(self.id, &self.settling).count();
+                self.settling.count() - pending
+            }
+        }
+    }
+
+    /// Whether push consumers are paced while others pull, to which pacing does not apply.
+    fn paces_beside_pulls(&self, consumers: &Consumers) -> bool {
+        let has = |pulls| self.receivers().any(|consumer| consumers.pulls(consumer) == pulls);
+        self.definition.service.pacing_ms > 0 && has(true) && has(false)
+    }
+
+    /// How many events pacing allows now; unlimited if all consumers pull. `settled` comes from
+    /// [`Queue::settled_unreported`].
+    fn allowance<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        consumers: &Consumers,
+        settled: u64,
+    ) -> u64 {
+        let service = self.definition.service;
+        let pulls = |consumer| consumers.pulls(consumer);
+        if service.pacing_ms == 0 || (self.receivers().any(pulls) && self.receivers().all(pulls)) {
+            self.pacing = Pacing::default();
+            return u64::MAX;
+        }
+        self.key_order.refresh();
+        let ready = self.ready.len() + self.retries.ready.len();
+        let out = self.window.len() - ready + self.key_order.blocked();
+        let unwanted = self.unwanted_at_most(context.view);
+        let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
+        let early = match service.start_time_supported {
+            true => context.view.unsettled_among(self.id, context.index.unstarted()).count(),
+            false => 0,
+        };
+        let waiting = context.view.pending(self.id).saturating_sub(elsewhere + early);
+        self.pacing.allows(&service, waiting, context.now)
+    }
+
+    fn deliver<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        (events_max, recipients): (usize, Recipients),
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let batch_max = self.definition.service.batch_max as usize;
+        let mut given = 0;
+        // The first consumer that was passed over since the last delivery.
+        let mut passed = None;
+        // The key of which the pull at the front has just got an event, and takes more.
+        let mut batch_key: Option<OrderKey> = None;
+        while given < events_max {
+            let Some(consumer) = self.turns.front() else { break };
+            let demand = consumers.demand(consumer);
+            let Some(((user, worker), terms)) = demand.filter(|_| self.is_active(consumer)) else {
+                self.turns.pop();
+                continue;
+            };
+            if recipients == Recipients::Pullers && !consumers.pulls(consumer) {
+                if passed == Some(consumer) {
+                    break;
+                }
+                passed.get_or_insert(consumer);
+                self.turns.rotate();
+                continue;
+            }
+            passed = None;
+            let takes_batches = terms.key_batches && self.key_order.rules.is_ordered;
+            self.key_order.has_batches |= takes_batches;
+            let candidate = if let Some(key) = batch_key.take() {
+                let next = self.next_of_batch(context, key);
+                let Some(candidate) = next.and_then(|next| self.check_deliverable(context, next))
+                else {
+                    self.turns.rotate();
+                    continue;
+                };
+                candidate
+            } else {
+                let Some(candidate) = self.candidate(context) else { break };
+                candidate
+            };
+            let key = candidate.event.order_key;
+            let Next { seq, rank, failed, .. } = candidate.next;
+            let goes_alone = self.is_suspect(seq, failed) && consumers.pulls(consumer);
+            if goes_alone && consumers.end_pull(consumer, out) {
+                self.put_back((rank, seq), failed);
+                continue;
+            }
+            let delivery = self.lease(candidate, (consumer, user, worker), terms, context.now);
+            if consumers.give(consumer, delivery, batch_max, out) {
+                self.round.push(consumer);
+            }
+            if goes_alone {
+                consumers.end_pull(consumer, out);
+            }
+            given += 1;
+            if takes_batches && consumers.is_filling_pull(consumer) {
+                batch_key = Some(key);
+            } else {
+                self.turns.rotate();
+            }
+        }
+        given
+    }
+
+    /// Makes a candidate from the window the next event again.
+    fn put_back(&mut self, place: (Rank, Seq), failed: u32) {
+        if Retries::is_for(failed, &self.definition.service) {
+            self.retries.put_back(place);
+        } else {
+            self.ready.insert(place);
+        }
+    }
+
+    /// The first deliverable event in order. Settled, expired and exhausted events on the way are
+    /// dealt with.
+    fn candidate<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Candidate> {
+        loop {
+            let next = self.next(context)?;
+            if let Some(candidate) = self.check_deliverable(context, next) {
+                return Some(candidate);
+            }
+        }
+    }
+
+    /// Whether the window has room for one more event.
+    pub(super) fn may_grow(&self) -> bool {
+        // Acks must leave room for policy settlements, and must not pile up while the log refuses
+        // them.
+        let most = match self.definition.acts_alone() || self.proposals.pause.until().is_some() {
+            true => limits::SETTLING_RANGES_MAX,
+            false => limits::UNCONFIRMED_RANGES_MAX,
+        };
+        self.window.len() < self.definition.service.max_in_flight as usize
+            && self.settling.range_count() < most
+    }
+
+    /// Checks that an event is deliverable and adds its recorded attempts. Otherwise settles or
+    /// defers it and returns `None`.
+    fn check_deliverable<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        mut next: Next,
+    ) -> Option<Candidate> {
+        let (seq, view) = (next.seq, context.view);
+        let gone = next.delivered > 0 && !view.is_pending(self.id, seq);
+        let slot = view.slot(self.definition.channel, seq).filter(|_| !gone);
+        let Some(slot) = slot else {
+            self.forget_range(SeqRange::one(seq));
+            self.release_keys(SeqRange::one(seq));
+            return None;
+        };
+        if !self.wants(context.index, &slot) {
+            self.filter_out(seq);
+            return None;
+        }
+        if self.is_excluded(seq) {
+            if next.delivered > 0 {
+                self.withdraw(SeqRange::one(seq));
+            }
+            return None;
+        }
+        // The index releases the event at its start time. One that was already delivered is
+        // redelivered regardless.
+        let early = self.definition.service.start_time_supported && slot.start > context.now;
+        if early && !self.window.holds(seq) {
+            return None;
+        }
+        if self.has_ended(&slot, context.now) {
+            self.end(view, SeqRange::one(seq), Outcome::Expired);
+            return None;
+        }
+        if !next.is_admitted && self.must_wait((next.rank, seq), slot.order_key) {
+            self.wait_for_key((next.rank, seq), slot.order_key, next.delivered > 0);
+            return None;
+        }
+        let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
+        let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
+        let records =
+            (is_inherited && self.records.has_earlier).then(|| view.leases(self.id)).flatten();
+        let record = records.and_then(|records| records.get(seq));
+        if let Some(record) = record {
+            (next.earlier, next.has_record) = (Some(record.lease), true);
+        }
+        let failed_before = delay.failed.max(record.map_or(0, |record| record.failed));
+        next.failed = next.failed.max(failed_before);
+        if failed_before > 0 {
+            let unrecorded = failed_before.saturating_sub(view.attempts(self.id, seq));
+            next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
+        }
+        let max = self.definition.service.max_deliveries;
+        if max > 0 {
+            let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
+            next.failed = next.failed.max(recorded);
+            if next.failed >= max {
+                if self.definition.service.by_key {
+                    // Later events of its key wait until it is dead-lettered.
+                    self.key_order.mark_outstanding(seq, slot.order_key);
+                }
+                self.record_attempts(seq, next.unrecorded.into());
+                self.exhaust(SeqRange::one(seq));
+                return None;
+            }
+        }
+        if planted(Bug::DelayForgotten) {
+            return Some(Candidate { next, event: slot });
+        }
+        if delay.until > context.now {
+            self.enter_window(&next, &slot);
+            self.requeue(seq, Some(delay.until));
+            return None;
+        }
+        if !next.is_admitted && self.must_park(seq, slot.order_key) {
+            if !self.window.holds(seq) {
+                self.enter_window(&next, &slot);
+            }
+            let parked = self.key_order.parked_as(slot.order_key, (next.rank, seq));
+            self.key_order.parked.insert(parked);
+            return None;
+        }
+        Some(Candidate { next, event: slot })
+    }
+
+    /// Puts an event that was delivered before into the window, to be delayed or parked.
+    fn enter_window(&mut self, next: &Next, event: &SlotView) {
+        let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
+        }
+        let tenure = earlier.map_or(self.tenure, |lease| lease.tenure);
+        let delivery = failed.max(earlier.map_or(1, |lease| lease.delivery));
+        let (user, state, length_ms) = (UserKey::UNKNOWN, State::Ready, None);
+        self.window.put(WindowEntry {
+            seq,
+            key: event.order_key,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            is_lenient: false,
+            rank,
+            user,
+            worker: WorkerKey::UNKNOWN,
+            state,
+        });
+        self.count_for_key((rank, seq), event.order_key, State::Vacant, state);
+    }
+
+    /// Puts the event in flight.
+    fn lease(
+        &mut self,
+        candidate: Candidate,
+        (consumer, user, worker): (ConsumerKey, UserKey, WorkerKey),
+        Terms { length_ms, commit, id, is_lenient, .. }: Terms,
+        now: Timestamp,
+    ) -> Delivery {
+        let Candidate { next, event } = candidate;
+        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded, .. } =
+            next;
+        let mut earlier_tenure = event.key.index < self.tenure.0;
+        let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
+        let before = earlier.map_or(0, |lease| lease.delivery);
+        let delivery = delivered.max(before).max(failed).saturating_add(1);
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
+        }
+        let due = self.lease_of(length_ms, now);
+        let (tenure, state) = (self.tenure, State::InFlight { consumer, since: now, due });
+        let slot = WindowEntry {
+            seq,
+            key: event.order_key,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            is_lenient,
+            rank,
+            user,
+            worker,
+            state,
+        };
+        self.note_user(user);
+        let is_retry = delivered > 0 && self.window.holds(seq);
+        let former = if is_retry { State::Ready } else { State::Vacant };
+        self.count_for_key((rank, seq), slot.key, former, state);
+        match delivered {
+            0 => self.window.add(slot),
+            _ => self.window.put(slot),
+        }
+        self.records.pull_ids.delivered(&slot, id, &self.window);
+        self.records.lease_begins(now);
+        if has_record || commit {
+            self.record(seq);
+        }
+        if commit {
+            self.records.deferred.insert(consumer);
+        }
+        if planted(Bug::RedeliveryUnmarked) {
+            earlier_tenure = false;
+        }
+        let maybe_redelivered =
+            earlier_tenure || event.again || delivery > 1 || seq < self.seek_end;
+        let SlotView { key, size, again, accepted, .. } = event;
+        let fencing = self.definition.fencing;
+        Delivery { seq, key, size, delivery, maybe_redelivered, again, accepted, fencing }
+    }
+
+    /// Keeps `sole_user` true for an event that is about to go to this user.
+    pub fn note_user(&mut self, user: UserKey) {
+        if self.sole_user != Some(user) {
+            self.sole_user = self.window.is_empty().then_some(user);
+        }
+    }
+
+    /// After a failover, records an attempt for each event of the first window before it fails: an
+    /// event that crashes leaders leaves no other trace.
+    fn count_head(&mut self, seq: Seq) -> bool {
+        if self.definition.service.max_deliveries == 0 || self.heads_to_count == 0 {
+            return false;
+        }
+        self.heads_to_count -= 1;
+        self.unproposed.count(seq);
+        true
+    }
+}

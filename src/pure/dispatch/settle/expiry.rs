@@ -1,0 +1,270 @@
+//! Policy settlements of one proxy: events that end without a consumer because of their stop time,
+//! a timeout, or too long a backlog. Also runs the filter in `type_filter`.
+
+use super::discard::{self, DiscardCandidates};
+use crate::dispatch::channel::index::{EventIndex, rank};
+use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::progress::Progress;
+use crate::dispatch::proxy::queue::Queue;
+use crate::dispatch::proxy::retries::Retries;
+use crate::dispatch::proxy::window::{State, WindowEntry};
+use crate::dispatch::{SlotView, StateView};
+use crate::planted::{Bug, planted};
+use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
+
+impl Queue {
+    /// Makes the policy settlements that are due. Returns true if more are due at once.
+    pub fn settle_unattended(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        now: Timestamp,
+    ) -> bool {
+        if !self.progress.fits(&self.definition.service)
+            || self.key_order.needs_rebuild(&self.definition, view.key_qos(self.id))
+        {
+            self.reorder(view);
+        }
+        let unfiltered = self.apply_filter(view, index);
+        self.end_given_back(view, index, now);
+        let timeouts = self.expire_old(view, now);
+        let excess = self.discard_excess(view, index);
+        unfiltered || timeouts || excess
+    }
+
+    /// Switches to the order of the current definition. Delivered events keep their state; all
+    /// others are considered again.
+    pub fn reorder(&mut self, view: &impl StateView) {
+        let service = self.definition.service;
+        // If such a settlement fails, the new cursor cannot tell that the event was delivered.
+        for range in self.settling.iter() {
+            self.had.insert_range(self.progress.passed(range));
+        }
+        self.progress = Progress::new(&service, self.definition.start_seq);
+        self.passed.forget_ranks();
+        if planted(Bug::OrderDropsWindow) {
+            self.forget_range(SeqRange { first: 0, last: Seq::MAX });
+        }
+        for slot in self.window.iter_mut() {
+            if let Some(known) = view.slot(self.definition.channel, slot.seq) {
+                slot.rank = rank(&service, &known);
+            }
+        }
+        let ready = self.window.iter().filter(|slot| slot.state == State::Ready);
+        let (retries, ready): (Vec<&WindowEntry>, _) =
+            ready.partition(|slot| Retries::is_for(slot.failed, &service));
+        let places = |slots: Vec<&WindowEntry>| slots.iter().map(|s| (s.rank, s.seq)).collect();
+        (self.ready, self.retries.ready) = (places(ready), places(retries));
+        self.rebuild_key_order(view);
+    }
+
+    /// Whether an event has ended for this proxy by its stop time or a timeout.
+    pub fn has_ended(&self, slot: &SlotView, now: Timestamp) -> bool {
+        if planted(Bug::ExpiredDelivered) {
+            return false;
+        }
+        let service = &self.definition.service;
+        let stopped = service.stop_time_supported && slot.stop > Timestamp(0) && slot.stop <= now;
+        let old = service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now;
+        stopped || old
+    }
+
+    /// Settles events by policy. Later events of their keys wait until that is committed, because
+    /// another leader might still deliver these. Filtered events block no key.
+    pub fn end(&mut self, view: &impl StateView, range: SeqRange, outcome: Outcome) {
+        if outcome != Outcome::Filtered {
+            self.block_keys(view, range, false);
+        }
+        self.settle_by_policy(range, outcome);
+    }
+
+    /// Expires the events whose stop time has come, except those in flight.
+    pub fn stopped(&mut self, view: &impl StateView, events: &SeqRanges) {
+        if self.definition.service.stop_time_supported {
+            events.iter().for_each(|range| self.end_pending(view, range, Outcome::Expired));
+        }
+    }
+
+    /// Releases the skipped events whose start time has come.
+    pub fn started(&mut self, events: &SeqRanges) {
+        for range in events.iter() {
+            let passed = self.progress.passed(range);
+            let idle = (passed.first..=passed.last).filter(|seq| {
+                let settling = self.settling.contains(*seq);
+                !settling && !self.window.holds(*seq) && !self.key_order.waits(*seq)
+            });
+            let idle: SeqRanges = idle.collect();
+            idle.iter().for_each(|range| self.passed.release(range));
+        }
+    }
+
+    /// Whether the proxy wants the event, by its type.
+    pub fn wants(&self, index: &EventIndex, slot: &SlotView) -> bool {
+        !self.definition.picks || index.interests.wants(Owner::Proxy(self.id), slot.kind)
+    }
+
+    /// Settles returned events that expired or stopped matching the filter while they were in
+    /// flight or being settled.
+    fn end_given_back(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) {
+        for range in std::mem::take(&mut self.given_back).iter() {
+            let (mut ended, mut from) = (SeqRanges::new(), Some(range.first));
+            while let Some(seq) = from.and_then(|from| view.next_unsettled(self.id, from))
+                && seq <= range.last
+            {
+                from = seq.checked_add(1);
+                let place = self.window.get(seq).map(|slot| slot.state);
+                let is_out = matches!(place, Some(State::InFlight { .. }));
+                if is_out || self.settling.contains(seq) || self.is_excluded(seq) {
+                    continue;
+                }
+                let Some(slot) = view.slot(self.definition.channel, seq) else { continue };
+                match self.wants(index, &slot) {
+                    false if place.is_some() => self.filter_out(seq),
+                    false => {}
+                    true if self.has_ended(&slot, now) => ended.insert(seq),
+                    // The proxy's timeout may have been raised.
+                    true => self.timed_out = self.timed_out.min(seq),
+                }
+            }
+            ended.iter().for_each(|range| self.end(view, range, Outcome::Expired));
+        }
+    }
+
+    /// Settles by policy the events of a range that are pending, not in flight, and have passed the
+    /// proxy's filter.
+    pub fn end_pending(&mut self, view: &impl StateView, range: SeqRange, outcome: Outcome) {
+        let range = SeqRange { last: range.last.min(self.watermark().saturating_sub(1)), ..range };
+        let mut from = Some(range.first);
+        while let Some(run) = from.and_then(|from| view.unsettled_from(self.id, from))
+            && run.first <= range.last
+        {
+            let run = SeqRange { last: run.last.min(range.last), ..run };
+            let mut ended = SeqRanges::from_iter([run]);
+            let kept = self.window.range(run).filter(|s| matches!(s.state, State::InFlight { .. }));
+            kept.for_each(|slot| ended.remove_range(SeqRange::one(slot.seq)));
+            let leaving = self.leaving().flat_map(|leaving| leaving.overlap(run));
+            leaving.for_each(|part| ended.remove_range(part));
+            ended.iter().for_each(|range| self.end(view, range, outcome));
+            from = run.last.checked_add(1);
+        }
+    }
+
+    /// Expires events older than the proxy's timeout. Acceptance times rise with the sequence, so
+    /// the search stops at the first event that is young enough.
+    fn expire_old(&mut self, view: &impl StateView, now: Timestamp) -> bool {
+        let timeout_ms = self.definition.service.timeout_ms;
+        self.timeout_due = None;
+        if timeout_ms == 0 {
+            self.timed_out = self.definition.start_seq;
+            return false;
+        }
+        for _ in 0..limits::DISPATCH_EVENTS_MAX {
+            let next = view.next_unsettled(self.id, self.timed_out);
+            let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
+            let Some(slot) = view.slot(self.definition.channel, seq) else { return false };
+            let due = slot.accepted.plus_millis(timeout_ms);
+            if due > now {
+                self.timeout_due = Some(due);
+                return false;
+            }
+            self.end_pending(view, SeqRange::one(seq), Outcome::Expired);
+            self.timed_out = seq + 1;
+        }
+        true
+    }
+
+    /// Discards events beyond the proxy's `max_events`. Those in flight do not count: they cannot be
+    /// chosen, so every new event would go in their place.
+    fn discard_excess(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
+        let service = self.definition.service;
+        if service.max_events == 0 || index.claims_until.is_some() {
+            return false;
+        }
+        let leaving = self.settling.count() + self.unwanted_at_most(view);
+        let waiting = view.pending(self.id).saturating_sub(leaving + self.in_flight());
+        let excess = waiting.saturating_sub(service.max_events);
+        // Events that do not fit into `settling` are chosen again once it has room.
+        let room = limits::SETTLING_RANGES_MAX.saturating_sub(self.settling.range_count());
+        if excess == 0 || room == 0 {
+            return false;
+        }
+        let candidates = ProxyBacklog { view, queue: self };
+        let chosen = discard::choose(&candidates, index, service.discard, excess);
+        chosen.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
+        !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
+    }
+}
+
+/// The events pending for one proxy.
+struct ProxyBacklog<'a, F> {
+    view: &'a F,
+    queue: &'a Queue,
+}
+
+impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
+    fn first_from(&self, seq: Seq) -> Option<Seq> {
+        self.view.next_unsettled(self.queue.id, seq).filter(|seq| *seq < self.queue.watermark())
+    }
+
+    fn last_upto(&self, seq: Seq) -> Option<Seq> {
+        self.view.last_unsettled(self.queue.id, seq.min(self.queue.watermark().checked_sub(1)?))
+    }
+
+    fn slot(&self, seq: Seq) -> Option<SlotView> {
+        self.view.slot(self.queue.definition.channel, seq)
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        self.queue.definition.service.timeout_ms
+    }
+
+    fn next_free(&self, seq: Seq) -> Seq {
+        let mut inside = self.queue.window.next_not_out(seq);
+        if planted(Bug::DiscardsInFlight) {
+            inside = seq;
+        }
+        self.queue.leaving().map(|leaving| after(leaving, seq)).fold(inside, Seq::max)
+    }
+}
+
+/// The events pending for any proxy of a channel.
+pub(crate) struct ChannelBacklog<'a, F> {
+    pub view: &'a F,
+    /// With their soft state, if there is any.
+    pub proxies: Vec<(ProxyId, Option<&'a Queue>)>,
+    pub channel: crate::types::ChannelId,
+    pub discarded: &'a SeqRanges,
+    /// All filters have evaluated the events before this sequence.
+    pub evaluated: Seq,
+}
+
+impl<F: StateView> DiscardCandidates for ChannelBacklog<'_, F> {
+    fn first_from(&self, seq: Seq) -> Option<Seq> {
+        let firsts = self.proxies.iter().filter_map(|(id, _)| self.view.next_unsettled(*id, seq));
+        firsts.min().filter(|seq| *seq < self.evaluated)
+    }
+
+    fn last_upto(&self, seq: Seq) -> Option<Seq> {
+        let seq = seq.min(self.evaluated.checked_sub(1)?);
+        self.proxies.iter().filter_map(|(id, _)| self.view.last_unsettled(*id, seq)).max()
+    }
+
+    fn slot(&self, seq: Seq) -> Option<SlotView> {
+        self.view.slot(self.channel, seq)
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        0
+    }
+
+    fn next_free(&self, seq: Seq) -> Seq {
+        let queues = self.proxies.iter().filter_map(|(_, queue)| *queue);
+        let inside = queues.map(|queue| queue.window.next_not_out(seq)).max();
+        inside.unwrap_or(seq).max(after(self.discarded, seq))
+    }
+}
+
+/// Returns `seq`, or if it is in the set, the sequence after its range.
+fn after(set: &SeqRanges, seq: Seq) -> Seq {
+    set.around(seq).map_or(seq, |range| range.last + 1)
+}

@@ -1,0 +1,147 @@
+//! Suspects, the reasons of failures, and the names of workers.
+
+use super::fake::FakeFacts;
+use crate::dispatch::*;
+use crate::types::{ConsumerIdentity, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp};
+
+const PROXY: ProxyId = ProxyId(7);
+const PULLER: ConsumerKey = ConsumerKey(1);
+const LEASE_MS: u64 = 1000;
+
+struct Rig {
+    facts: FakeFacts,
+    dispatcher: Dispatcher,
+    now: Timestamp,
+}
+
+impl Rig {
+    fn new(events: usize, max_deliveries: u32) -> Rig {
+        let mut facts = FakeFacts::default();
+        let service = ProxyQos {
+            ack_wait_ms: LEASE_MS,
+            max_deliveries,
+            max_in_flight: 10_000,
+            ..ProxyQos::default()
+        };
+        facts.add_proxy(PROXY, service);
+        facts.events.extend(std::iter::repeat_n(FakeFacts::plain(2, 10), events));
+        let mut dispatcher = Dispatcher::new(Tenure(1));
+        let consumer = (PULLER, ConsumerIdentity::default());
+        dispatcher.attach(&facts, consumer, Attachment::Durable(PROXY), Mode::Pull).unwrap();
+        Rig { facts, dispatcher, now: Timestamp(0) }
+    }
+
+    /// Commits all proposals, and returns the delivered events.
+    fn poll(&mut self) -> Vec<Seq> {
+        let mut seqs = Vec::new();
+        for action in self.dispatcher.poll(&self.facts, self.now) {
+            match &action {
+                Action::Deliver { events, .. } => seqs.extend(events.iter().map(|of| of.seq)),
+                Action::Settle { proposal, .. } | Action::CountAttempts { proposal, .. } => {
+                    let is_stale = self.facts.apply(&action);
+                    self.dispatcher.applied(PROXY, *proposal, is_stale, self.now);
+                }
+                _ => {}
+            }
+        }
+        seqs
+    }
+
+    fn pull(&mut self, events_max: u32) -> Vec<Seq> {
+        let pull = Pull { request: 1, events_max, bytes_max: 1 << 20, deadline: self.now };
+        self.dispatcher.pull(PULLER, pull).unwrap();
+        self.poll()
+    }
+
+    fn expire(&mut self) {
+        self.now = self.now.plus_millis(LEASE_MS);
+        self.poll();
+    }
+
+    fn nack(&mut self, seqs: &[Seq], reason: &str) {
+        let reasons: Reasons = seqs.iter().map(|seq| (*seq, reason.to_owned())).collect();
+        let events: SeqRanges = seqs.iter().copied().collect();
+        self.dispatcher.nack_with(PROXY, None, (&events, &reasons), 0, self.now);
+        self.poll();
+    }
+
+    fn reason(&self, seq: Seq) -> String {
+        self.dispatcher.last_failure(PROXY, seq).unwrap().to_string()
+    }
+}
+
+#[test]
+fn silent_attempts_make_a_suspect_and_reported_ones_do_not() {
+    // An attempt ends in silence (s) or with a nack (n).
+    for (attempts, max_deliveries, is_suspect) in [
+        ("s", 0, false),
+        ("ss", 0, true),
+        ("sns", 0, false),
+        ("ssn", 0, false),
+        ("s", 2, true),
+        ("s", 3, false),
+        ("sn", 3, true),
+        ("nn", 3, false),
+    ] {
+        let mut rig = Rig::new(1, max_deliveries);
+        for attempt in attempts.chars() {
+            assert_eq!(rig.pull(1), [1]);
+            if attempt == 's' { rig.expire() } else { rig.nack(&[1], "no") }
+        }
+        assert_eq!(
+            rig.dispatcher.is_suspect(PROXY, 1),
+            is_suspect,
+            "{attempts} of {max_deliveries}"
+        );
+    }
+}
+
+#[test]
+fn suspects_come_alone_and_take_turns_with_other_events() {
+    let mut rig = Rig::new(7, 0);
+    for _ in 0..2 {
+        assert_eq!(rig.pull(3), [1, 2, 3]);
+        rig.expire();
+    }
+    let pulls: [&[Seq]; 6] = [&[1], &[4], &[2], &[5], &[3], &[6, 7]];
+    pulls.into_iter().for_each(|expected| assert_eq!(rig.pull(10), expected));
+}
+
+#[test]
+fn the_count_of_failures_outlasts_an_idle_proxy() {
+    let mut rig = Rig::new(2, 2);
+    rig.pull(2);
+    rig.nack(&[1], "no such mailbox");
+    rig.expire();
+    assert_eq!([rig.reason(1), rig.reason(2)], ["no such mailbox", "the lease expired"]);
+    assert_eq!([rig.pull(2), rig.pull(2)], [[1], [2]]);
+    rig.nack(&[1, 2], "again");
+    rig.dispatcher.detach(PULLER, Departure::Returned);
+    rig.poll();
+    assert!(rig.dispatcher.queues.is_empty());
+    let failed = rig.dispatcher.failed_attempts(PROXY).unwrap();
+    assert_eq!((failed.count, failed.latest_at), (4, rig.now));
+    assert_eq!(failed.latest.to_string(), "again");
+}
+
+#[test]
+fn reasons_are_cut_and_shorter_when_very_many_events_have_failed() {
+    let mut rig = Rig::new(5000, 0);
+    let seqs: Vec<Seq> = (0..50).flat_map(|_| rig.pull(100)).collect();
+    rig.nack(&seqs, &"€".repeat(200));
+    assert_eq!([rig.reason(1).len(), rig.reason(5000).len()], [510, 63]);
+}
+
+#[test]
+fn a_name_is_kept_only_while_it_has_events_or_a_consumer() {
+    let mut rig = Rig::new(2, 0);
+    for name in ["holds", "is done"] {
+        rig.dispatcher.set_worker(PULLER, name);
+        rig.pull(1);
+    }
+    let done = rig.dispatcher.queues[&PROXY].window.get(2).unwrap().worker;
+    rig.dispatcher.ack(&rig.facts, PROXY, &[2].into_iter().collect()).unwrap();
+    (0..5000).for_each(|number| rig.dispatcher.set_worker(PULLER, &format!("worker-{number}")));
+    assert_eq!(rig.dispatcher.worker_of(PROXY, 1), Some("holds"));
+    assert_eq!(rig.dispatcher.worker_name(done), None);
+}

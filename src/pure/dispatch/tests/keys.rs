@@ -1,0 +1,270 @@
+//! Fairness, limits and batches by key.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fake::{CHANNEL, FakeFacts, FakeProxy};
+use crate::dispatch::*;
+use crate::types::{
+    ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp, limits,
+};
+
+const PROXY: ProxyId = ProxyId(1);
+const WORKER: ConsumerKey = ConsumerKey(1);
+const NOTHING: [Seq; 0] = [];
+
+/// A proxy with one consumer that pulls. Proposals are committed at once.
+struct Rig {
+    facts: FakeFacts,
+    dispatcher: Dispatcher,
+    now: Timestamp,
+    terms: Terms,
+    polls: usize,
+}
+
+impl Rig {
+    fn new(define: impl FnOnce(&mut FakeProxy)) -> Rig {
+        let mut facts = FakeFacts::default();
+        facts.add_proxy(PROXY, ProxyQos::default());
+        let mut dispatcher = Dispatcher::new(Tenure(1));
+        let worker = (WORKER, ConsumerIdentity::default());
+        dispatcher.attach(&facts, worker, Attachment::Durable(PROXY), Mode::Pull).unwrap();
+        let mut rig =
+            Rig { facts, dispatcher, now: Timestamp(0), terms: Terms::default(), polls: 0 };
+        rig.define(define);
+        rig
+    }
+
+    fn define(&mut self, change: impl FnOnce(&mut FakeProxy)) {
+        change(self.facts.proxies.get_mut(&PROXY).unwrap());
+        self.facts.definitions += 1;
+        self.dispatcher.channel_touched(CHANNEL);
+    }
+
+    /// Key 0 stands for no key.
+    fn publish(&mut self, key: u32, count: usize, priority: i16) {
+        let event = SlotView { order_key: OrderKey(key), priority, ..FakeFacts::plain(2, 1) };
+        self.facts.events.extend(std::iter::repeat_n(event, count));
+        self.dispatcher.channel_touched(CHANNEL);
+    }
+
+    fn run(&mut self) -> Vec<Seq> {
+        let mut delivered = Vec::new();
+        while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
+            self.polls += 1;
+            assert!(self.polls < 10_000, "the dispatcher spins");
+            for action in self.dispatcher.poll(&self.facts, self.now) {
+                self.facts.apply(&action);
+                match action {
+                    Action::Deliver { events, .. } => {
+                        delivered.extend(events.iter().map(|event| event.seq))
+                    }
+                    Action::Settle { proposal, .. } | Action::Delay { proposal, .. } => {
+                        self.dispatcher.applied(PROXY, proposal, false, self.now);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        delivered
+    }
+
+    fn pull(&mut self, events_max: u32) -> Vec<Seq> {
+        let pull = Pull { request: 1, events_max, bytes_max: 1 << 20, deadline: self.now };
+        self.dispatcher.pull(WORKER, pull).unwrap();
+        self.dispatcher.set_terms(WORKER, self.terms);
+        self.run()
+    }
+
+    fn ack(&mut self, seq: Seq) {
+        self.dispatcher.ack(&self.facts, PROXY, &SeqRanges::from_iter([seq])).unwrap();
+        self.run();
+    }
+
+    fn nack(&mut self, seq: Seq, delay_ms: u64) {
+        self.dispatcher.nack(PROXY, None, &SeqRanges::from_iter([seq]), delay_ms, self.now);
+        self.run();
+    }
+
+    fn explain(&mut self, seq: Seq) -> EventState<ConsumerKey> {
+        self.dispatcher.explain(&self.facts, PROXY, Some(seq), self.now).unwrap().event.unwrap().1
+    }
+}
+
+/// The rules of QOS.md, applied by looking at every event.
+#[derive(Default)]
+struct Model {
+    is_fair: bool,
+    is_ordered: bool,
+    limit: u32,
+    /// The key and the priority of each unsettled event.
+    events: BTreeMap<Seq, (u32, i16)>,
+    in_flight: BTreeSet<Seq>,
+    failed: BTreeSet<Seq>,
+    delayed: BTreeSet<Seq>,
+    served: BTreeMap<u32, u64>,
+    deliveries: u64,
+}
+
+impl Model {
+    fn count(&self, set: &BTreeSet<Seq>, key: u32) -> u32 {
+        set.iter().filter(|seq| self.events[*seq].0 == key).count() as u32
+    }
+
+    fn deliver(&mut self) -> Option<Seq> {
+        let order = |(&seq, &(key, priority)): (&Seq, &(u32, i16))| {
+            let load = self.count(&self.in_flight, key);
+            let is_new = !self.failed.contains(&seq);
+            let is_held = self.is_ordered && is_new && load + self.count(&self.failed, key) > 0;
+            let is_closed = key > 0 && (is_held || (1..=load).contains(&self.limit));
+            let may_go =
+                !is_closed && !self.in_flight.contains(&seq) && !self.delayed.contains(&seq);
+            let turn = (self.is_fair && is_new).then(|| (load, self.served[&key]));
+            may_go.then_some((-priority, turn, seq, key))
+        };
+        let (_, _, seq, key) = self.events.iter().filter_map(order).min()?;
+        self.in_flight.insert(seq);
+        self.deliveries += 1;
+        self.served.insert(key, self.deliveries);
+        Some(seq)
+    }
+
+    fn publish(&mut self, seq: Seq, key: u32, priority: i16) {
+        if self.events.values().all(|(other, _)| *other != key) {
+            self.served.insert(key, self.deliveries.saturating_sub(1));
+        }
+        self.events.insert(seq, (key, priority));
+    }
+}
+
+#[test]
+fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
+    for seed in 0..200 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut model = Model {
+            is_fair: seed % 4 > 0,
+            is_ordered: seed % 3 == 0,
+            limit: random.u32(..4),
+            ..Model::default()
+        };
+        let top_priority = random.i16(0..2);
+        let mut rig = Rig::new(|proxy| {
+            proxy.keys.fair_by_key = model.is_fair;
+            proxy.keys.max_in_flight_per_key = model.limit;
+            proxy.facts.service.by_key = model.is_ordered;
+            proxy.facts.service.order =
+                if top_priority > 0 { Order::Priority } else { Order::Fifo };
+        });
+        for step in 0..200 {
+            match (random.u8(..10), random.choice(model.in_flight.iter().copied())) {
+                (0..3, _) => {
+                    let key = random.u32(..8).min(4);
+                    let priority = random.i16(0..=top_priority);
+                    model.publish(rig.facts.end(), key, priority);
+                    rig.publish(key, 1, priority);
+                    rig.run();
+                }
+                // A second failure brings the rules of `retries`, which have their own model.
+                (3 | 4, Some(seq)) if !model.failed.contains(&seq) => {
+                    let is_delayed = random.bool();
+                    model.in_flight.remove(&seq);
+                    model.failed.insert(seq);
+                    model.delayed.extend(is_delayed.then_some(seq));
+                    rig.nack(seq, is_delayed.into());
+                }
+                (5 | 6, Some(seq)) => {
+                    model.in_flight.remove(&seq);
+                    model.failed.remove(&seq);
+                    model.events.remove(&seq);
+                    rig.ack(seq);
+                }
+                (7, _) => {
+                    model.delayed.clear();
+                    rig.now = rig.now.plus_millis(1);
+                }
+                _ => {
+                    let max = random.u32(1..4);
+                    let expected: Vec<Seq> = (0..max).map_while(|_| model.deliver()).collect();
+                    assert_eq!(rig.pull(max), expected, "seed {seed}, step {step}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_long_backlog_of_one_key_is_read_in_several_polls_and_blocks_no_other_key() {
+    const BACKLOG: usize = 5 * limits::DISPATCH_EVENTS_MAX;
+    let rules: [fn(&mut FakeProxy); 3] = [
+        |proxy| proxy.keys.fair_by_key = true,
+        |proxy| proxy.facts.service.by_key = true,
+        |proxy| proxy.keys.max_in_flight_per_key = 1,
+    ];
+    for rule in rules {
+        let mut rig = Rig::new(rule);
+        rig.publish(1, BACKLOG, 0);
+        rig.publish(2, 1, 0);
+        assert_eq!(rig.pull(1), [1]);
+        assert_eq!(rig.pull(1), [BACKLOG as Seq + 1]);
+        assert!(rig.polls >= 5, "{} polls", rig.polls);
+        rig.ack(1);
+        assert_eq!(rig.pull(1), [2]);
+    }
+}
+
+#[test]
+fn the_retries_of_one_key_leave_room_in_the_window() {
+    let mut rig = Rig::new(|proxy| {
+        proxy.keys.max_in_flight_per_key = 1;
+        proxy.facts.service.max_in_flight = 8;
+    });
+    rig.publish(1, 20, 0);
+    for seq in [1, 2] {
+        assert_eq!(rig.pull(9), [seq]);
+        rig.nack(seq, 100);
+    }
+    rig.publish(2, 1, 0);
+    assert_eq!(rig.pull(9), [21]);
+    assert_eq!(rig.explain(3), EventState::Waiting(Wait::KeyRetries(2)));
+    rig.now = rig.now.plus_millis(100);
+    assert_eq!(rig.pull(9), [1]);
+    assert_eq!(rig.explain(2), EventState::Waiting(Wait::KeyLimit(1)));
+}
+
+#[test]
+fn a_changed_limit_counts_the_events_in_flight() {
+    let mut rig = Rig::new(|_| {});
+    rig.publish(1, 6, 0);
+    assert_eq!(rig.pull(3), [1, 2, 3]);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 2);
+    rig.nack(1, 0);
+    assert_eq!(rig.pull(9), NOTHING);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 4);
+    assert_eq!(rig.pull(9), [1, 4]);
+    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 0);
+    assert_eq!(rig.pull(9), [5, 6]);
+}
+
+#[test]
+fn a_batch_holds_its_key_and_goes_again_in_order() {
+    let mut rig = Rig::new(|proxy| proxy.facts.service.by_key = true);
+    rig.terms.key_batches = true;
+    for key in [1, 2, 1, 1, 2, 1] {
+        rig.publish(key, 1, 0);
+    }
+    assert_eq!(rig.pull(3), [1, 3, 4]);
+    assert_eq!(rig.pull(9), [2, 5]);
+    rig.nack(4, 0);
+    rig.nack(1, 0);
+    assert_eq!(rig.pull(9), NOTHING);
+    rig.nack(3, 0);
+    assert_eq!(rig.pull(1), [1]);
+    assert_eq!(rig.pull(9), NOTHING);
+    rig.ack(1);
+    assert_eq!(rig.pull(9), [3, 4, 6]);
+
+    rig.terms.key_batches = false;
+    rig.now = rig.now.plus_millis(ProxyQos::default().ack_wait_ms);
+    assert_eq!(rig.pull(1), [2]);
+    assert_eq!(rig.pull(9), [3]);
+    assert_eq!(rig.pull(9), NOTHING);
+}

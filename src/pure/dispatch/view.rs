@@ -1,0 +1,251 @@
+//! The read-only view of the replicated state that dispatch works from.
+
+use std::sync::Arc;
+
+use crate::leases::LeaseTable;
+use crate::types::{
+    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
+    PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
+};
+
+/// A view of the replicated state that does not change during one call of the dispatcher.
+///
+/// Answers are exact as of some applied index; a later call may see a later index, never an earlier
+/// one. Unknown or removed ids give `None`.
+pub trait StateView {
+    /// The first event at or after `from` that the proxy has not settled.
+    fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq>;
+
+    /// The last event at or before `upto` that the proxy has not settled.
+    fn last_unsettled(&self, proxy: ProxyId, upto: Seq) -> Option<Seq>;
+
+    /// The first run of consecutive unsettled events of the proxy, cut to begin at `from`.
+    fn unsettled_from(&self, proxy: ProxyId, from: Seq) -> Option<SeqRange>;
+
+    /// Those of a set that the proxy has not settled.
+    fn unsettled_among(&self, proxy: ProxyId, events: &SeqRanges) -> SeqRanges {
+        let mut unsettled = SeqRanges::new();
+        for part in events.iter() {
+            let mut from = Some(part.first);
+            while let Some(run) = from.and_then(|from| self.unsettled_from(proxy, from))
+                && run.first <= part.last
+            {
+                let last = run.last.min(part.last);
+                unsettled.insert_range(SeqRange { last, ..run });
+                from = last.checked_add(1);
+            }
+        }
+        unsettled
+    }
+
+    /// Whether the proxy still waits for this event.
+    fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool;
+
+    /// How many events the proxy waits for.
+    fn pending(&self, proxy: ProxyId) -> u64;
+
+    /// An event that is pending somewhere or retained as history.
+    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
+
+    /// The first retained event at or after `from`. A cancelled one has a stop time that is long past.
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)>;
+
+    /// The retained events at or after `from` that have a delivery attribute, ascending.
+    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)>;
+
+    /// Those of [`StateView::marked`] that a proxy waits for, or that start after `time`.
+    fn active(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        self.marked(channel, from).filter(move |(_, slot)| slot.waiting > 0 || slot.start > time)
+    }
+
+    /// The ids and names of the types of a channel's retained events, except the empty type.
+    fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)>;
+
+    /// The type of this number.
+    fn event_type(&self, channel: ChannelId, id: TypeId) -> Option<&Arc<EventType>>;
+
+    /// The types of the retained events in a range, in ascending runs of one type.
+    fn types_in(
+        &self,
+        channel: ChannelId,
+        range: SeqRange,
+    ) -> impl Iterator<Item = (SeqRange, TypeId)>;
+
+    /// The subscriptions of a proxy and its admin.
+    fn interest(&self, proxy: ProxyId) -> Interest;
+
+    /// The state of a proxy's filter; `None` if neither it nor its admin has one.
+    fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
+        None
+    }
+
+    /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
+    fn on_filter_error(&self, _channel: ChannelId) -> OnFilterError {
+        OnFilterError::default()
+    }
+
+    /// Whether the channel's limits require `filtered` settlements to be proposed at once.
+    fn is_scarce(&self, channel: ChannelId) -> bool;
+
+    /// The sequence that the channel's next event will get; `None` if there is no such channel.
+    fn next_seq(&self, channel: ChannelId) -> Option<Seq>;
+
+    /// The sequence of the channel's first event, past or future; `None` if there is no such
+    /// channel.
+    fn first_seq(&self, channel: ChannelId) -> Option<Seq>;
+
+    /// All channels.
+    fn channels(&self) -> Vec<ChannelId>;
+
+    /// A number that rises whenever the definition of the channel or of a proxy changes.
+    fn definitions(&self, channel: ChannelId) -> u64;
+
+    /// The proxies that were created, changed or deleted since that number was `known`. `None` if anything
+    /// else may have changed.
+    fn redefined_proxies(&self, _channel: ChannelId, _known: u64) -> Option<Vec<ProxyId>> {
+        None
+    }
+
+    /// The durable proxies of a channel.
+    fn proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
+
+    /// Whether plain subscribers are suspended, because the default admin that they share is.
+    fn subscribers_rest(&self, channel: ChannelId) -> bool;
+
+    /// The policy that picks the channel's next proxy to serve.
+    fn scheduling(&self, channel: ChannelId) -> Scheduling;
+
+    /// By how many pending events the channel exceeds its limit, and its discard policy. `None` if
+    /// it has no limit or refuses new events instead.
+    fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)>;
+
+    /// A durable proxy; `None` if there is no such proxy.
+    fn proxy(&self, proxy: ProxyId) -> Option<ProxyView>;
+
+    /// The proxy's effective properties about keys.
+    fn key_qos(&self, _proxy: ProxyId) -> KeyQos {
+        KeyQos::default()
+    }
+
+    /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
+    fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
+
+    /// The latest delay on record of an unsettled event, over or not.
+    fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay>;
+
+    /// The unsettled events with an attempt, a delay or an ended lease on record, ascending.
+    fn attempted(&self, _proxy: ProxyId) -> Vec<Seq> {
+        Vec::new()
+    }
+
+    /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
+    fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
+        None
+    }
+
+    /// A number that changes whenever an event of the channel is cancelled.
+    fn cancellations(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    /// For a new subscriber that begins at `from` with the last events of all subjects: the sequence at
+    /// which the history follows them. Otherwise 0.
+    fn last_events_end(&self, _channel: ChannelId, _from: Seq) -> Seq {
+        0
+    }
+
+    /// The sequence before which a proxy's events may have been delivered before a seek.
+    fn seek_end(&self, _proxy: ProxyId) -> Seq {
+        0
+    }
+
+    /// Whether an event whose last lease was lenient and has run out becomes a dead letter only in place
+    /// of its next delivery, so that a late ack counts until then.
+    fn dead_letters_on_demand(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
+    /// Whether the proxy is known to have settled this event as a dead letter.
+    fn is_dead_letter(&self, _proxy: ProxyId, _seq: Seq) -> bool {
+        false
+    }
+
+    /// Whether a seek has given the proxy of this id another one.
+    fn was_moved(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+}
+
+/// One retained event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlotView {
+    pub key: PayloadKey,
+    /// Bytes of the encoded event.
+    pub size: u32,
+    pub accepted: Timestamp,
+    /// Greater is more urgent.
+    pub priority: i16,
+    /// Not to be delivered before; 0: at once.
+    pub start: Timestamp,
+    /// It expires then; 0: never.
+    pub stop: Timestamp,
+    /// Its type.
+    pub kind: TypeId,
+    /// What it is ordered by.
+    pub order_key: OrderKey,
+    /// Proxies that wait for it.
+    pub waiting: u32,
+    /// The event is a replayed dead letter, so it may have been delivered before.
+    pub again: bool,
+}
+
+/// The replicated state of a proxy's filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FilterView {
+    /// Rises when the proxy's subscriptions or its `on_filter_error` change.
+    pub revision: u64,
+    /// Every unsettled event before this sequence has passed.
+    pub watermark: Seq,
+    pub on_error: OnFilterError,
+}
+
+/// A proxy's properties about keys. They are apart from [`ProxyView`], which is released.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyQos {
+    pub fair_by_key: bool,
+    /// 0: no limit.
+    pub max_in_flight_per_key: u32,
+}
+
+/// A durable proxy's definition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProxyView {
+    pub channel: ChannelId,
+    /// Rises with every change of the definition.
+    pub revision: u64,
+    /// Its effective QoS, with inherited values.
+    pub service: ProxyQos,
+    /// It is suspended: nothing is delivered.
+    pub rests: bool,
+    /// It has type patterns and no filter: see [`StateView::interest`].
+    pub picks: bool,
+    /// The holder of an exclusive proxy, if any.
+    pub holder: Option<ConsumerIdentity>,
+    /// The latest holder's fencing token; 0 if there was none or the proxy is not exclusive.
+    pub fencing: u64,
+    /// The first event offered to it.
+    pub start_seq: Seq,
+}
+
+impl ProxyView {
+    /// Whether the proxy has work even without a consumer: filtering, expiry or discards.
+    pub fn acts_alone(&self) -> bool {
+        self.picks || self.service.acts_alone()
+    }
+}

@@ -1,0 +1,171 @@
+//! Filters: expressions in CloudEvents SQL 1.0, with our additions, that select events by content.
+//!
+//! `docs/FILTERS.md` describes the language. The module is pure, and reads events in their encoded
+//! form.
+//!
+//! - Parsing: `lexer` and `parser` build the tree of `syntax`. `hints` words the errors, and `lint`
+//!   finds valid expressions that are mistakes.
+//! - Reading: a [`Subject`] scans an event's `header` and `json` body at most once.
+//! - Evaluating: `eval`, with `value`, `number`, `functions` and `like`. `explain` words the result.
+//! - Selecting: a [`Selector`] has the types and filters of one consumer. A [`SelectorSet`]
+//!   evaluates many, and its `index` skips those that cannot pass.
+//!
+//! Invariants:
+//! - Evaluation stops at the first error, which is the specification's "fail fast" mode.
+//! - The result depends only on the expression and the event. Work is counted in steps, never
+//!   timed, and the count does not depend on what other filters have read.
+//! - The index changes no result, and hides no error.
+//!
+//! Source: CloudEvents SQL Expression Language 1.0.0, and its test kit.
+
+mod eval;
+mod explain;
+mod functions;
+#[cfg(fuzzing)]
+pub mod fuzz;
+mod header;
+mod hints;
+mod index;
+mod json;
+mod lexer;
+mod like;
+pub mod limits;
+mod lint;
+mod number;
+mod origin;
+mod parse_error;
+mod parser;
+mod selector;
+mod set;
+mod subject;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod value;
+
+use std::fmt;
+use std::str::FromStr;
+
+use self::eval::Evaluator;
+pub use self::explain::{EvalError, Mismatch, ShownValue};
+use self::functions::Function;
+pub use self::origin::Origin;
+pub use self::parse_error::ParseError;
+pub use self::selector::{Cause, Exclusion, Selector};
+pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
+pub use self::subject::Subject;
+use self::syntax::{Expr, Kind};
+pub use self::value::Value;
+use crate::types::{Rejection, Subscription};
+
+/// The protocol version since which `IN` takes a list of the body.
+const LISTS_SINCE: u16 = 14;
+/// The protocol version since which there is the function `IS_FOR`.
+const IS_FOR_SINCE: u16 = 15;
+
+/// A parsed expression. `Display` gives its text.
+///
+/// `FromStr` is for definitions: it also refuses valid expressions that cannot work as meant, such
+/// as a call of an unknown function.
+#[derive(Debug, Clone)]
+pub struct Filter {
+    text: Box<str>,
+    root: Expr,
+    warnings: Vec<ParseError>,
+}
+
+/// The result of an expression for one event.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Evaluation {
+    /// The value. After an error it is usually `false`, 0 or the empty text.
+    pub value: Value,
+    /// The error that ended the evaluation.
+    pub error: Option<EvalError>,
+}
+
+impl Evaluation {
+    /// Whether the value is `true`, without an error.
+    pub fn passes(&self) -> bool {
+        self.error.is_none() && self.value == Value::Bool(true)
+    }
+}
+
+impl Filter {
+    /// Parses any valid expression within the limits. What `FromStr` would refuse is among its
+    /// [warnings](Filter::warnings).
+    pub fn parse_unchecked(text: &str) -> Result<Filter, ParseError> {
+        let root = parser::parse(text)?;
+        Ok(Filter { warnings: lint::warnings(text, &root), text: text.into(), root })
+    }
+
+    /// The places where the expression probably does not mean what its author thinks.
+    pub fn warnings(&self) -> &[ParseError] {
+        &self.warnings
+    }
+
+    /// Evaluates the expression for an event.
+    pub fn evaluate(&self, subject: &Subject) -> Evaluation {
+        match Evaluator::new(subject).value(&self.root) {
+            Ok(value) => Evaluation { value: value.into_owned(), error: None },
+            Err(fault) => Evaluation {
+                value: eval::value_after(fault, &self.root, subject),
+                error: Some(self.describe(fault, subject)),
+            },
+        }
+    }
+}
+
+impl FromStr for Filter {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Filter, ParseError> {
+        let filter = Filter::parse_unchecked(text)?;
+        match filter.warnings.iter().find(|warning| warning.is_fatal()) {
+            Some(mistake) => Err(mistake.clone()),
+            None => Ok(filter),
+        }
+    }
+}
+
+impl fmt::Display for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.text)
+    }
+}
+
+/// Refuses a subscription whose filter does not parse, exceeds a limit or cannot work.
+pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
+    subscription.filter().map(Filter::from_str).transpose()?;
+    Ok(())
+}
+
+/// Calls `check_version` for what a subscription's filter has that the first nodes with filters
+/// cannot parse. Such a node would deliver nothing when it leads.
+pub fn check_versions(
+    subscription: &Subscription,
+    check_version: &dyn Fn(u16, &str) -> Result<(), Rejection>,
+) -> Result<(), Rejection> {
+    let mut newest = None;
+    if let Some(Ok(root)) = subscription.filter().map(parser::parse) {
+        root.walk(&mut |expr| {
+            newest = newest.max(match expr.kind {
+                Kind::InData { .. } => Some((LISTS_SINCE, "IN with a list of the body")),
+                Kind::Call { function: Some(Function::IsFor), .. } => {
+                    Some((IS_FOR_SINCE, "IS_FOR"))
+                }
+                _ => None,
+            });
+        });
+    }
+    newest.map_or(Ok(()), |(since, feature)| check_version(since, feature))
+}
+
+/// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine
+/// compares only texts.
+pub fn with_existing_text(asked: Subscription, existing: Option<&str>) -> Subscription {
+    let is_respelled = asked.filter().zip(existing).is_some_and(|(one, other)| {
+        let tree = |text| parser::parse(text).ok();
+        one != other && tree(one).zip(tree(other)).is_some_and(|(one, other)| one.is_same(&other))
+    });
+    if is_respelled { asked.with_filter(existing) } else { asked }
+}

@@ -1,0 +1,41 @@
+//! Commands that add and remove access keys.
+
+use std::sync::Arc;
+
+use super::step::Answer;
+use crate::machine::rejections::{unknown_access_key, unknown_user};
+use crate::machine::{KeyRecord, Machine, Reply};
+use crate::types::limits::ACCESS_KEYS_PER_USER_MAX;
+use crate::types::{Code, Rejection, TokenDigest};
+
+impl Machine {
+    pub(super) fn add_access_key(&mut self, record: &KeyRecord) -> Answer {
+        let KeyRecord { user, key, token, .. } = record;
+        self.user(user).ok_or_else(|| unknown_user(user))?;
+        let known = self.access_key(&key.access_key_id);
+        // The client repeats its request if the answer is lost.
+        if known.is_some_and(|known| known.user == *user && known.key == *key) {
+            return Ok(Reply::Done);
+        }
+        let token = TokenDigest::of_user(token).filter(|_| known.is_none() && key.is_well_formed());
+        self.check_token_is_unused(&token.ok_or_else(|| {
+            Rejection::new(Code::BadRequest, "the access key is malformed, or its id is taken")
+                .hint("make a new one with `aqueduct user key add`")
+        })?)?;
+        if self.access_keys().filter(|of| of.user == *user).count() >= ACCESS_KEYS_PER_USER_MAX {
+            let message = format!(
+                "user '{user}' has {ACCESS_KEYS_PER_USER_MAX} access keys, which is the limit"
+            );
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("remove one with `aqueduct user key rm`"));
+        }
+        Arc::make_mut(&mut self.access_keys).put(record.clone());
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn remove_access_key(&mut self, id: &str) -> Answer {
+        self.access_key(id).ok_or_else(unknown_access_key)?;
+        Arc::make_mut(&mut self.access_keys).remove(|record| record.key.access_key_id == id);
+        Ok(Reply::Done)
+    }
+}

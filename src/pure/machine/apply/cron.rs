@@ -1,0 +1,172 @@
+//! The commands that set, pause, remove and fire schedules.
+
+use super::append::{check_ordinary, default_supply};
+use super::step::{Answer, LogPosition};
+use crate::machine::rejections::{channel_full, unknown_channel};
+use crate::machine::{
+    Channel, Firing, Machine, Overdue, Reply, Schedule, ScheduleDefinition, unknown_schedule,
+};
+use crate::planted::{Bug, planted};
+use crate::types::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
+use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Rejection, Timestamp};
+
+impl Schedule {
+    /// Refuses a firing that would fail whatever its event is, so that the leader need not log it.
+    pub(crate) fn check_channel(&self, channel: &Channel) -> Result<(), Rejection> {
+        if self.overlaps(channel) {
+            return Ok(());
+        }
+        default_supply(channel)?;
+        if channel.is_full() { Err(channel_full(channel)) } else { Ok(()) }
+    }
+}
+
+impl Machine {
+    pub(super) fn set_schedule(
+        &mut self,
+        place: LogPosition,
+        channel: ChannelId,
+        name: &Name,
+        definition: &ScheduleDefinition,
+        next: Timestamp,
+        overdue: Option<Overdue>,
+    ) -> Answer {
+        if self.schedule(channel, name).is_some_and(|old| old.definition == *definition) {
+            return Ok(Reply::Done);
+        }
+        let key = (channel, name.clone());
+        self.admit_schedule(&key, definition)?;
+        let revision = self.next_id();
+        let schedule = self.schedules_mut().entry(key).or_insert_with(|| Schedule {
+            definition: definition.clone(),
+            revision,
+            lane: LaneId { index: place.index, position: place.command },
+            paused: false,
+            since: next,
+            next: Some(next),
+            last: None,
+            fired: 0,
+            missed: 0,
+            overlapped: 0,
+        });
+        let old = std::mem::replace(&mut schedule.definition, definition.clone());
+        let has_other_times =
+            old.expression != definition.expression || old.zone != definition.zone;
+        if has_other_times && !schedule.paused {
+            schedule.miss(overdue);
+            schedule.next = Some(next);
+        }
+        schedule.revision = revision;
+        // This wakes the delivery task, which starts the timer.
+        self.touched.insert(channel);
+        Ok(Reply::Done)
+    }
+
+    fn admit_schedule(
+        &self,
+        key: &(ChannelId, Name),
+        new: &ScheduleDefinition,
+    ) -> Result<(), Rejection> {
+        check_ordinary(self.channel(key.0).ok_or_else(unknown_channel)?)?;
+        let others = self.schedules.iter().filter(|(other, _)| *other != key);
+        let sizes = others.map(|(_, other)| other.definition.template.len());
+        let count = sizes.clone().count() + 1;
+        let bytes = sizes.sum::<usize>() + new.template.len();
+        if count > SCHEDULES_MAX || bytes > SCHEDULES_BYTES_MAX {
+            let message = format!(
+                "the cluster would have {count} schedules with {bytes} bytes of events, and the \
+                 limits are {SCHEDULES_MAX} and {SCHEDULES_BYTES_MAX}"
+            );
+            return Err(Rejection::new(Code::NotAllowed, message).hint("remove schedules first"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn pause_schedule(
+        &mut self,
+        channel: ChannelId,
+        name: &Name,
+        overdue: Option<Overdue>,
+    ) -> Answer {
+        let schedule = self.schedule_mut(channel, name)?;
+        schedule.miss(overdue);
+        schedule.pause();
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn resume_schedule(
+        &mut self,
+        channel: ChannelId,
+        name: &Name,
+        revision: u64,
+        next: Option<Timestamp>,
+    ) -> Answer {
+        let schedule = self.schedule_mut(channel, name)?;
+        if schedule.revision != revision {
+            return Err(changed_meanwhile(name));
+        }
+        if schedule.paused {
+            schedule.paused = false;
+            schedule.next = next;
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn remove_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
+        let removed = self.schedules_mut().remove(&(channel, name.clone()));
+        removed.map(|_| Reply::Done).ok_or_else(|| unknown_schedule(name))
+    }
+
+    /// Appends the event and stores the next time in one step, so no failover repeats or drops a time.
+    pub(super) fn fire_schedule(&mut self, key: PayloadKey, firing: &Firing) -> Answer {
+        let Firing { name, publish, .. } = firing;
+        let outdated = || changed_meanwhile(name);
+        let channel = self.channel(publish.channel).ok_or_else(outdated)?;
+        let schedule = self.schedule(publish.channel, name).ok_or_else(outdated)?;
+        let mut is_due = schedule.next == Some(firing.due) && firing.time <= self.stamp;
+        // A new expression can begin with a time that the old one fired while the change was under way.
+        let mut has_fired = schedule.last.is_some_and(|(_, last)| firing.time <= last);
+        if planted(Bug::ScheduleFiresAgain) {
+            is_due = !schedule.paused;
+            has_fired = false;
+        }
+        if !is_due || schedule.revision != firing.revision {
+            return Err(outdated());
+        }
+        if has_fired {
+            self.schedule_mut(publish.channel, name)?.next = firing.next;
+            return Ok(Reply::Done);
+        }
+        let placement = if schedule.overlaps(channel) {
+            None
+        } else {
+            let supply = default_supply(channel)?;
+            self.append_without_lane(key, publish, &supply, 0)?.pop()
+        };
+        let schedule = self.schedule_mut(publish.channel, name)?;
+        // The event has no dedup key, so it is a duplicate only of a pending event of its subject.
+        match placement.filter(|placement| !placement.duplicate) {
+            Some(placement) => {
+                schedule.fired += 1;
+                schedule.last = Some((placement.seq, firing.time));
+            }
+            None => schedule.overlapped += 1,
+        }
+        schedule.missed = schedule.missed.saturating_add(firing.missed);
+        schedule.next = firing.next;
+        Ok(Reply::Done)
+    }
+
+    fn schedule_mut(
+        &mut self,
+        channel: ChannelId,
+        name: &Name,
+    ) -> Result<&mut Schedule, Rejection> {
+        self.schedules_mut().get_mut(&(channel, name.clone())).ok_or_else(|| unknown_schedule(name))
+    }
+}
+
+fn changed_meanwhile(name: &Name) -> Rejection {
+    Rejection::new(Code::Fenced, format!("schedule '{name}' has changed meanwhile"))
+        .hint("try again")
+}

@@ -1,0 +1,250 @@
+//! Creating and deleting channels and proxies.
+
+use std::sync::Arc;
+
+use super::qos::check_qos;
+use super::step::Answer;
+use super::subjects::{check_channel_qos, check_proxy_qos};
+use super::subscribe::check_types;
+use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
+use crate::machine::{Channel, Machine, Proxy, Reply};
+use crate::types::{
+    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection,
+    SeqRange, Side, Start, Subscription, limits,
+};
+
+/// The arguments of a request to create a proxy.
+pub(super) struct ProxyRequest<'a> {
+    pub name: &'a Name,
+    pub start: Start,
+    pub admin: Option<&'a Name>,
+    pub qos: &'a Qos,
+    pub types: &'a Subscription,
+}
+
+impl Machine {
+    pub(super) fn create_channel(&mut self, name: &Name, qos: &Qos) -> Answer {
+        check_qos(qos, Level::Channel, &format!("channel '{name}'"))?;
+        check_channel_qos(name, qos)?;
+        if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
+            return Err(Rejection::new(
+                Code::NotAllowed,
+                format!(
+                    "'{name}' is a name for dead letters: such channels are created automatically"
+                ),
+            )
+            .hint(format!("choose a name that does not end in '{}'", limits::DEAD_LETTER_SUFFIX)));
+        }
+        if self.names.contains_key(name) {
+            let message = format!("channel '{name}' exists already");
+            return Err(Rejection::new(Code::ChannelExists, message));
+        }
+        let channels = self.channels.len() - usize::from(self.system_channel().is_some());
+        if channels >= limits::CHANNELS_MAX {
+            return Err(Rejection::new(
+                Code::TooManyChannels,
+                format!("the cluster has {channels} channels, which is the limit"),
+            )
+            .hint("delete channels that nobody uses"));
+        }
+        Ok(Reply::ChannelCreated { channel: self.add_channel(name.clone(), qos.clone()) })
+    }
+
+    pub(super) fn delete_channel(&mut self, id: ChannelId) -> Answer {
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
+        if *channel.name() == Name::default_channel() {
+            let message = "the default channel cannot be deleted";
+            return Err(Rejection::new(Code::NotAllowed, message));
+        }
+        let exports = |leg: &Leg| leg.way == Direction::Export && leg.local == *channel.name();
+        if let Some(bridge) = self.bridges().find(|bridge| bridge.spec().legs.iter().any(exports)) {
+            let message =
+                format!("bridge '{}' exports from channel '{}'", bridge.name(), channel.name());
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("its pending events are still to be exported; remove the bridge first"));
+        }
+        self.remove_channel(id);
+        Ok(Reply::Done)
+    }
+
+    /// Removes a channel with everything in it.
+    pub(in crate::machine) fn remove_channel(&mut self, id: ChannelId) {
+        if let Some(channel) = self.channels.remove(&id) {
+            self.names.remove(channel.name());
+        }
+        self.best_effort.remove(&id);
+        self.schedules_mut().retain(|(channel, _), _| *channel != id);
+        self.proxies.retain(|_, proxy| proxy.channel() != id);
+        self.spared.retain(|id, _| self.proxies.contains_key(id));
+        self.webhooks.retain(|id, _| self.proxies.contains_key(id));
+        self.lanes.retain(|_, lane| lane.channel() != id);
+        self.touched.insert(id);
+    }
+
+    pub(super) fn create_proxy(&mut self, channel: ChannelId, request: &ProxyRequest) -> Answer {
+        check_qos(request.qos, Level::Proxy, &format!("proxy '{}'", request.name))?;
+        check_types(request.types, Side::Consumer)?;
+        let found = self.channel(channel).ok_or_else(unknown_channel)?;
+        if let Some(proxy) = found.proxy(request.name).and_then(|id| self.proxy(id)) {
+            return self.existing(proxy, request);
+        }
+        if let Some(admin) =
+            request.admin.filter(|admin| found.admins.get(Side::Consumer, admin).is_none())
+        {
+            return Err(unknown_admin(found, Side::Consumer, admin));
+        }
+        check_proxy_limit(found)?;
+        check_proxy_qos(found.qos(), request.name, request.qos)?;
+        if let Some(target) = request.qos.dead_letter_channel() {
+            self.check_dead_letter_channel(channel, target)?;
+        }
+        let start_seq = found.start_seq(request.start);
+        let place = (channel, request.admin.cloned().unwrap_or_else(Name::default_admin));
+        let mut proxy = Proxy::new(ProxyId(self.next_id()), place, request.name.clone(), start_seq);
+        (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
+        self.add_proxy(proxy)
+    }
+
+    /// Adds a new proxy, which waits for every retained event from its floor on. Later events that
+    /// are gone already or cancelled end as `skipped`.
+    pub(super) fn add_proxy(&mut self, mut proxy: Proxy) -> Answer {
+        let (id, channel, start_seq) = (proxy.id(), proxy.channel(), proxy.start_seq());
+        let host = Arc::make_mut(self.channels.get_mut(&channel).ok_or_else(unknown_channel)?);
+        proxy.last_active = self.stamp;
+        for hole in host.slots.holes(proxy.floor()) {
+            proxy.settled.settle(hole, Outcome::Skipped);
+        }
+        for run in host.slots.subjects.cancelled().runs() {
+            let first = run.first.max(proxy.floor());
+            if first <= run.last {
+                proxy.settled.settle(SeqRange { first, ..run }, Outcome::Skipped);
+            }
+        }
+        for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
+            if self.needs_version_15 {
+                host.slots.replay(range);
+            } else {
+                host.slots.wait(range);
+            }
+        }
+        host.proxies.insert(proxy.name().clone(), id);
+        host.redefine_proxy(id);
+        self.touched.insert(channel);
+        let revision = proxy.revision();
+        self.proxies.insert(id, Arc::new(proxy));
+        self.resolve_proxy(id);
+        if let Some(proxy) = self.proxies.get_mut(&id) {
+            Arc::make_mut(proxy).begin_filter_revision();
+        }
+        Ok(Reply::ProxyReady { proxy: id, revision, start_seq, created: true })
+    }
+
+    pub(in crate::machine) fn delete_proxy(&mut self, id: ProxyId) -> Answer {
+        let proxy = self.proxies.remove(&id).ok_or_else(unknown_proxy)?;
+        self.spared.remove(&id);
+        self.webhooks.remove(&id);
+        let Some(channel) = self.channels.get_mut(&proxy.channel()) else { return Ok(Reply::Done) };
+        let channel = Arc::make_mut(channel);
+        // After a seek the name belongs to the proxy that replaced this one.
+        if channel.proxy(proxy.name()) == Some(id) {
+            channel.proxies.remove(proxy.name());
+        }
+        channel.redefine_proxy(id);
+        let unsettled = proxy.settled.unsettled(proxy.start_seq(), channel.next_seq() - 1);
+        channel.slots.release(unsettled);
+        self.touched.insert(channel.id());
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn trim_history(&mut self, channels: &[ChannelId]) -> Answer {
+        for id in channels {
+            if let Some(channel) = self.channels.get_mut(id) {
+                Arc::make_mut(channel).sweep(self.stamp);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl Machine {
+    /// Answers with an existing proxy if its own or inherited settings match the request.
+    fn existing(&self, proxy: &Proxy, request: &ProxyRequest) -> Answer {
+        let name = proxy.name();
+        let other = |what: String| {
+            Err(Rejection::new(
+                Code::ProxyExists,
+                format!("proxy '{name}' exists with other {what}"),
+            )
+            .hint("attach with its current settings, or delete it first; `qos set` changes its properties"))
+        };
+        if let Some(asked) = request.admin.filter(|admin| *admin != proxy.admin()) {
+            return other(format!("admin: it belongs to '{}', not to '{asked}'", proxy.admin()));
+        }
+        let channel = self.channel(proxy.channel());
+        let admin = channel.and_then(|channel| channel.admins.get(Side::Consumer, proxy.admin()));
+        let nothing = Qos::default();
+        let levels = [
+            proxy.qos(),
+            admin.as_ref().map_or(&nothing, |admin| &admin.qos),
+            channel.map_or(&nothing, |channel| channel.qos()),
+        ];
+        let differs = |(key, value): &(QosKey, i64)| key.resolve(&levels) != *value;
+        if let Some((property, value)) = request.qos.entries().find(differs) {
+            let has = property.show(Some(property.resolve(&levels)));
+            let asked = property.show(Some(value));
+            return other(format!("QoS: its {property} is {has}; the request has {asked}"));
+        }
+        if let Some(asked) = request.qos.dead_letter_channel()
+            && proxy.qos().dead_letter_channel() != Some(asked)
+        {
+            return other(format!("QoS: its dead_letter_channel is not '{asked}'"));
+        }
+        check_same_subscription(proxy, request.types)?;
+        Ok(Reply::ProxyReady {
+            proxy: proxy.id(),
+            revision: proxy.revision(),
+            start_seq: proxy.start_seq(),
+            created: false,
+        })
+    }
+}
+
+/// Refuses patterns or a filter that an existing proxy does not have.
+fn check_same_subscription(proxy: &Proxy, asked: &Subscription) -> Result<(), Rejection> {
+    let (name, has) = (proxy.name(), proxy.types());
+    if asked.has_patterns() && !asked.iter().eq(has.iter()) {
+        let message = format!(
+            "proxy '{name}' exists with other types: it subscribes to {has}; the request has {asked}"
+        );
+        return Err(Rejection::new(Code::ProxyExists, message).hint(
+            "attach with its current settings, or change it with `proxy subscribe` and `unsubscribe`",
+        ));
+    }
+    if asked.filter().is_none() || asked.filter() == has.filter() {
+        return Ok(());
+    }
+    let message = match has.filter() {
+        Some(filter) => format!("proxy '{name}' exists with another filter: {filter}"),
+        None => format!("proxy '{name}' exists without a filter"),
+    };
+    Err(Rejection::new(Code::ProxyExists, message)
+        .hint("attach without a filter, or change its filter with `filter set`"))
+}
+
+/// Refuses one more proxy than a channel may have.
+pub(super) fn check_proxy_limit(channel: &Channel) -> Result<(), Rejection> {
+    let (name, has) = (channel.name(), channel.proxies.len());
+    let max = channel.admission().max_consumers as usize;
+    if max > 0 && has >= max {
+        let message = format!("channel '{name}' has {has} proxies of {max} (max_consumers)");
+        return Err(Rejection::new(Code::TooManyProxies, message)
+            .hint("delete proxies that nobody uses, or raise max_consumers of the channel"));
+    }
+    if has >= limits::PROXIES_PER_CHANNEL_MAX {
+        let message = format!("channel '{name}' has {has} proxies");
+        return Err(
+            Rejection::new(Code::TooManyProxies, message).hint("delete proxies that nobody uses")
+        );
+    }
+    Ok(())
+}

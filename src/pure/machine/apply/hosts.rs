@@ -1,0 +1,52 @@
+//! Commands that add, change and remove hosts.
+
+use std::sync::Arc;
+
+use super::step::Answer;
+use crate::machine::{Host, HostHealth, Machine, Reply, unknown_host};
+use crate::types::{Name, Timestamp};
+
+impl Machine {
+    pub(super) fn set_host(
+        &mut self,
+        name: &Name,
+        pool: Option<Name>,
+        service: Option<String>,
+        healthy: bool,
+    ) -> Answer {
+        self.admit_host(name)?;
+        let health = if healthy { HostHealth::Healthy } else { HostHealth::Failing };
+        let drained = self.host(name).is_some_and(|host| host.drained);
+        let host = Host { pool, service, health, drained };
+        Arc::make_mut(&mut self.hosts).insert(name.clone(), host);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn silence_hosts(&mut self, names: &[Name]) -> Answer {
+        let hosts = Arc::make_mut(&mut self.hosts);
+        for name in names {
+            if let Some(host) = hosts.get_mut(name)
+                && !matches!(host.health, HostHealth::Silent(_))
+            {
+                host.health = HostHealth::Silent(self.stamp);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn drain_host(&mut self, name: &Name, drained: bool) -> Answer {
+        let host = Arc::make_mut(&mut self.hosts).get_mut(name);
+        host.ok_or_else(|| unknown_host(name))?.drained = drained;
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn forget_host(&mut self, name: &Name) -> Answer {
+        Arc::make_mut(&mut self.hosts).remove(name).ok_or_else(|| unknown_host(name))?;
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn expire_hosts(&mut self, silent_before: Timestamp) -> Answer {
+        Arc::make_mut(&mut self.hosts).retain(|_, host| !host.expires(silent_before));
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,90 @@
+//! Refuses the commands that `deletion_protection` forbids. Every way in ends in one of them.
+
+use crate::machine::{Command, Machine, Proxy};
+use crate::types::{
+    BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
+};
+
+impl Machine {
+    /// Refuses a command that would remove a protected channel, or remove or purge one of its proxies.
+    /// What does not exist is left for the command to report.
+    pub(crate) fn check_protection(&self, command: &Command) -> Result<(), Rejection> {
+        match command {
+            Command::DeleteChannel { channel } => {
+                self.check_unprotected(*channel, "it cannot be removed")
+            }
+            Command::DropLetters { channel, .. } => {
+                self.check_unprotected(*channel, "its dead letters cannot be dropped")
+            }
+            Command::DeleteProxy { proxy } => self.check_proxy_unprotected(*proxy, "be removed"),
+            Command::Purge { proxy, .. } => self.check_proxy_unprotected(*proxy, "be purged"),
+            Command::Seek { proxy, start } if self.seek_skips(*proxy, *start) => {
+                self.check_proxy_unprotected(*proxy, "seek past pending events")
+            }
+            Command::DeleteAdmin { channel, side: Side::Consumer, name } => {
+                self.proxies(*channel).filter(|proxy| proxy.admin() == name).try_for_each(|proxy| {
+                    self.check_proxy_unprotected(proxy.id(), "be removed with its admin")
+                })
+            }
+            Command::DeleteBridge { bridge } => self.check_exports_unprotected(*bridge, &|_| true),
+            Command::UpdateBridge { bridge, update } => {
+                let is_removed =
+                    |channel: &Name| update.removed.contains(&(Direction::Export, channel.clone()));
+                self.check_exports_unprotected(*bridge, &is_removed)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a proxy is to be deleted for inactivity. A protected one never is.
+    pub(crate) fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
+        proxy.is_inactive(now) && self.check_proxy_unprotected(proxy.id(), "expire").is_ok()
+    }
+
+    fn check_unprotected(&self, id: ChannelId, consequence: &str) -> Result<(), Rejection> {
+        let Some(channel) = self.channel(id) else { return Ok(()) };
+        if QosKey::DELETION_PROTECTION.resolve(&[channel.qos()]) == 0 {
+            return Ok(());
+        }
+        let name = channel.name();
+        let message = format!("channel '{name}' has deletion_protection, so {consequence}");
+        let hint = format!(
+            "if you mean it, first run `aqueduct qos set {name} deletion_protection=false`"
+        );
+        Err(Rejection::new(Code::NotAllowed, message).hint(hint))
+    }
+
+    /// The private proxy of a subscriber without a name is not protected: it goes with its subscriber.
+    fn check_proxy_unprotected(&self, id: ProxyId, action: &str) -> Result<(), Rejection> {
+        let Some(proxy) = self.proxy(id).filter(|proxy| !proxy.name().is_own()) else {
+            return Ok(());
+        };
+        self.check_unprotected(
+            proxy.channel(),
+            &format!("proxy '{}' cannot {action}", proxy.name()),
+        )
+    }
+
+    fn check_exports_unprotected(
+        &self,
+        id: BridgeId,
+        is_removed: &dyn Fn(&Name) -> bool,
+    ) -> Result<(), Rejection> {
+        // A standby has no proxies of its own.
+        let bridge =
+            self.bridges().find(|bridge| bridge.id() == id && bridge.spec().standby_for.is_none());
+        let Some(bridge) = bridge else { return Ok(()) };
+        let legs = bridge.spec().legs.iter().filter(|leg| is_removed(&leg.local));
+        legs.filter_map(|leg| self.export_proxy_id(bridge, leg))
+            .try_for_each(|proxy| self.check_proxy_unprotected(proxy, "be removed with its export"))
+    }
+
+    /// Whether a seek may skip a pending event. Those of a best-effort channel are not known here.
+    fn seek_skips(&self, id: ProxyId, start: Start) -> bool {
+        let channel = self.proxy(id).map(Proxy::channel).and_then(|id| self.channel(id));
+        channel.is_some_and(|channel| {
+            channel.admission().best_effort
+                || self.next_unsettled(id, 1).is_some_and(|first| first < channel.start_seq(start))
+        })
+    }
+}

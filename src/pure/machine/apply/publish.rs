@@ -1,0 +1,221 @@
+//! The publish command: checks the lane, removes duplicates and appends events within the channel's
+//! limits.
+
+use std::sync::Arc;
+
+use super::lanes::fenced;
+use super::step::Answer;
+use super::subjects::subjects_full;
+use crate::machine::block::Lengths;
+use crate::machine::channel::slot::ExceededLimit;
+use crate::machine::lane::seq_after;
+use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
+use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
+use crate::planted::{Bug, planted};
+use crate::types::{
+    Code, DedupKey, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
+};
+
+impl Machine {
+    /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
+    pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
+        let channel = self.channel(publish.channel);
+        let channel = channel.ok_or_else(unknown_channel)?;
+        if channel.admission.best_effort && !self.is_transient {
+            let message = format!(
+                "events of best-effort channel '{}' are not written to the log",
+                channel.name()
+            );
+            return Err(Rejection::new(Code::NotAllowed, message));
+        }
+        let lane = self.lane(publish.lane).filter(|lane| lane.channel() == publish.channel);
+        let lane = lane.ok_or_else(unknown_lane)?;
+        if publish.epoch != lane.epoch() {
+            return Err(fenced(lane, publish.epoch));
+        }
+        if publish.first_sequence == 0
+            || publish.first_sequence.checked_add(u64::from(publish.count)).is_none()
+        {
+            return Err(Rejection::new(
+                Code::BadRequest,
+                "lane sequences count from 1 to 2^64 - 2",
+            ));
+        }
+        let supply = self.lane_qos(channel, lane);
+        let mut answer = Published::default();
+        let repeated = repeat(lane, publish, &mut answer);
+        let (Some(lane), Some(channel)) =
+            (self.lanes.get_mut(&publish.lane), self.channels.get_mut(&publish.channel))
+        else {
+            return Err(unknown_lane());
+        };
+        let lane = Arc::make_mut(lane);
+        lane.last_used = self.stamp;
+        if answer.refused.is_none() && repeated < publish.count {
+            let key = PayloadKey { position: key.position.saturating_add(repeated), ..key };
+            let place = (key, self.stamp);
+            let channel = Arc::make_mut(channel);
+            accept(lane, channel, publish, repeated, (place, supply), &mut answer);
+            if answer.runs.iter().any(|run| !run.duplicate) {
+                self.touched.insert(publish.channel);
+                self.skip_cancelled(publish.channel);
+                self.skip_loops(publish, &answer);
+            }
+        }
+        Ok(Reply::Published(answer))
+    }
+}
+
+/// Whether any event of the publish carries a dedup key or a route.
+fn needs_dedup(publish: &Publish) -> bool {
+    let mut events = Lengths::of(&publish.events);
+    events.any(|(start, _)| publish.events.get(start..).is_some_and(EventBytes::tells_repeats))
+}
+
+/// Appends events one by one, deduplicating across lanes. A duplicate by key or subject is answered with the
+/// original's sequence, a duplicate by route with 0.
+fn accept_once<'a>(
+    lane: &mut Lane,
+    channel: &mut Channel,
+    ((key, now), supply): ((PayloadKey, Timestamp), &LaneQos),
+    events: impl Iterator<Item = (u32, &'a [u8])>,
+    answer: &mut Published,
+) {
+    for (i, (size, event)) in (0..).zip(events) {
+        let (dedup, route) = (DedupKey::read(event), Route::read(event));
+        let mut crossed = route.as_ref().is_some_and(|route| channel.crossed(route));
+        if planted(Bug::CrossedTwice) {
+            crossed = false;
+        }
+        let seen = match crossed {
+            true => Some(0),
+            false => dedup.and_then(|dedup| channel.seen(dedup, now)),
+        };
+        let seen = seen.or_else(|| channel.pending_of_subject(event));
+        let seq = match seen {
+            Some(seq) => seq,
+            None => {
+                let seq = channel.next_seq();
+                let place = PayloadKey { position: key.position.saturating_add(i), ..key };
+                let one = std::iter::once((size, event));
+                if planted(Bug::TakenUnaccepted)
+                    && let Some(route) = &route
+                {
+                    channel.cross(route, now);
+                }
+                let passed = route.as_ref().map_or(0, |route| route.path.len());
+                if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), one) {
+                    let mut rejection = limit_rejection(channel, exceeded);
+                    if matches!(exceeded, ExceededLimit::Subjects | ExceededLimit::KeptBytes) {
+                        // This tells the client that only this event is concerned.
+                        rejection.expected = Some(lane.next_sequence());
+                    }
+                    answer.refused = Some(rejection);
+                    return;
+                }
+                if let Some(dedup) = dedup {
+                    channel.remember(dedup, seq, now);
+                }
+                seq
+            }
+        };
+        if let Some(route) = route {
+            channel.cross(&route, now);
+        }
+        push_run(&mut answer.runs, lane.next_sequence(), seq, seen.is_some());
+        lane.accepted(1, seq);
+    }
+}
+
+/// Adds the answer to one event.
+fn push_run(runs: &mut Vec<PublishRun>, sequence: u64, seq: Seq, duplicate: bool) {
+    if let Some(run) = runs.last_mut()
+        && run.duplicate == duplicate
+        && seq_after(run.first_seq, u64::from(run.count)) == seq
+        && run.first_sequence + u64::from(run.count) == sequence
+    {
+        run.count += 1;
+        return;
+    }
+    runs.push(PublishRun { first_sequence: sequence, count: 1, first_seq: seq, duplicate });
+}
+
+/// Answers the part of the publish that the lane is already past; returns how many events.
+fn repeat(lane: &Lane, publish: &Publish, answer: &mut Published) -> u32 {
+    let past = lane.next_sequence().saturating_sub(publish.first_sequence);
+    let repeated = past.min(u64::from(publish.count)) as u32;
+    if repeated > 0 {
+        lane.repeat(publish.first_sequence, repeated, answer);
+    }
+    repeated
+}
+
+/// Appends the events after the first `repeated` ones, as far as lane and channel allow.
+fn accept(
+    lane: &mut Lane,
+    channel: &mut Channel,
+    publish: &Publish,
+    repeated: u32,
+    (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
+    answer: &mut Published,
+) {
+    let first = publish.first_sequence + u64::from(repeated);
+    if first != lane.next_sequence() {
+        answer.refused = Some(Rejection::out_of_sequence(first, lane.next_sequence()));
+        return;
+    }
+    let supply = match supply {
+        Ok(supply) => supply,
+        Err(suspended) => {
+            answer.refused = Some(suspended);
+            return;
+        }
+    };
+    let offered = publish.count - repeated;
+    let mut lengths = Lengths::of(&publish.events);
+    for _ in 0..repeated {
+        lengths.next();
+    }
+    let events = lengths.take(offered as usize).map(|(start, length)| {
+        (length, publish.events.get(start..start + length as usize).unwrap_or_default())
+    });
+    if channel.tracks_subjects() || needs_dedup(publish) {
+        return accept_once(lane, channel, (place, &supply), events, answer);
+    }
+    let first_seq = channel.next_seq();
+    let (count, exceeded) = channel.append(place, (&supply, 0), events);
+    if count > 0 {
+        lane.accepted(count, first_seq);
+        let run =
+            PublishRun { first_sequence: first, count: count as u32, first_seq, duplicate: false };
+        answer.runs.push(run);
+    }
+    answer.refused = exceeded.map(|exceeded| limit_rejection(channel, exceeded));
+}
+
+/// The rejection for an exceeded channel limit.
+pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rejection {
+    match exceeded {
+        ExceededLimit::Room if channel.queued().events == 0 => {
+            let (name, max) = (channel.name(), channel.admission().max_queue_bytes);
+            let message = format!("channel '{name}' takes {max} bytes at most (max_queue_bytes)");
+            Rejection::new(Code::EventTooLarge, message)
+                .hint("the publish would not fit even if all consumers had caught up")
+        }
+        ExceededLimit::Room => channel_full(channel),
+        ExceededLimit::Subjects => {
+            subjects_full(channel, QosKey::MAX_SUBJECTS, channel.subject_limit().events)
+        }
+        ExceededLimit::KeptBytes => {
+            subjects_full(channel, QosKey::KEEP_LAST_BYTES, channel.subject_limit().bytes)
+        }
+        ExceededLimit::Types => {
+            let (name, types) = (channel.name(), channel.offered_types().count());
+            let message =
+                format!("the events of channel '{name}' have {types} types, which is the limit");
+            Rejection::new(Code::TooManyTypes, message).hint(
+                "resend when events of some types were consumed; put values that vary per event in the name or the fields, not in domain or type",
+            )
+        }
+    }
+}

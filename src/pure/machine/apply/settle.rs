@@ -1,0 +1,277 @@
+//! Commands that settle events and record delivery attempts, delays and leases.
+
+use std::sync::Arc;
+
+use super::step::Answer;
+use crate::leases::LeaseTable;
+use crate::machine::rejections::{unknown_channel, unknown_proxy};
+use crate::machine::{
+    Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
+};
+use crate::planted::{Bug, planted};
+use crate::types::{
+    ChannelId, Code, Delay, EventType, Outcome, Provenance, ProxyId, QueueName, Rejection, Seq,
+    SeqRange, SeqRanges, Timestamp, limits,
+};
+
+/// Acks with at least this many ranges are settled in bulk if possible.
+const MANY_RANGES: usize = if cfg!(test) { 2 } else { 8 };
+
+/// A dead letter on its way to its channel, with its type, and its provenance if that is to be recorded.
+pub(super) type Letter = (Slot, Arc<EventType>, DeadLetter, Option<Provenance>);
+
+impl Machine {
+    pub(in crate::machine) fn settle(&mut self, settle: &Settle) -> Answer {
+        check_fencing(self.proxy(settle.proxy).ok_or_else(unknown_proxy)?, settle)?;
+        self.settle_parts(settle).map(Reply::Settled)
+    }
+
+    /// Settles under the proxy's current definition, whoever holds the proxy.
+    pub(super) fn settle_unfenced(
+        &mut self,
+        proxy: ProxyId,
+        parts: Vec<SettlePart>,
+    ) -> Result<Settled, Rejection> {
+        let revision = self.proxy(proxy).ok_or_else(unknown_proxy)?.revision();
+        self.settle_parts(&Settle { proxy, revision, fencing: 0, parts })
+    }
+
+    fn settle_parts(&mut self, settle: &Settle) -> Result<Settled, Rejection> {
+        let spared = self.spared(settle);
+        let (proxy, channel) = self.proxy_and_channel(settle.proxy)?;
+        let (mut answer, mut letters) = (Settled::default(), Vec::new());
+        for part in &settle.parts {
+            if is_policy_outcome(part.outcome) && settle.revision != proxy.revision() {
+                answer.stale += pending_of(proxy, channel, part);
+                continue;
+            }
+            settle_part(proxy, channel, part, &mut answer, &mut letters);
+        }
+        let channel = channel.id();
+        if answer.settled > 0 {
+            self.touched.insert(channel);
+        }
+        self.forward_dead_letters(settle.proxy, &mut letters);
+        answer.dead_letters = self.append_dead_letters(channel, letters);
+        if spared > 0 {
+            *self.spared.entry(settle.proxy).or_default() += spared;
+        }
+        Ok(answer)
+    }
+
+    /// A proxy and its channel, both mutable.
+    fn proxy_and_channel(&mut self, id: ProxyId) -> Result<(&mut Proxy, &mut Channel), Rejection> {
+        let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
+        let channel = self.channels.get_mut(&proxy.channel());
+        let channel = channel.ok_or_else(unknown_channel)?;
+        Ok((Arc::make_mut(proxy), Arc::make_mut(channel)))
+    }
+
+    /// Appends dead letters of channel `origin` to its dead-letter channel, made if need be.
+    fn append_dead_letters(
+        &mut self,
+        origin: ChannelId,
+        letters: Vec<Letter>,
+    ) -> Option<(ChannelId, SeqRange)> {
+        if letters.is_empty() {
+            return None;
+        }
+        let name = self.channel(origin)?.name().dead_letter();
+        let limit = self.channel(origin)?.dead_letter_limit();
+        let id = match self.names.get(&name) {
+            Some(id) => *id,
+            None => self.add_channel(name, DeadLetter::qos()),
+        };
+        let now = self.stamp;
+        let channel = Arc::make_mut(self.channels.get_mut(&id)?);
+        let first = channel.next_seq();
+        for (slot, kind, letter, _) in letters {
+            channel.append_dead_letter((&slot, kind.borrow()), letter, now);
+        }
+        channel.trim(now);
+        let last = channel.next_seq() - 1;
+        let excess = channel.excess_dead_letters(limit);
+        if !excess.is_empty() {
+            channel.letters.counts.pushed_out += excess.count();
+            self.take_dead_letters(id, &excess, Outcome::Discarded);
+        }
+        self.touched.insert(id);
+        Some((id, SeqRange { first, last }))
+    }
+
+    pub(super) fn count_attempts(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
+        check_attempts(sequences.count())?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        for range in sequences.iter() {
+            let Some(range) = offered(proxy, channel, range) else { continue };
+            for seq in range.first..=range.last {
+                if !proxy.settled.is_settled(seq) {
+                    proxy.count_attempt(seq);
+                }
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {
+        check_attempts(events.len() as u64)?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        for &(seq, delay) in events {
+            let is_offered = offered(proxy, channel, SeqRange::one(seq)).is_some();
+            if is_offered && !proxy.settled.is_settled(seq) {
+                let known = proxy.delays.entry(seq).or_default();
+                *known = delay.max(*known);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
+        let (proxy, _) = self.proxy_and_channel(id)?;
+        for range in sequences.iter().filter(|range| !range.is_empty()) {
+            for (_, delay) in proxy.delays.range_mut(range.first..=range.last) {
+                delay.until = Timestamp(0);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn record_leases(&mut self, id: ProxyId, leases: &LeaseTable) -> Answer {
+        check_attempts(leases.run_count() as u64)?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        for (range, record) in leases.iter() {
+            let Some(range) = offered(proxy, channel, range) else { continue };
+            for pending in proxy.settled.unsettled(range.first, range.last) {
+                proxy.leases.set(pending, *record);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+fn check_attempts(events: u64) -> Result<(), Rejection> {
+    if events <= limits::ATTEMPTS_PER_COMMAND_MAX {
+        return Ok(());
+    }
+    Err(Rejection::new(Code::BadRequest, format!("attempts on {events} events in one command"))
+        .hint(format!("count at most {} at once", limits::ATTEMPTS_PER_COMMAND_MAX)))
+}
+
+/// Refuses a consumer's settlements under an outdated fencing token of an exclusive proxy.
+fn check_fencing(proxy: &Proxy, settle: &Settle) -> Result<(), Rejection> {
+    if planted(Bug::StaleTokenTaken) {
+        return Ok(());
+    }
+    let said = settle.parts.iter().any(|part| !is_policy_outcome(part.outcome));
+    let is_current = settle.fencing == proxy.fencing();
+    if !said || !proxy.service().exclusive || is_current {
+        return Ok(());
+    }
+    Err(Rejection::fenced(proxy.id(), settle.fencing, proxy.fencing()))
+}
+
+/// Outcomes decided by the definition of the proxy rather than by its consumer.
+fn is_policy_outcome(outcome: Outcome) -> bool {
+    matches!(outcome, Outcome::Filtered | Outcome::Expired | Outcome::Discarded)
+}
+
+/// What was offered to the proxy.
+fn all_offered(proxy: &Proxy, channel: &Channel) -> SeqRange {
+    SeqRange { first: proxy.start_seq(), last: channel.next_seq() - 1 }
+}
+
+/// The part of `range` that was offered to the proxy.
+pub(super) fn offered(proxy: &Proxy, channel: &Channel, range: SeqRange) -> Option<SeqRange> {
+    let all = all_offered(proxy, channel);
+    let (first, last) = (range.first.max(all.first), range.last.min(all.last));
+    (first <= last).then_some(SeqRange { first, last })
+}
+
+fn pending_of(proxy: &Proxy, channel: &Channel, part: &SettlePart) -> u64 {
+    let ranges = part.sequences.iter().filter_map(|range| offered(proxy, channel, range));
+    ranges.flat_map(|r| proxy.settled.unsettled(r.first, r.last)).map(|r| r.len()).sum()
+}
+
+fn settle_part(
+    proxy: &mut Proxy,
+    channel: &mut Channel,
+    part: &SettlePart,
+    answer: &mut Settled,
+    letters: &mut Vec<Letter>,
+) {
+    // `@system`, dead-letter and best-effort channels have no dead-letter channel: their dead letters
+    // are discarded.
+    let outcome = match part.outcome {
+        Outcome::DeadLettered if !channel.is_ordinary() => Outcome::Discarded,
+        outcome => outcome,
+    };
+    let events = &part.sequences;
+    if outcome == Outcome::Acked
+        && events.range_count() >= MANY_RANGES
+        && proxy.settled.ack_all(events, all_offered(proxy, channel))
+    {
+        answer.settled += events.count();
+        proxy.drop_attempts(events.iter());
+        return channel.slots.release(events.iter());
+    }
+    let mut released = Vec::new();
+    for range in events.iter() {
+        let Some(range) = offered(proxy, channel, range) else { continue };
+        let mut first = Some(range.first);
+        while let Some(from) = first.filter(|first| *first <= range.last) {
+            let found = proxy.settled.unsettled_from(from, range.last);
+            let before = found.map_or(range.last, |found| found.first.wrapping_sub(1));
+            if found.is_none_or(|found| found.first > from) {
+                let settled = SeqRange { first: from, last: before };
+                answer.already.extend(proxy.settled.winners(settled));
+            }
+            let Some(found) = found else { break };
+            if outcome == Outcome::DeadLettered {
+                collect_dead_letters(proxy, channel, found, &part.reason, letters);
+            }
+            proxy.settled.settle(found, outcome);
+            proxy.drop_attempts([found]);
+            released.push(found);
+            answer.settled += found.len();
+            first = found.last.checked_add(1);
+        }
+    }
+    channel.slots.release(released.into_iter());
+}
+
+fn collect_dead_letters(
+    proxy: &Proxy,
+    channel: &Channel,
+    range: SeqRange,
+    reason: &str,
+    letters: &mut Vec<Letter>,
+) {
+    let reason = cut(reason, limits::DEAD_LETTER_REASON_BYTES_MAX);
+    for seq in range.first..=range.last {
+        let Some(slot) = channel.slot(seq) else { continue };
+        let letter = DeadLetter {
+            channel: channel.id(),
+            proxy: proxy.id(),
+            proxy_name: proxy.name().clone(),
+            seq,
+            attempts: proxy.attempts(seq),
+            reason: reason.to_string(),
+        };
+        let earlier = channel.provenance(seq);
+        let past = proxy.qos.dead_letter_channel().map(|_| {
+            Provenance::new(
+                Some(QueueName::new(channel.name().clone(), proxy.name().clone())),
+                earlier.map_or(slot.accepted, |past| past.sent),
+                letter.attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
+                earlier.is_some_and(|past| past.was_moved),
+            )
+        });
+        letters.push((slot, channel.type_of(&slot), letter, past));
+    }
+}
+
+/// The beginning of `text`, at most `bytes` long.
+pub(super) fn cut(text: &str, bytes: usize) -> &str {
+    let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
+}

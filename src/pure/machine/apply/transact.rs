@@ -1,0 +1,193 @@
+//! The command that acknowledges and publishes in one step.
+//!
+//! Only appending shows exactly whether events fit: duplicates take no room, acknowledgements free some,
+//! and history yields to a new type. So a transaction that is near a limit keeps the earlier state of its
+//! channels, and puts it back if an event is refused. Others cannot fail by then, and copy nothing.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use super::append::{check_ordinary, default_supply};
+use crate::machine::rejections::{channel_full, unknown_channel, unknown_proxy};
+use crate::machine::{
+    Channel, Machine, Proxy, RecordedOutcome, SettlePart, Tally, Transact, TransactionCommitted,
+    TransactionRefused, TransactionResult,
+};
+use crate::planted::{Bug, planted};
+use crate::types::{
+    ChannelId, Code, LaneQos, Outcome, PayloadKey, Placement, ProxyId, Rejection, Seq, SeqRanges,
+};
+
+/// A channel that a transaction publishes to.
+struct Destination {
+    supply: LaneQos,
+    /// An upper bound on what the transaction adds.
+    added: Tally,
+    /// 1 if the transaction also acknowledges there, which doubles the room as for a bridged event.
+    /// Otherwise a worker that publishes into its own full channel could never finish.
+    passed: usize,
+}
+
+type Destinations = BTreeMap<ChannelId, Destination>;
+
+/// Channels and their proxies, as they were before a transaction.
+#[derive(Default)]
+struct Earlier {
+    channels: BTreeMap<ChannelId, Arc<Channel>>,
+    proxies: Vec<(ProxyId, Arc<Proxy>)>,
+}
+
+impl Machine {
+    pub(super) fn transact(&mut self, key: PayloadKey, transact: &Transact) -> TransactionResult {
+        if let Some(answer) = self.repeat_of(&transact.id) {
+            return answer;
+        }
+        let mut sources = Vec::new();
+        for (i, &(proxy, seq, fencing)) in transact.acks.iter().enumerate() {
+            sources.push(
+                self.check_ack(proxy, seq, fencing)
+                    .map_err(|why| TransactionRefused::of_ack(i, why))?,
+            );
+        }
+        let destinations = self.destinations(transact, &sources)?;
+        let surely_fits = destinations.iter().all(|(id, to)| {
+            self.channel(*id).is_some_and(|channel| channel.surely_takes(to.added, to.passed))
+        });
+        let mut earlier = Earlier::default();
+        if !surely_fits {
+            sources
+                .iter()
+                .chain(destinations.keys())
+                .for_each(|id| self.save_channel(*id, &mut earlier));
+        }
+        let accepted = self.settle_and_append(key, transact, &destinations).inspect_err(|_| {
+            self.channels.extend(earlier.channels);
+            self.proxies.extend(earlier.proxies);
+        })?;
+        self.transaction_ids.remember(&transact.id, &accepted, self.stamp);
+        Ok(TransactionCommitted { accepted, repeated: false })
+    }
+
+    /// Checks that the event is pending, whoever has its lease. Returns its channel.
+    fn check_ack(&self, id: ProxyId, seq: Seq, fencing: u64) -> Result<ChannelId, Rejection> {
+        let proxy = self.proxy(id).ok_or_else(|| match self.moved_proxy(id) {
+            Some(_) => {
+                Rejection::new(Code::LeaseEnded, "a seek has moved the proxy since this delivery")
+                    .hint("keep consuming: the event is redelivered, unless the seek skipped it")
+            }
+            None => unknown_proxy(),
+        })?;
+        let channel = self.channel(proxy.channel()).ok_or_else(unknown_channel)?;
+        check_ordinary(channel)?;
+        if planted(Bug::TransactionUnfenced) {
+            return Ok(channel.id());
+        }
+        let event = || format!("event {seq} of channel '{}'", channel.name());
+        if !(proxy.start_seq()..channel.next_seq()).contains(&seq) {
+            let message = format!("proxy '{}' does not have {}", proxy.name(), event());
+            return Err(Rejection::new(Code::LeaseEnded, message).hint("the token is wrong"));
+        }
+        if proxy.settled.is_settled(seq) {
+            let outcome = match self.recorded_outcome(proxy, seq) {
+                RecordedOutcome::Known(outcome) => format!(", as {outcome}"),
+                _ => String::new(),
+            };
+            return Err(Rejection::new(
+                Code::AlreadySettled,
+                format!("{} was settled before{outcome}", event()),
+            )
+            .hint("drop the job: this request has published nothing"));
+        }
+        if proxy.service().exclusive && fencing != proxy.fencing() {
+            return Err(Rejection::fenced(id, fencing, proxy.fencing()));
+        }
+        Ok(channel.id())
+    }
+
+    fn destinations(
+        &self,
+        transact: &Transact,
+        sources: &[ChannelId],
+    ) -> Result<Destinations, TransactionRefused> {
+        let mut destinations = Destinations::new();
+        for (i, publish) in transact.publishes.iter().enumerate() {
+            let destination = match destinations.entry(publish.channel) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    let supply = self
+                        .channel(publish.channel)
+                        .ok_or_else(unknown_channel)
+                        .and_then(default_supply);
+                    new.insert(Destination {
+                        supply: supply.map_err(|why| TransactionRefused::of_event(i, why))?,
+                        added: Tally::default(),
+                        passed: usize::from(sources.contains(&publish.channel)),
+                    })
+                }
+            };
+            destination.added.events += u64::from(publish.count);
+            destination.added.bytes += publish.events.len() as u64;
+        }
+        Ok(destinations)
+    }
+
+    fn save_channel(&mut self, id: ChannelId, earlier: &mut Earlier) {
+        if let Some(channel) = self.channels.get_mut(&id).and_then(Arc::get_mut) {
+            channel.merge_lookups();
+        }
+        if let (Some(channel), Entry::Vacant(entry)) =
+            (self.channels.get(&id), earlier.channels.entry(id))
+        {
+            entry.insert(channel.clone());
+            let proxies =
+                channel.proxies().filter_map(|(_, id)| Some((id, self.proxies.get(&id)?.clone())));
+            earlier.proxies.extend(proxies);
+        }
+    }
+
+    fn settle_and_append(
+        &mut self,
+        mut key: PayloadKey,
+        transact: &Transact,
+        destinations: &Destinations,
+    ) -> Result<Vec<Placement>, TransactionRefused> {
+        for acks in transact.acks.chunk_by(|a, b| a.0 == b.0) {
+            let proxy = acks[0].0;
+            let mut sequences = SeqRanges::new();
+            acks.iter().for_each(|(_, seq, _)| sequences.insert(*seq));
+            let part = SettlePart { outcome: Outcome::Acked, sequences, reason: String::new() };
+            self.settle_unfenced(proxy, vec![part])?;
+        }
+        let mut accepted: Vec<Placement> = Vec::with_capacity(transact.publishes.len());
+        for (i, publish) in transact.publishes.iter().enumerate() {
+            let to = &destinations[&publish.channel];
+            match self.append_without_lane(key, publish, &to.supply, to.passed) {
+                Ok(placements) => accepted.extend(placements),
+                Err(why) => {
+                    let before = transact.publishes.iter().zip(&accepted);
+                    let own = before
+                        .filter(|(of, placed)| of.channel == publish.channel && !placed.duplicate);
+                    let why = self.with_own_events(why, publish.channel, own.count() as u64);
+                    return Err(TransactionRefused::of_event(i, why));
+                }
+            }
+            key.position = key.position.saturating_add(publish.count);
+        }
+        Ok(accepted)
+    }
+
+    /// Corrects the refusal by a full channel that has taken `own` events of the transaction.
+    fn with_own_events(&self, mut refusal: Rejection, channel: ChannelId, own: u64) -> Rejection {
+        let full =
+            self.channel(channel).filter(|channel| own > 0 && refusal == channel_full(channel));
+        let Some(channel) = full else { return refusal };
+        refusal.message.push_str(&format!(", counting {own} of this transaction's events"));
+        if channel.queued().events > own {
+            return refusal;
+        }
+        Rejection::new(Code::EventTooLarge, refusal.message).hint(
+            "it would not fit even if all consumers had caught up: split it, or raise the limit",
+        )
+    }
+}

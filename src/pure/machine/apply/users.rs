@@ -1,0 +1,139 @@
+//! Commands that add, change and remove users.
+
+use std::sync::Arc;
+
+use super::step::Answer;
+use crate::machine::rejections::unknown_user;
+use crate::machine::{
+    Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
+};
+use crate::types::{
+    ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+};
+
+impl Machine {
+    pub(super) fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
+        check_name(name)?;
+        match self.user(name) {
+            // The client repeats its request if the answer is lost.
+            Some(user) if user.token == token => return Ok(Reply::Done),
+            Some(_) => return Err(user_exists(name)),
+            None => {}
+        }
+        check_rights(name, rights)?;
+        self.check_token_is_unused(&token)?;
+        if self.users.iter().len() >= USERS_MAX {
+            let message = format!("the cluster has {USERS_MAX} users, which is the limit");
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("remove one with `aqueduct user rm`"));
+        }
+        self.put_user(User::new(name.clone(), rights.clone(), token))
+    }
+
+    pub(super) fn change_user(
+        &mut self,
+        name: &Name,
+        change: &RightsChange,
+        hosts: Option<&ChannelSet>,
+    ) -> Answer {
+        let mut user = self.copy_of_user(name)?;
+        user.rights = change.applied_to(&user.rights);
+        user.rights.hosts = hosts.cloned().unwrap_or(user.rights.hosts);
+        check_rights(name, &user.rights)?;
+        self.put_user(user)
+    }
+
+    pub(super) fn rotate_user(
+        &mut self,
+        name: &Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    ) -> Answer {
+        let mut user = self.copy_of_user(name)?;
+        // A repeated request must not end or extend the overlap.
+        if user.token == token {
+            return Ok(Reply::Done);
+        }
+        check_overlap(&format!("user '{name}'"), overlap_ms)?;
+        self.check_token_is_unused(&token)?;
+        user.previous = (overlap_ms > 0).then(|| (user.token, self.stamp.plus_millis(overlap_ms)));
+        user.token = token;
+        self.put_user(user)
+    }
+
+    /// The user's lanes keep its name as their owner, until they expire or are taken over.
+    pub(super) fn remove_user(&mut self, name: &Name) -> Answer {
+        self.user(name).ok_or_else(|| unknown_user(name))?;
+        Arc::make_mut(&mut self.users).remove(name);
+        Arc::make_mut(&mut self.access_keys).remove(|key| key.user == *name);
+        Ok(Reply::Done)
+    }
+
+    /// Refuses a token that a user or a member cluster has, so that each token names one principal.
+    pub(super) fn check_token_is_unused(&self, token: &TokenDigest) -> Result<(), Rejection> {
+        let user = self.user_by_token(token).or_else(|| self.user_by_key_token(token));
+        if user.is_none() && self.member_by_token(token, Timestamp(0)).is_none() {
+            return Ok(());
+        }
+        let message = "this token is or was that of a user or a member cluster";
+        Err(Rejection::new(Code::BadRequest, message).hint("make a new token"))
+    }
+
+    fn copy_of_user(&self, name: &Name) -> Result<User, Rejection> {
+        self.user(name).map(|user| User::clone(user)).ok_or_else(|| unknown_user(name))
+    }
+
+    fn put_user(&mut self, user: User) -> Answer {
+        Arc::make_mut(&mut self.users).put(user);
+        Ok(Reply::Done)
+    }
+}
+
+/// Refuses an overlap of two tokens that is too long.
+pub(super) fn check_overlap(whose: &str, overlap_ms: u64) -> Result<(), Rejection> {
+    if overlap_ms <= TOKEN_OVERLAP_MS_MAX {
+        return Ok(());
+    }
+    let days = TOKEN_OVERLAP_MS_MAX / (24 * 3_600_000);
+    let message = format!("the old token of {whose} can work for at most {days} days");
+    Err(Rejection::new(Code::BadRequest, message).hint("choose a shorter overlap"))
+}
+
+/// Refuses the names under which other principals appear in listings and logs.
+fn check_name(name: &Name) -> Result<(), Rejection> {
+    let lower = name.as_str().to_ascii_lowercase();
+    let message = match Name::new(name.as_str()) {
+        Err(error) => format!("the name of a user is invalid: {error}"),
+        Ok(_) if lower == User::ROOT || lower == "node" || lower.starts_with("cluster.") => {
+            format!(
+                "the name '{name}' is reserved, like `root`, `node` and `cluster.*` in any case"
+            )
+        }
+        Ok(_) => return Ok(()),
+    };
+    Err(Rejection::new(Code::BadRequest, message).hint("choose another name"))
+}
+
+fn check_rights(name: &Name, rights: &Rights) -> Result<(), Rejection> {
+    let sets = Right::ALL.iter().map(|right| rights.channels(*right)).chain([&rights.hosts]);
+    let patterns = sets.flat_map(ChannelSet::patterns).count();
+    if patterns > USER_PATTERNS_MAX {
+        let message = format!(
+            "user '{name}' would have {patterns} patterns, and the limit is {USER_PATTERNS_MAX}"
+        );
+        return Err(Rejection::new(Code::BadRequest, message)
+            .hint("cover several channels with one pattern, such as `shop.*`"));
+    }
+    if rights.max_connections == Some(0) {
+        let message = format!("the connection limit of user '{name}' must be at least 1");
+        return Err(Rejection::new(Code::BadRequest, message)
+            .hint("to keep a user out, remove it with `aqueduct user rm`"));
+    }
+    Ok(())
+}
+
+fn user_exists(name: &Name) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("user '{name}' already exists")).hint(format!(
+        "`aqueduct user set {name}` changes its rights, and `aqueduct user rotate {name}` its token"
+    ))
+}

@@ -1,0 +1,167 @@
+//! Deduplication by key: a channel remembers recent dedup keys and does not accept their repeats as
+//! new events.
+
+pub(super) mod index;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+use self::index::Index;
+use self::queue::Queue;
+use crate::machine::state_hash::{self, HashKind, HashSum};
+use crate::types::{ChannelId, DedupKey, Seq, Timestamp, limits};
+
+/// Keys that one new key displaces while there are more than [`limits::DEDUP_KEYS_MAX`], so that
+/// a lower limit or a pause does not hold up one log entry. This and the next number decide what
+/// the replicated state is: they cannot change without a protocol version.
+const FORGOTTEN_PER_KEY: usize = 4;
+/// The same for one sweep, which shrinks a channel that nobody publishes to.
+const FORGOTTEN_PER_SWEEP: usize = 32_768;
+
+/// An event with a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Seen {
+    key: DedupKey,
+    seq: Seq,
+    accepted: Timestamp,
+}
+
+/// The properties `dedup_window` and `dedup_ids` of a channel.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::machine) struct Retention {
+    pub window_ms: u64,
+    pub keys_max: usize,
+}
+
+impl Retention {
+    fn covers(self, seen: &Seen, now: Timestamp) -> bool {
+        seen.accepted.plus_millis(self.window_ms) > now
+    }
+}
+
+/// How much of its `dedup_window` a channel remembers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DedupUsage {
+    /// The keys in memory, some of which may have expired.
+    pub keys: u64,
+    /// The time from the oldest of them to the newest.
+    pub span_ms: u64,
+    /// The keys that were forgotten within their window, since this node loaded its state.
+    pub forgotten_early: u64,
+}
+
+/// A channel's recent dedup keys, oldest first. Beyond its `dedup_ids` the oldest are forgotten;
+/// keys older than its `dedup_window` are ignored.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Dedup {
+    seen: Queue,
+    #[serde(skip)]
+    pub(super) index: Index,
+    #[serde(skip)]
+    sum: HashSum,
+    /// Neither stored nor hashed, because nodes before protocol version 13 do not count it.
+    #[serde(skip)]
+    forgotten_early: u64,
+}
+
+impl Dedup {
+    /// The event that had this key within the window.
+    pub fn find(&self, key: DedupKey, window_ms: u64, now: Timestamp) -> Option<Seq> {
+        let seen = self.seen.get(self.index.get(key)?)?;
+        (seen.accepted.plus_millis(window_ms) > now).then_some(seen.seq)
+    }
+
+    /// Records an accepted key, and forgets expired and excess ones.
+    pub(super) fn insert(
+        &mut self,
+        channel: ChannelId,
+        key: DedupKey,
+        seq: Seq,
+        (retention, now): (Retention, Timestamp),
+    ) {
+        let with_room = Retention { keys_max: retention.keys_max.saturating_sub(1), ..retention };
+        self.forget(channel, (with_room, now), FORGOTTEN_PER_KEY);
+        if retention.window_ms == 0 {
+            return;
+        }
+        let seen = Seen { key, seq, accepted: now };
+        self.sum.add(seen_term(channel, &seen));
+        self.index.set(key, Some(seq));
+        self.seen.push_back(seen);
+    }
+
+    /// Whether a sweep would forget keys. Nodes before protocol version 13 sweep none, and never
+    /// have more than the default number.
+    pub(super) fn needs_sweep(&self, retention: Retention, now: Timestamp) -> bool {
+        self.seen.len() > limits::DEDUP_KEYS_MAX && self.has_excess(retention, now)
+    }
+
+    /// Forgets some of the expired and excess keys, if there are many.
+    pub(super) fn sweep(&mut self, channel: ChannelId, retention: Retention, now: Timestamp) {
+        if self.needs_sweep(retention, now) {
+            self.forget(channel, (retention, now), FORGOTTEN_PER_SWEEP);
+        }
+    }
+
+    fn has_excess(&self, retention: Retention, now: Timestamp) -> bool {
+        self.seen.len() > retention.keys_max
+            || self.seen.front().is_some_and(|oldest| !retention.covers(oldest, now))
+    }
+
+    /// Forgets expired and excess keys: `most` of them, or all if no more than the default number
+    /// are left.
+    fn forget(
+        &mut self,
+        channel: ChannelId,
+        (retention, now): (Retention, Timestamp),
+        most: usize,
+    ) {
+        let mut count = 0;
+        while (count < most || self.seen.len() <= limits::DEDUP_KEYS_MAX)
+            && self.has_excess(retention, now)
+            && let Some(gone) = self.seen.pop_front()
+        {
+            count += 1;
+            self.sum.remove(seen_term(channel, &gone));
+            // The key may have been accepted again since.
+            if self.index.get(gone.key) == Some(gone.seq) {
+                self.index.set(gone.key, None);
+                self.forgotten_early += u64::from(retention.covers(&gone, now));
+            }
+        }
+    }
+
+    pub(super) fn usage(&self) -> DedupUsage {
+        let ends = self.seen.front().zip(self.seen.back());
+        DedupUsage {
+            keys: self.seen.len() as u64,
+            span_ms: ends
+                .map_or(0, |(oldest, newest)| newest.accepted.millis_since(oldest.accepted)),
+            forgotten_early: self.forgotten_early,
+        }
+    }
+
+    /// Recomputes the lookup map and the hash sum.
+    pub fn resum(&mut self, channel: ChannelId) {
+        self.index = self.seen.iter().map(|seen| (seen.key, seen.seq)).collect();
+        self.sum = self.seen.iter().map(|seen| seen_term(channel, seen)).collect();
+    }
+
+    /// Whether decoded keys are ones that this code can have written.
+    pub fn is_sound(&self, next_seq: Seq) -> bool {
+        self.seen.len() <= limits::DEDUP_KEYS_CEILING
+            && self.seen.back().is_none_or(|last| last.seq < next_seq)
+            && self.seen.iter().is_sorted_by(|one, next| one.seq < next.seq)
+    }
+
+    pub fn hash(&self) -> u64 {
+        self.sum.value()
+    }
+}
+
+fn seen_term(channel: ChannelId, seen: &Seen) -> u64 {
+    let (high, low) = ((seen.key.0 >> 64) as u64, seen.key.0 as u64);
+    state_hash::of_words(HashKind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
+}

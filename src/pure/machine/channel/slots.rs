@@ -1,0 +1,732 @@
+//! The retained events of one channel: where their payloads are and how many proxies wait for them.
+//!
+//! An event is *retained* while it is in the history (the newest events, up to the channel's
+//! limits), or is *kept* (a dead letter not yet replayed or dropped, or a subject's last event), or a durable
+//! proxy waits for it. An event never becomes retained again, so storage may then delete its payload.
+//!
+//! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. One with few
+//! retained events is thinned to these. Clones share chunks, which are copied on write.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::allowance::Allowance;
+use super::chunk::{Chunk, Thin};
+use super::live::LiveRun;
+use super::offered::Offered;
+use super::provenance::ProvenanceTable;
+use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use super::subjects::table::SubjectTable;
+use crate::machine::proxy::sequences::SeqSet;
+use crate::machine::shared;
+use crate::machine::state_hash::{self, HashKind, HashSum};
+use crate::types::{ChannelId, History, PayloadKey, Seq, SeqRange, Timestamp, TypeId};
+
+/// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
+#[cfg(not(test))]
+const CHUNK_SLOTS: u64 = 1024;
+/// Small, so that tests cross many borders.
+#[cfg(test)]
+const CHUNK_SLOTS: u64 = 8;
+
+/// A chunk is thinned when at most one of this many of its slots is retained. A smaller number would copy
+/// more of a backlog that is being consumed in order.
+const THIN_RATIO: u32 = if cfg!(test) { 2 } else { 8 };
+
+/// The slots of a channel. Sequence `s` lies in chunk `(s - 1) / CHUNK_SLOTS`; every chunk but the last
+/// is full.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Slots {
+    channel: ChannelId,
+    next_seq: Seq,
+    history_start: Seq,
+    #[serde(with = "shared")]
+    chunks: BTreeMap<u64, Arc<Chunk>>,
+    /// The types of what is retained.
+    pub offered: Offered,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub provenances: ProvenanceTable,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub allowance: Allowance,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub subjects: SubjectTable,
+    // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
+    /// Dead letters, or the last events of subjects; retained until `let_go`.
+    #[serde(skip)]
+    kept: SeqSet,
+    #[serde(skip)]
+    first_retained: Seq,
+    #[serde(skip)]
+    history_bytes: u64,
+    #[serde(skip)]
+    pending: Tally,
+    #[serde(skip)]
+    retained: Tally,
+    #[serde(skip)]
+    sum: HashSum,
+    /// Whether chunks are thinned. Builds before protocol version 14 cannot read a snapshot of those.
+    #[serde(skip)]
+    may_thin: bool,
+}
+
+pub(super) fn place(seq: Seq) -> (u64, usize) {
+    let zero_based = seq.saturating_sub(1);
+    (zero_based / CHUNK_SLOTS, (zero_based % CHUNK_SLOTS) as usize)
+}
+
+fn first_of(chunk: u64) -> Seq {
+    chunk.saturating_mul(CHUNK_SLOTS).saturating_add(1)
+}
+
+fn last_of(chunk: u64) -> Seq {
+    first_of(chunk).saturating_add(CHUNK_SLOTS - 1)
+}
+
+/// The hash term for the type of a retained event.
+fn type_term(channel: ChannelId, seq: Seq, hash: Option<u64>) -> u64 {
+    hash.map_or(0, |hash| state_hash::of_words(HashKind::SlotType, [channel.0, seq, hash]))
+}
+
+fn slot_term(channel: ChannelId, seq: Seq, slot: &Slot) -> u64 {
+    let place = u64::from(slot.position) << 32 | u64::from(slot.size);
+    let mut slot_term =
+        state_hash::of_words(HashKind::Slot, [channel.0, seq, slot.index, place, slot.accepted.0]);
+    if !slot.order_key.is_none() {
+        let words = [channel.0, seq, slot.order_key.0.into()];
+        slot_term = slot_term.wrapping_add(state_hash::of_words(HashKind::OrderKey, words));
+    }
+    if slot.mark == DeliveryAttributes::default() {
+        return slot_term;
+    }
+    let DeliveryAttributes { priority, start, stop, again } = slot.mark;
+    let words = [channel.0, seq, priority as u64, start.0, stop.0, u64::from(again)];
+    slot_term.wrapping_add(state_hash::of_words(HashKind::Mark, words))
+}
+
+impl Slots {
+    pub fn new(channel: ChannelId) -> Slots {
+        Slots {
+            channel,
+            next_seq: 1,
+            history_start: 1,
+            chunks: BTreeMap::new(),
+            offered: Offered::default(),
+            provenances: ProvenanceTable::default(),
+            allowance: Allowance::default(),
+            subjects: SubjectTable::default(),
+            kept: SeqSet::default(),
+            first_retained: 1,
+            history_bytes: 0,
+            pending: Tally::default(),
+            retained: Tally::default(),
+            sum: HashSum::default(),
+            may_thin: false,
+        }
+    }
+
+    /// Empty slots whose first sequence is `origin`, rounded up to the start of a chunk.
+    pub fn begun_at(channel: ChannelId, origin: Seq) -> Slots {
+        let next_seq = first_of(origin.saturating_sub(1).div_ceil(CHUNK_SLOTS));
+        let first = next_seq.min(u64::MAX / 2);
+        Slots {
+            next_seq: first,
+            history_start: first,
+            first_retained: first,
+            may_thin: true,
+            ..Slots::new(channel)
+        }
+    }
+
+    /// The sequence of the next event accepted.
+    pub fn next_seq(&self) -> Seq {
+        self.next_seq
+    }
+
+    /// The earliest retained sequence, or the next one.
+    pub fn first_retained(&self) -> Seq {
+        self.first_retained
+    }
+
+    /// The earliest sequence kept whether or not anybody waits for it.
+    pub fn history_start(&self) -> Seq {
+        self.history_start
+    }
+
+    /// Events somebody waits for.
+    pub fn pending(&self) -> Tally {
+        self.pending
+    }
+
+    /// Events retained.
+    pub fn retained(&self) -> Tally {
+        self.retained
+    }
+
+    /// Sum of the hash terms of all slots.
+    pub fn hash(&self) -> u64 {
+        self.sum.value()
+    }
+
+    /// The slot of a retained event.
+    pub fn get(&self, seq: Seq) -> Option<Slot> {
+        let (chunk, offset) = place(seq);
+        let slot = self.chunks.get(&chunk)?.get(offset)?;
+        (seq > 0 && (slot.waiting > 0 || self.stays(seq))).then_some(slot)
+    }
+
+    /// Whether the event is retained even if no proxy waits for it.
+    fn stays(&self, seq: Seq) -> bool {
+        seq >= self.history_start || self.kept.contains(seq)
+    }
+
+    /// The retained events at or after `from`, ascending.
+    pub fn iter_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        let (start, offset) = place(from);
+        self.chunks.range(start..).flat_map(move |(number, chunk)| {
+            let first = first_of(*number);
+            chunk
+                .iter(if *number == start { offset } else { 0 })
+                .map(move |(place, slot)| (first + place as u64, slot))
+                .filter(|(seq, slot)| slot.waiting > 0 || self.stays(*seq))
+        })
+    }
+
+    /// The payloads of the retained events. Only partly retained chunks are walked slot by slot.
+    pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
+        self.chunks.iter().flat_map(move |(number, chunk)| {
+            let first = first_of(*number);
+            let is_whole = chunk.is_all_awaited() || first >= self.history_start;
+            let slots = chunk.iter(if is_whole { chunk.len() } else { 0 });
+            let singles = slots
+                .filter(move |(place, slot)| slot.waiting > 0 || self.stays(first + *place as u64))
+                .map(|(_, slot)| LiveRun { first: slot.key(), count: 1 });
+            is_whole.then(|| chunk.runs()).into_iter().flatten().chain(singles)
+        })
+    }
+
+    /// The first retained event accepted then or later. Events are accepted in the order of time.
+    pub fn first_since(&self, accepted: Timestamp) -> Option<Seq> {
+        let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(|last| last >= accepted);
+        let (number, _) = self.chunks.iter().find(|(_, chunk)| late(chunk))?;
+        let mut slots = self.iter_from(first_of(*number));
+        slots.find(|(_, slot)| slot.accepted >= accepted).map(|(seq, _)| seq)
+    }
+
+    /// The retained events at or after `from` that have a delivery attribute, ascending. Chunks
+    /// without any are skipped.
+    pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        self.marked_in(from, |_| true)
+    }
+
+    /// Those of [`Slots::marked_from`] that a proxy waits for, or that start after `time`. Chunks
+    /// without any are skipped.
+    pub fn active_from(&self, from: Seq, time: Timestamp) -> impl Iterator<Item = (Seq, Slot)> {
+        self.marked_in(from, move |chunk| chunk.is_awaited() || chunk.last_start > time)
+            .filter(move |(_, slot)| slot.waiting > 0 || slot.mark.start > time)
+    }
+
+    fn marked_in(
+        &self,
+        from: Seq,
+        is_wanted: impl Fn(&Chunk) -> bool,
+    ) -> impl Iterator<Item = (Seq, Slot)> {
+        let (start, offset) = place(from);
+        let chunks = self.chunks.range(start..);
+        let chunks = chunks.filter(move |(_, chunk)| chunk.has_marks() && is_wanted(chunk));
+        chunks.flat_map(move |(number, chunk)| {
+            let first = first_of(*number);
+            chunk
+                .iter(if *number == start { offset } else { 0 })
+                .map(move |(place, slot)| (first + place as u64, slot))
+                .filter(|(_, slot)| slot.mark != DeliveryAttributes::default())
+                .filter(|(seq, slot)| slot.waiting > 0 || self.stays(*seq))
+        })
+    }
+
+    /// The types of the retained events of a range, in stretches of one type.
+    pub fn kinds(&self, range: SeqRange) -> impl Iterator<Item = (SeqRange, TypeId)> + '_ {
+        let (start, offset) = place(range.first);
+        self.chunks.range(start..=place(range.last).0.max(start)).flat_map(
+            move |(number, chunk)| {
+                let first = first_of(*number);
+                let from = if *number == start { offset } else { 0 };
+                let end =
+                    range.last.saturating_add(1).saturating_sub(first).min(CHUNK_SLOTS) as usize;
+                chunk.kinds(from..end.max(from)).map(move |(places, kind)| {
+                    let stretch = SeqRange {
+                        first: first + places.start as u64,
+                        last: first + places.end as u64 - 1,
+                    };
+                    (stretch, kind)
+                })
+            },
+        )
+    }
+
+    /// Appends events accepted `now`, with consecutive payload positions from `key` on and
+    /// `waiting` proxies each, until one exceeds a limit. Returns the count and that limit. History
+    /// is trimmed to free an id for a new type; all other trimming is the caller's job.
+    pub fn append<'a>(
+        &mut self,
+        (mut key, now): (PayloadKey, Timestamp),
+        waiting: u32,
+        room: QueueLimit,
+        arrivals: impl Iterator<Item = Arrival<'a>>,
+    ) -> (u64, Option<ExceededLimit>) {
+        let start = self.next_seq;
+        let mut arrivals = arrivals.peekable();
+        let mut exceeded = None;
+        while exceeded.is_none() && arrivals.peek().is_some() {
+            let chunk = Arc::make_mut(self.chunks.entry(place(self.next_seq).0).or_default());
+            while (chunk.len() as u64) < CHUNK_SLOTS
+                && let Some(&Arrival { size, mark, kind, order_key }) = arrivals.peek()
+            {
+                if waiting > 0 && room.is_full(self.pending, size) {
+                    exceeded = Some(ExceededLimit::Room);
+                    break;
+                }
+                let Some(kind) = self.offered.number(kind, room.types) else {
+                    exceeded = Some(ExceededLimit::Types);
+                    break;
+                };
+                let PayloadKey { index, position } = key;
+                let accepted = now;
+                let slot = Slot { index, position, size, accepted, mark, kind, order_key, waiting };
+                let of_type = type_term(self.channel, self.next_seq, self.offered.retain(kind));
+                let term = slot_term(self.channel, self.next_seq, &slot).wrapping_add(of_type);
+                chunk.sum.add(term);
+                self.sum.add(term);
+                chunk.push(slot);
+                self.next_seq += 1;
+                self.history_bytes += u64::from(size);
+                self.retained.add(size);
+                if waiting > 0 {
+                    self.pending.add(size);
+                }
+                key.position = key.position.saturating_add(1);
+                arrivals.next();
+            }
+            if exceeded == Some(ExceededLimit::Types) && self.free_a_type() {
+                exceeded = None;
+            }
+        }
+        (self.next_seq - start, exceeded)
+    }
+
+    /// Moves the start of the history forward until it is within the channel's limits.
+    pub fn trim(&mut self, history: &History, now: Timestamp) {
+        let (next, young) = (self.next_seq, self.first_young(history, now));
+        self.trim_while(|start, bytes| {
+            next - start > history.events || bytes > history.bytes || start < young
+        });
+    }
+
+    /// Whether a part of the history is too old.
+    pub fn has_old(&self, history: &History, now: Timestamp) -> bool {
+        history.age_ms > 0 && self.first_young(history, now) > self.history_start
+    }
+
+    /// The first event of the history that is not too old. Events are accepted in the order of time.
+    fn first_young(&self, history: &History, now: Timestamp) -> Seq {
+        if history.age_ms == 0 {
+            return self.history_start;
+        }
+        let young = |accepted: Timestamp| accepted.plus_millis(history.age_ms) > now;
+        let (number, offset) = place(self.history_start);
+        let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(young);
+        let mut chunks = self.chunks.range(number..);
+        let Some((found, chunk)) = chunks.find(|(_, chunk)| late(chunk)) else {
+            return self.next_seq;
+        };
+        let from = if *found == number { offset } else { 0 };
+        let first = chunk.iter(from).find(|(_, slot)| young(slot.accepted));
+        first.map_or(self.next_seq, |(place, _)| first_of(*found) + place as u64)
+    }
+
+    /// Trims the history until a type is no longer retained. Returns false, and trims nothing, if
+    /// that is impossible.
+    pub fn free_a_type(&mut self) -> bool {
+        let Some(last) = self.last_to_free_a_type() else { return false };
+        self.begin_history_after(last);
+        true
+    }
+
+    /// The earliest event up to which trimming would free a type.
+    fn last_to_free_a_type(&self) -> Option<Seq> {
+        let mut going = BTreeMap::<TypeId, u64>::new();
+        self.iter_from(self.history_start).find_map(|(seq, slot)| {
+            if slot.waiting > 0 || self.kept.contains(seq) {
+                return None;
+            }
+            let count = going.entry(slot.kind).or_default();
+            *count += 1;
+            (Some(*count) == self.offered.retained(slot.kind)).then_some(seq)
+        })
+    }
+
+    /// Moves the start of the history forward over `last`.
+    pub fn begin_history_after(&mut self, last: Seq) {
+        self.trim_while(|start, _| start <= last);
+    }
+
+    /// Advances the start of the history while `more(start, bytes)` holds.
+    fn trim_while(&mut self, more: impl Fn(Seq, u64) -> bool) {
+        while more(self.history_start, self.history_bytes) {
+            let (number, offset) = place(self.history_start);
+            let Some(chunk) = self.chunks.get(&number) else { break };
+            let mut gone = Vec::new();
+            for (place, slot) in chunk.iter(offset) {
+                if !more(self.history_start, self.history_bytes) {
+                    break;
+                }
+                self.history_start += 1;
+                self.history_bytes -= u64::from(slot.size);
+                if slot.waiting == 0 && !self.kept.contains(self.history_start - 1) {
+                    self.subjects.drop_event(self.history_start - 1);
+                    self.retained.remove(slot.size);
+                    gone.extend((slot.kind != TypeId::default()).then_some(place));
+                }
+            }
+            self.forget_kinds(number, &gone);
+            self.shrink(number);
+        }
+        self.advance_first();
+    }
+
+    /// Keeps a newly appended event retained until `let_go`.
+    pub fn keep(&mut self, seq: Seq) {
+        self.kept.insert(SeqRange::one(seq));
+    }
+
+    /// The events that are kept.
+    pub fn kept(&self) -> &SeqSet {
+        &self.kept
+    }
+
+    /// Stops keeping an event.
+    pub fn let_go(&mut self, seq: Seq) {
+        let (number, offset) = place(seq);
+        self.kept.remove(SeqRange::one(seq));
+        let slot = self.chunks.get(&number).and_then(|chunk| chunk.get(offset));
+        if let Some(slot) = slot.filter(|slot| slot.waiting == 0 && seq < self.history_start) {
+            self.retained.remove(slot.size);
+            self.subjects.drop_event(seq);
+            self.forget_kinds(number, &[offset]);
+        }
+        self.shrink(number);
+        self.advance_first();
+    }
+
+    /// Removes one waiting proxy from each event of these ascending ranges. Out-of-order settling
+    /// gives many ranges, so each chunk is looked up only once.
+    pub fn release(&mut self, ranges: impl Iterator<Item = SeqRange>) {
+        let cut = |SeqRange { first, last }: SeqRange| {
+            let parts = place(first).0..=place(last).0;
+            parts.map(move |number| {
+                let from = first.max(first_of(number));
+                let to = last.min(last_of(number));
+                (number, place(from).1..place(to).1 + 1)
+            })
+        };
+        let mut parts = ranges.flat_map(cut).peekable();
+        while let Some((number, _)) = parts.peek().cloned() {
+            let within = std::iter::from_fn(|| parts.next_if(|(of, _)| *of == number));
+            self.release_in(number, within.map(|(_, places)| places));
+            self.shrink(number);
+        }
+        self.advance_first();
+    }
+
+    fn release_in(&mut self, number: u64, parts: impl Iterator<Item = Range<usize>>) {
+        let Some(chunk) = self.chunks.get_mut(&number) else { return parts.for_each(drop) };
+        let chunk = Arc::make_mut(chunk);
+        let first = first_of(number);
+        let (mut unawaited, mut gone) = (Vec::new(), Vec::new());
+        parts.for_each(|places| chunk.release(places, &mut unawaited));
+        for place in unawaited {
+            let size = chunk.size(place);
+            self.pending.remove(size);
+            let seq = first + place as u64;
+            self.allowance.release(seq, size);
+            if seq < self.history_start && !self.kept.contains(seq) {
+                self.retained.remove(size);
+                self.subjects.drop_event(seq);
+                gone.extend((chunk.kind(place) != TypeId::default()).then_some(place));
+            }
+        }
+        self.forget_kinds(number, &gone);
+    }
+
+    /// Clears the types of events that are no longer retained.
+    fn forget_kinds(&mut self, number: u64, gone: &[usize]) {
+        let Some(chunk) = self.chunks.get_mut(&number).filter(|_| !gone.is_empty()) else { return };
+        let chunk = Arc::make_mut(chunk);
+        for place in gone {
+            let Some(slot) = chunk.get(*place) else { continue };
+            let hash = self.offered.release(slot.kind);
+            let term = type_term(self.channel, first_of(number) + *place as u64, hash);
+            chunk.sum.remove(term);
+            self.sum.remove(term);
+            chunk.forget_kind(*place);
+        }
+    }
+
+    /// One more proxy waits for these events.
+    pub fn wait(&mut self, range: SeqRange) {
+        self.add_waiting(range, false);
+    }
+
+    /// Like [`Slots::wait`], and the events that become pending join the allowance.
+    pub fn replay(&mut self, range: SeqRange) {
+        self.add_waiting(range, true);
+    }
+
+    /// Visits only present chunks, because a damaged snapshot may name any range.
+    fn add_waiting(&mut self, range: SeqRange, is_replay: bool) {
+        let mut first = range.first;
+        while let Some((&number, _)) = self.chunks.range(place(first).0..).next() {
+            first = first.max(first_of(number));
+            if first > range.last {
+                return;
+            }
+            let last = range.last.min(last_of(number));
+            self.wait_in(number, place(first).1, (last - first) as usize + 1, is_replay);
+            first = last + 1;
+        }
+    }
+
+    fn wait_in(&mut self, number: u64, offset: usize, count: usize, is_replay: bool) {
+        let Some(chunk) = self.chunks.get_mut(&number) else { return };
+        let first = first_of(number);
+        // If other proxies already wait for the whole chunk, no tally changes.
+        let count_new = if chunk.is_all_awaited() { 0 } else { count };
+        let new = chunk.iter(offset).take_while(|(place, _)| *place < offset + count_new);
+        let new = new.filter(|(_, slot)| slot.waiting == 0);
+        for (place, slot) in new {
+            self.pending.add(slot.size);
+            let seq = first + place as u64;
+            self.allowance.wait(seq, slot.size, is_replay);
+            if seq < self.history_start && !self.kept.contains(seq) {
+                self.retained.add(slot.size);
+                self.offered.retain(slot.kind);
+            }
+        }
+        Arc::make_mut(chunk).wait(offset..offset + count);
+    }
+
+    /// The events accepted at or after `from` that are no longer retained.
+    pub fn holes(&self, from: Seq) -> Vec<SeqRange> {
+        let mut holes = Vec::new();
+        let mut expected = from;
+        let mut retained = |first: Seq, last: Seq| {
+            if first > expected {
+                holes.push(SeqRange { first: expected, last: first - 1 });
+            }
+            expected = last + 1;
+        };
+        let (start, offset) = place(from);
+        for (&number, chunk) in self.chunks.range(start..) {
+            let (first, offset) = (first_of(number), if number == start { offset } else { 0 });
+            let whole = chunk.is_all_awaited() || first >= self.history_start;
+            if whole && offset < chunk.len() {
+                retained(first + offset as u64, first + chunk.len() as u64 - 1);
+                continue;
+            }
+            for (place, slot) in chunk.iter(offset) {
+                let seq = first + place as u64;
+                if slot.waiting > 0 || self.stays(seq) {
+                    retained(seq, seq);
+                }
+            }
+        }
+        if expected < self.next_seq {
+            holes.push(SeqRange { first: expected, last: self.next_seq - 1 });
+        }
+        holes
+    }
+
+    /// Drops a chunk that has no retained event, or thins one that has few.
+    fn shrink(&mut self, number: u64) {
+        let is_past = last_of(number) < self.history_start;
+        let Some(chunk) = self.chunks.get(&number).filter(|_| is_past) else { return };
+        let kept = self.kept_in(number);
+        // Chunks of dead letters stay whole, as the builds before protocol version 15 expect.
+        if !chunk.is_sparse(kept, THIN_RATIO) || (kept > 0 && self.subjects.is_empty()) {
+            return;
+        }
+        if kept == 0 && !chunk.is_awaited() {
+            self.sum.remove(chunk.sum.value());
+            self.chunks.remove(&number);
+            self.provenances.drop_chunk(self.channel, number);
+        } else if self.may_thin {
+            let is_kept = |place: usize| self.kept.contains(first_of(number) + place as u64);
+            let thin = chunk.thinned(is_kept, |place, slot| {
+                let seq = first_of(number) + place as u64;
+                let of_type = type_term(self.channel, seq, self.offered.hash(slot.kind));
+                slot_term(self.channel, seq, slot).wrapping_add(of_type)
+            });
+            self.chunks.insert(number, Arc::new(thin));
+        }
+    }
+
+    /// Thins chunks from now on, and those that are sparse already. Needs the waiting counts.
+    pub fn allow_thinning(&mut self) {
+        if !std::mem::replace(&mut self.may_thin, true) {
+            let awaited = self.chunks.iter().filter(|(_, chunk)| chunk.is_awaited());
+            let numbers: Vec<u64> = awaited.map(|(number, _)| *number).collect();
+            numbers.into_iter().for_each(|number| self.shrink(number));
+        }
+    }
+
+    /// Whether the retained events are so scattered that some chunk is sparse. The two chunks at the ends
+    /// of the history do not count.
+    pub fn is_scattered(&self) -> bool {
+        let places = self.chunks.len().saturating_sub(2) as u64 * CHUNK_SLOTS;
+        places / u64::from(THIN_RATIO) > self.retained.events
+    }
+
+    /// The shapes of the thin chunks, by number.
+    pub fn thin_chunks(&self) -> impl Iterator<Item = (u64, &Thin)> {
+        self.chunks.iter().filter_map(|(number, chunk)| Some((*number, chunk.thin.as_deref()?)))
+    }
+
+    /// Gives decoded chunks their shapes. Check [`Slots::is_sound`] afterwards.
+    pub fn restore_thin_chunks(&mut self, shapes: Vec<(u64, Thin)>) {
+        for (number, thin) in shapes {
+            if let Some(chunk) = self.chunks.get_mut(&number) {
+                Arc::make_mut(chunk).thin = Some(Box::new(thin));
+            }
+        }
+    }
+
+    /// How many events of this chunk are kept.
+    fn kept_in(&self, number: u64) -> u32 {
+        let range = SeqRange { first: first_of(number), last: last_of(number) };
+        self.kept.count_in(range) as u32
+    }
+
+    /// Moves the cursor of the earliest retained event forward over those that are not.
+    fn advance_first(&mut self) {
+        while self.first_retained < self.history_start && self.get(self.first_retained).is_none() {
+            let (number, _) = place(self.first_retained);
+            self.first_retained = match self.chunks.get(&number) {
+                Some(_) if self.kept_in(number) > 0 => self.first_retained + 1,
+                Some(chunk) if chunk.is_awaited() => {
+                    let next = chunk.next_awaited(place(self.first_retained).1);
+                    self.history_start.min(first_of(number) + next as u64)
+                }
+                Some(_) => self.history_start.min(first_of(number + 1)),
+                None => match self.chunks.range(number..).next() {
+                    Some((next, _)) => first_of(*next).min(self.history_start),
+                    None => self.history_start,
+                },
+            };
+        }
+    }
+
+    /// Whether decoded slots are those of `channel` and of a shape that this code can have written.
+    pub fn is_sound(&self, channel: ChannelId) -> bool {
+        let chunk_fits = |(number, chunk): (&u64, &Arc<Chunk>)| {
+            let slots = chunk.len() as u64;
+            let may_be_thin = slots == CHUNK_SLOTS && last_of(*number) < self.history_start;
+            chunk.is_sound()
+                && (chunk.thin.is_none() || may_be_thin)
+                && slots <= CHUNK_SLOTS
+                && number.checked_mul(CHUNK_SLOTS).is_some_and(|zero| {
+                    zero < self.next_seq && slots.min(self.next_seq - 1 - zero) == slots
+                })
+        };
+        let numbered = 0 < self.history_start
+            && self.history_start <= self.next_seq
+            && self.next_seq < u64::MAX - CHUNK_SLOTS;
+        self.channel == channel && numbered && self.chunks.iter().all(chunk_fits)
+    }
+
+    /// Recomputes the derived fields, as after decoding. Waiting counts are zero until `wait` is
+    /// called. `letters` are the kept dead letters.
+    pub fn resum(&mut self, letters: impl Iterator<Item = Seq>) {
+        self.kept = SeqSet::default();
+        self.subjects.resum();
+        let last = self.subjects.entries().filter(|entry| entry.is_kept).map(|entry| entry.seq);
+        letters.chain(last).for_each(|seq| self.kept.insert(SeqRange::one(seq)));
+        (self.sum, self.history_bytes) = (HashSum::default(), 0);
+        (self.pending, self.retained) = (Tally::default(), Tally::default());
+        self.allowance.tally = Tally::default();
+        self.offered.forget_counts();
+        let (channel, history_start) = (self.channel, self.history_start);
+        for (number, chunk) in &mut self.chunks {
+            let chunk = Arc::make_mut(chunk);
+            chunk.forget_waiting();
+            let mut last_start = Timestamp(0);
+            let mut sum = HashSum::default();
+            sum.add(chunk.thin.as_ref().map_or(0, |thin| thin.dropped));
+            for (place, slot) in chunk.iter(0) {
+                let seq = first_of(*number) + place as u64;
+                last_start = last_start.max(slot.mark.start);
+                sum.add(slot_term(channel, seq, &slot));
+                sum.add(type_term(channel, seq, self.offered.hash(slot.kind)));
+                if seq >= history_start {
+                    self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));
+                }
+                if seq >= history_start || self.kept.contains(seq) {
+                    self.retained.add(slot.size);
+                    self.offered.retain(slot.kind);
+                }
+            }
+            chunk.sum = sum;
+            chunk.last_start = last_start;
+            self.sum.add(sum.value());
+        }
+    }
+
+    /// Finds the earliest retained event once all waits are known, as after decoding.
+    pub fn refind_first(&mut self) {
+        let first = self.iter_from(0).next().map(|(seq, _)| seq);
+        self.first_retained = first.unwrap_or(self.next_seq);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{OrderKey, TypeRef};
+
+    /// Event `n` starts at time `n`.
+    fn settled_history() -> Slots {
+        let mut slots = Slots::new(ChannelId(1));
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: false };
+        let arrivals = (1..=80).map(|start| Arrival {
+            size: 1,
+            mark: DeliveryAttributes { start: Timestamp(start), ..DeliveryAttributes::default() },
+            kind: TypeRef::default(),
+            order_key: OrderKey::default(),
+        });
+        slots.append((PayloadKey::default(), Timestamp(0)), 0, room, arrivals);
+        slots
+    }
+
+    #[test]
+    fn waiting_for_a_huge_range_visits_only_present_chunks() {
+        let mut slots = settled_history();
+        slots.wait(SeqRange { first: 71, last: u64::MAX / 2 });
+        assert_eq!(slots.pending().events, 10);
+    }
+
+    #[test]
+    fn pending_and_unstarted_events_are_found_also_after_decoding() {
+        let bytes = postcard::to_stdvec(&settled_history()).unwrap();
+        let mut decoded: Slots = postcard::from_bytes(&bytes).unwrap();
+        decoded.resum(std::iter::empty());
+        for mut slots in [settled_history(), decoded] {
+            slots.wait(SeqRange::one(20));
+            let found: Vec<Seq> = slots.active_from(0, Timestamp(78)).map(|(seq, _)| seq).collect();
+            assert_eq!(found, [20, 79, 80]);
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! What a channel does with events of one subject: `on_same_subject` and `keep_last`.
+//!
+//! Only a subject's latest event is known. Replayed and forwarded dead letters take no part, because the
+//! machine does not have their bytes.
+
+pub mod table;
+
+use self::table::{Entry, SubjectKey};
+use super::Channel;
+use super::slot::{Arrival, ExceededLimit, QueueLimit, Tally};
+use crate::types::{PayloadKey, Qos, QosKey, Seq, SeqRanges, Timestamp};
+
+/// Expired last events that one new event removes. This and the next number decide what the replicated
+/// state is: they cannot change without a protocol version.
+const EXPIRED_PER_EVENT: usize = 4;
+/// The same for one sweep.
+pub(super) const EXPIRED_PER_SWEEP: usize = 16_384;
+
+/// The values of `on_same_subject`.
+const KEEP_FIRST: u64 = 1;
+const REPLACE: u64 = 2;
+
+/// A channel's state about subjects that is neither stored nor hashed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SubjectCounts {
+    /// The last events that are kept; derived.
+    kept: Tally,
+    /// Cancellations since this node loaded its state.
+    cancellations: u64,
+    /// Events that the current command has cancelled, and has yet to settle.
+    unsettled: Vec<Seq>,
+}
+
+/// Whether a channel with this QoS records the subjects of new events.
+pub(crate) fn uses_subjects(qos: &Qos) -> bool {
+    [QosKey::ON_SAME_SUBJECT, QosKey::KEEP_LAST].iter().any(|key| key.resolve(&[qos]) != 0)
+}
+
+impl Channel {
+    /// The effective value of a QoS property.
+    fn setting(&self, key: QosKey) -> u64 {
+        key.resolve(&[&self.qos]).unsigned_abs()
+    }
+
+    /// Whether the subjects of new events matter. They do until the entries of an earlier setting are gone.
+    pub(crate) fn tracks_subjects(&self) -> bool {
+        uses_subjects(&self.qos) || self.has_subjects()
+    }
+
+    /// Whether a snapshot needs the section of subjects for it.
+    pub(crate) fn has_subjects(&self) -> bool {
+        !self.slots.subjects.is_empty()
+    }
+
+    /// The QoS property `keep_last`.
+    pub(crate) fn keeps_last(&self) -> bool {
+        self.setting(QosKey::KEEP_LAST) != 0
+    }
+
+    /// The kept last event of a subject.
+    pub(crate) fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
+        self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))
+    }
+
+    /// Whether an event is kept as the last of its subject.
+    pub(crate) fn is_last_of_subject(&self, seq: Seq) -> bool {
+        self.has_subjects() && self.slots.kept().contains(seq)
+    }
+
+    /// The first such event at or after `from`.
+    pub(crate) fn next_last_of_subject(&self, from: Seq) -> Option<Seq> {
+        self.slots.kept().first_from(from).filter(|_| self.has_subjects())
+    }
+
+    /// Whether a retained event was cancelled or replaced before its start time.
+    pub(crate) fn is_cancelled(&self, seq: Seq) -> bool {
+        self.slots.subjects.cancelled().contains(seq)
+    }
+
+    /// A number that changes whenever an event is cancelled.
+    pub(crate) fn cancellations(&self) -> u64 {
+        self.subject_counts.cancellations
+    }
+
+    /// `max_subjects` and `keep_last_bytes`.
+    pub(crate) fn subject_limit(&self) -> Tally {
+        Tally {
+            events: self.setting(QosKey::MAX_SUBJECTS),
+            bytes: self.setting(QosKey::KEEP_LAST_BYTES),
+        }
+    }
+
+    /// What counts towards [`Channel::subject_limit`]. The history alone cannot reach the limit, because
+    /// only new events would make room again.
+    pub(crate) fn subject_usage(&self) -> Tally {
+        if self.keeps_last() {
+            return self.subject_counts.kept;
+        }
+        Tally { events: self.slots.subjects.len().min(self.pending().events), bytes: 0 }
+    }
+
+    /// With `keep_first`, the pending event of which this one is a duplicate.
+    pub(in crate::machine) fn pending_of_subject(&self, event: &[u8]) -> Option<Seq> {
+        if self.setting(QosKey::ON_SAME_SUBJECT) != KEEP_FIRST {
+            return None;
+        }
+        let seq = self.slots.subjects.latest(SubjectKey::read(event)?)?;
+        (self.slot(seq)?.waiting > 0).then_some(seq)
+    }
+
+    /// Like `Slots::append`, and applies the rules and limits of subjects to each event.
+    pub(super) fn append_by_subject(
+        &mut self,
+        mut key: PayloadKey,
+        now: Timestamp,
+        room: QueueLimit,
+        arrivals: &mut dyn Iterator<Item = (Arrival<'_>, Option<SubjectKey>)>,
+    ) -> (u64, Option<ExceededLimit>) {
+        let waiting = self.proxies.len() as u32;
+        let mut count = 0;
+        for (arrival, subject) in arrivals {
+            let exceeded = subject
+                .and_then(|subject| self.exceeded_by_subject(subject, arrival.size))
+                .or_else(|| {
+                    self.slots.append((key, now), waiting, room, std::iter::once(arrival)).1
+                });
+            if exceeded.is_some() {
+                return (count, exceeded);
+            }
+            if let Some(subject) = subject {
+                self.record_subject(subject, arrival.size, now);
+            }
+            key.position = key.position.saturating_add(1);
+            count += 1;
+        }
+        (count, None)
+    }
+
+    /// Whether these events stay within the limits, even if each has a new subject.
+    pub(super) fn has_room_for_subjects(&self, added: Tally) -> bool {
+        let usage = self.subject_usage();
+        let limit = self.subject_limit();
+        !self.tracks_subjects()
+            || (usage.events + added.events <= limit.events
+                && usage.bytes + added.bytes <= limit.bytes)
+    }
+
+    /// The limit that an event of this subject and size would exceed.
+    fn exceeded_by_subject(&self, subject: SubjectKey, size: u32) -> Option<ExceededLimit> {
+        let usage = self.subject_usage();
+        let limit = self.subject_limit();
+        let earlier = self.slots.subjects.latest(subject);
+        let earlier = earlier.filter(|seq| !self.keeps_last() || self.is_last_of_subject(*seq));
+        if earlier.is_none() && uses_subjects(&self.qos) && usage.events >= limit.events {
+            return Some(ExceededLimit::Subjects);
+        }
+        let freed = earlier.and_then(|seq| self.slot(seq)).map_or(0, |slot| slot.size);
+        let growth = u64::from(size.saturating_sub(freed));
+        (self.keeps_last() && growth > 0 && usage.bytes + growth > limit.bytes)
+            .then_some(ExceededLimit::KeptBytes)
+    }
+
+    /// Makes the event that was just appended the latest of its subject.
+    fn record_subject(&mut self, subject: SubjectKey, size: u32, now: Timestamp) {
+        if let Some(earlier) = self.slots.subjects.latest(subject) {
+            if self.setting(QosKey::ON_SAME_SUBJECT) == REPLACE {
+                self.cancel_if_delayed(earlier, now);
+            }
+            if self.slots.subjects.remove(earlier).is_some_and(|entry| entry.is_kept) {
+                self.release_kept(earlier);
+            }
+        }
+        let seq = self.next_seq() - 1;
+        let is_kept = self.keeps_last();
+        if uses_subjects(&self.qos) {
+            self.slots.subjects.insert(Entry { seq, subject, is_kept });
+        }
+        if is_kept {
+            self.slots.keep(seq);
+            self.subject_counts.kept.add(size);
+        }
+        self.expire_last(now, EXPIRED_PER_EVENT);
+    }
+
+    /// Cancels an event whose start time has not come, and returns that time. The caller settles it with
+    /// `Machine::skip_cancelled`.
+    pub(in crate::machine) fn cancel_if_delayed(
+        &mut self,
+        seq: Seq,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        let start = self.slot(seq)?.mark.start;
+        if start <= now || self.is_cancelled(seq) {
+            return None;
+        }
+        self.slots.subjects.cancel(seq);
+        self.subject_counts.cancellations += 1;
+        self.subject_counts.unsettled.push(seq);
+        Some(start)
+    }
+
+    /// The events that were cancelled since the last call.
+    pub(in crate::machine) fn take_cancelled(&mut self) -> SeqRanges {
+        let mut seqs = std::mem::take(&mut self.subject_counts.unsettled);
+        seqs.sort_unstable();
+        seqs.into_iter().collect()
+    }
+
+    /// Stops keeping an event as the last of its subject, and returns whether it was kept. While it is
+    /// retained for another reason, `on_same_subject` still finds it.
+    pub(in crate::machine) fn forget_last(&mut self, seq: Seq) -> bool {
+        if !self.is_last_of_subject(seq) {
+            return false;
+        }
+        if let Some(entry) = self.slots.subjects.remove(seq) {
+            self.slots.subjects.insert(Entry { is_kept: false, ..entry });
+        }
+        self.release_kept(seq);
+        true
+    }
+
+    fn release_kept(&mut self, seq: Seq) {
+        let size = self.slot(seq).map_or(0, |slot| slot.size);
+        self.subject_counts.kept.remove(size);
+        self.slots.let_go(seq);
+    }
+
+    /// The oldest last event, if it is beyond `keep_last_age` or `keep_last` was turned off.
+    pub(super) fn expired_last(&self, now: Timestamp) -> Option<Seq> {
+        let age_ms = self.setting(QosKey::KEEP_LAST_AGE);
+        if self.keeps_last() && age_ms == 0 {
+            return None;
+        }
+        let seq = self.next_last_of_subject(self.first_retained())?;
+        (!self.keeps_last() || self.slot(seq)?.accepted.plus_millis(age_ms) <= now).then_some(seq)
+    }
+
+    /// Forgets up to `most` expired last events.
+    pub(super) fn expire_last(&mut self, now: Timestamp, most: usize) {
+        for _ in 0..most {
+            let Some(seq) = self.expired_last(now) else { return };
+            self.forget_last(seq);
+        }
+    }
+
+    /// Recomputes the tally of last events, after the slots' own sums.
+    pub(super) fn resum_subjects(&mut self) {
+        self.subject_counts.kept = self.count_kept();
+    }
+
+    fn count_kept(&self) -> Tally {
+        let mut tally = Tally::default();
+        let kept = self.slots.subjects.entries().filter(|entry| entry.is_kept);
+        kept.filter_map(|entry| self.slot(entry.seq)).for_each(|slot| tally.add(slot.size));
+        tally
+    }
+
+    /// The ledger's check: each subject has one retained event, and no cancelled event is pending.
+    pub(in crate::machine) fn check_subjects(&self) -> Result<(), String> {
+        let name = self.name();
+        let table = &self.slots.subjects;
+        for &Entry { seq, subject, .. } in table.entries() {
+            if self.slot(seq).is_none() || table.latest(subject) != Some(seq) {
+                return Err(format!(
+                    "channel {name}: event {seq} is gone, or not its subject's latest"
+                ));
+            }
+        }
+        for seq in table.cancelled().runs().flat_map(|run| run.first..=run.last) {
+            if self.slot(seq).is_none_or(|slot| slot.waiting > 0) {
+                return Err(format!("channel {name}: cancelled event {seq} is gone or pending"));
+            }
+        }
+        let counted = self.subject_counts.kept;
+        let found = self.count_kept();
+        if counted != found {
+            return Err(format!(
+                "channel {name}: last events count as {counted:?}, but are {found:?}"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,805 @@
+//! The commands of the replicated state machine, and its replies.
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
+    Unwanted, WebhookUpdate,
+};
+use crate::leases::LeaseTable;
+use crate::types::{
+    BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
+    FilterError, LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, Outcome, PinnedClusters,
+    ProxyId, ProxyUpdate, Qos, QosChange, QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges,
+    Side, Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
+};
+
+/// The content of one log entry: commands of many sources under one stamp and tenure.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Batch {
+    /// The tenure it was proposed in. A batch of another tenure is refused whole
+    /// (`tenure_lost`), except one that begins a tenure.
+    pub tenure: Tenure,
+    /// Replicated time of the batch; the machine's time never runs backwards.
+    pub stamp: Timestamp,
+    pub commands: Vec<Command>,
+}
+
+/// One request to the machine. Each is answered by one [`Reply`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Command {
+    /// Starts a leader's tenure; the entry's log index becomes the tenure.
+    BeginTenure {
+        node: NodeId,
+    },
+    CreateChannel {
+        name: Name,
+        /// The initial QoS.
+        qos: Qos,
+    },
+    DeleteChannel {
+        channel: ChannelId,
+    },
+    /// Creates a durable consumer proxy. If one of that name exists and matches the request, it is
+    /// returned (attaching is idempotent); if it does not match, the reply is `proxy_exists`.
+    CreateProxy {
+        channel: ChannelId,
+        name: Name,
+        start: Start,
+        /// The consumer admin, which an existing proxy must match. `None`: the default admin, or
+        /// any for an existing proxy.
+        admin: Option<Name>,
+        /// The proxy's own QoS; an existing proxy must have the same effective values.
+        qos: Qos,
+        /// The type patterns and the filter. An existing proxy must match the patterns if there are
+        /// any, and the filter if there is one.
+        types: Subscription,
+    },
+    DeleteProxy {
+        proxy: ProxyId,
+    },
+    /// Creates an admin; refused if there is one of that name on that side.
+    CreateAdmin {
+        channel: ChannelId,
+        side: Side,
+        name: Name,
+        qos: Qos,
+        /// The events that its proxies get. A supplier admin has no patterns, only a filter.
+        types: Subscription,
+    },
+    /// Deletes an admin with its proxies or lanes. The default ones stay.
+    DeleteAdmin {
+        channel: ChannelId,
+        side: Side,
+        name: Name,
+    },
+    /// Changes the quality of service, all or nothing.
+    SetQos {
+        target: Target,
+        changes: Vec<QosChange>,
+    },
+    /// Suspends or resumes an admin, proxy or lane. A suspended proxy delivers nothing, and a
+    /// suspended lane accepts nothing.
+    Suspend {
+        target: Target,
+        suspended: bool,
+    },
+    /// Opens a lane: a new one, or one given by name or id. Raises its epoch, which fences the
+    /// previous user. Refused if a later open of the same client was already applied, since an
+    /// abandoned request must not fence its own client.
+    OpenLane {
+        channel: ChannelId,
+        target: LaneTarget,
+        opener: Opener,
+        /// The supplier admin, which an existing lane must match. `None`: the default admin, or any
+        /// for an existing lane.
+        admin: Option<Name>,
+    },
+    /// Forgets lanes unused since before the batch's stamp minus the idle limit. Unknown or since
+    /// used lanes are skipped.
+    ExpireLanes {
+        lanes: Vec<LaneId>,
+    },
+    Publish(Publish),
+    /// Steps over refused sequences: the lane continues after `through`.
+    SkipSequences {
+        lane: LaneId,
+        epoch: u32,
+        through: u64,
+    },
+    Settle(Settle),
+    /// Counts one delivery attempt for each sequence, so that a poison event stays bounded. At most
+    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX).
+    CountAttempts {
+        proxy: ProxyId,
+        sequences: SeqRanges,
+    },
+    /// Asks for the state hash at this place of the log.
+    Checkpoint,
+    /// Replays dead letters to their original channels, each as a new event with the same payload,
+    /// and removes them. At most
+    /// [`limits::DEAD_LETTERS_PER_COMMAND_MAX`](crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX).
+    ReplayLetters {
+        channel: ChannelId,
+        sequences: SeqRanges,
+        to: ReplayTo,
+    },
+    /// Drops dead letters; limited like `ReplayLetters`.
+    DropLetters {
+        channel: ChannelId,
+        sequences: SeqRanges,
+    },
+    /// Trims history that is too old at the batch's stamp. Needed only for idle channels; others
+    /// trim as they change.
+    TrimHistory {
+        channels: Vec<ChannelId>,
+    },
+    /// Sets the holder of an exclusive proxy. A new holder gets a new fencing token, so earlier
+    /// deliveries can no longer be settled. `None` keeps the token until there is a new holder.
+    Hold {
+        proxy: ProxyId,
+        holder: Option<ConsumerIdentity>,
+    },
+    /// Changes the event types of an admin or a proxy (OMG `subscription_change`), for all
+    /// unsettled events. A pattern in both lists is added. The filter stays.
+    Subscribe {
+        target: Target,
+        add: Vec<TypePattern>,
+        remove: Vec<TypePattern>,
+    },
+    /// Records that these proxies have, or just had, a consumer.
+    MarkActive {
+        proxies: Vec<ProxyId>,
+    },
+    /// Deletes those of these proxies whose inactivity limit has passed.
+    ExpireProxies {
+        proxies: Vec<ProxyId>,
+    },
+    /// Adds a member cluster, which connects with its own token. This and the next two commands
+    /// need protocol version 10.
+    AddCluster(MemberCluster),
+    /// Removes a member cluster and revokes its token.
+    RemoveCluster {
+        name: Name,
+    },
+    /// Binds a member to one cluster id; `None` lets the next id that it reports bind.
+    BindCluster {
+        name: Name,
+        cluster: Option<ClusterId>,
+    },
+    /// Defines a bridge to another cluster, with the proxies of what it exports.
+    DefineBridge {
+        name: Name,
+        wish: Box<BridgeSpec>,
+    },
+    /// Deletes a bridge with its export proxies.
+    DeleteBridge {
+        bridge: BridgeId,
+    },
+    /// Pauses or resumes a bridge. Events to export stay pending while it is paused.
+    PauseBridge {
+        bridge: BridgeId,
+        paused: bool,
+    },
+    /// Pins the two clusters of a bridge at first contact; refused if others are pinned. `None`
+    /// unpins them.
+    BindBridge {
+        bridge: BridgeId,
+        bond: Option<PinnedClusters>,
+    },
+    /// Stores a cluster's report about itself, of at most
+    /// [`limits::CLUSTER_REPORT_BYTES_MAX`](crate::types::limits::CLUSTER_REPORT_BYTES_MAX) bytes.
+    SeeCluster {
+        speaker: ReporterId,
+        report: Bytes,
+    },
+    /// Sets the channels that a member cluster may use; `None` leaves a set unchanged.
+    PermitCluster {
+        name: Name,
+        publish: Option<ChannelSet>,
+        consume: Option<ChannelSet>,
+    },
+    /// Records redelivery delays, so that they survive a leader change. At most
+    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX). This
+    /// and the next two commands need protocol version 12.
+    Delay {
+        proxy: ProxyId,
+        events: Vec<(Seq, Delay)>,
+    },
+    /// Like `OpenLane`, but the leader has checked `max_suppliers` against connected suppliers.
+    /// `OpenLane` counts all lanes, used or not.
+    OpenSeatedLane {
+        channel: ChannelId,
+        target: LaneTarget,
+        opener: Opener,
+        admin: Option<Name>,
+    },
+    /// Records the proxy from which an import reads channel `remote` of cluster `peer`.
+    MoorImport {
+        bridge: BridgeId,
+        remote: Name,
+        peer: ClusterId,
+        proxy: ProxyId,
+    },
+    /// Replaces the filter of an admin or a proxy, or with `None` removes it. On the consumer side
+    /// this holds for all unsettled events. The leader has checked that the expression parses. This
+    /// and the following commands need protocol version 13.
+    SetFilter {
+        target: Target,
+        filter: Option<String>,
+    },
+    /// Records what the leader found by evaluating the filters of a proxy.
+    SettleFiltered(FilterResults),
+    /// Settles the pending events among `sequences` as `skipped`.
+    Purge {
+        proxy: ProxyId,
+        sequences: SeqRanges,
+    },
+    /// Replaces a proxy by one with a new id and the same name and settings, for which every
+    /// retained event from `start` on is pending. If `start` is above the old floor, the new ledger
+    /// begins at that floor and counts the events between them as `skipped`.
+    Seek {
+        proxy: ProxyId,
+        start: Start,
+    },
+    /// Like `SetQos`, for any property.
+    ChangeQos {
+        target: Target,
+        settings: Vec<QosSetting>,
+    },
+    /// Adds a user. If it exists with this token, the command succeeds and changes nothing.
+    AddUser {
+        name: Name,
+        rights: Rights,
+        token: TokenDigest,
+    },
+    /// Changes a user's rights, all or nothing.
+    ChangeUser {
+        name: Name,
+        change: RightsChange,
+    },
+    /// Replaces a user's token. The replaced one works for `overlap_ms` more, and any earlier one
+    /// stops. If the user has this token already, the command succeeds and changes nothing.
+    RotateUser {
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    },
+    /// Removes a user and revokes its tokens.
+    RemoveUser {
+        name: Name,
+    },
+    /// Like `OpenLane`, for a user. A new lane belongs to `owner`, and an existing one must. The
+    /// other commands open any lane and leave its owner.
+    OpenOwnedLane {
+        channel: ChannelId,
+        target: LaneTarget,
+        opener: Opener,
+        admin: Option<Name>,
+        owner: Name,
+        /// The leader has checked `max_suppliers`, as for `OpenSeatedLane`.
+        limit_checked: bool,
+        /// The user may open a lane that is not its own, and then becomes its owner.
+        takes_over: bool,
+    },
+    /// Like `CreateProxy`, for a proxy with a webhook. An existing proxy must have that webhook,
+    /// whoever owns it.
+    CreateWebhookProxy {
+        channel: ChannelId,
+        name: Name,
+        start: Start,
+        admin: Option<Name>,
+        qos: Qos,
+        types: Subscription,
+        webhook: Box<Webhook>,
+        /// An existing webhook may have another secret, which it keeps.
+        any_secret: bool,
+    },
+    /// Changes the webhook of a proxy, or gives it one. Its pending events stay.
+    SetWebhook {
+        proxy: ProxyId,
+        update: Box<WebhookUpdate>,
+    },
+    /// Removes the webhook of a proxy. The proxy stays, with its QoS and its pending events.
+    RemoveWebhook {
+        proxy: ProxyId,
+    },
+    /// Adds a host, or records what it reports now. It stays drained if it was.
+    SetHost {
+        name: Name,
+        pool: Option<Name>,
+        service: Option<String>,
+        healthy: bool,
+    },
+    /// Marks hosts as down for lack of reports. Unknown and silent ones are skipped.
+    SilenceHosts {
+        names: Vec<Name>,
+    },
+    /// Drains a host, or ends its drain.
+    DrainHost {
+        name: Name,
+        drained: bool,
+    },
+    /// Removes a host.
+    ForgetHost {
+        name: Name,
+    },
+    /// Removes the hosts that were marked as silent before this time, unless they are drained.
+    ExpireHosts {
+        silent_before: Timestamp,
+    },
+    /// Like `ChangeUser`, and replaces the hosts that the user may report for.
+    ChangeUserWithHosts {
+        name: Name,
+        change: RightsChange,
+        hosts: ChannelSet,
+    },
+    /// Appends the cluster's own events to `@system`, and creates that channel if it is missing.
+    /// The lane is no stored one, and only labels the events.
+    Announce(Publish),
+    /// Replaces the lease records of those of these events that are pending, for the next leader. At
+    /// most [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX) runs.
+    /// Needs protocol version 14.
+    RecordLeases {
+        proxy: ProxyId,
+        leases: LeaseTable,
+    },
+    /// Like `ReplayLetters`, and each replay keeps the CloudEvents `id` of its event. Needs protocol
+    /// version 14.
+    ReplayLettersWithIds {
+        channel: ChannelId,
+        sequences: SeqRanges,
+        to: ReplayTo,
+    },
+    /// Replaces the addresses that a bridge has learned, if it is still pinned to `peer`. Needs
+    /// protocol version 14.
+    RecordLearnedServers {
+        bridge: BridgeId,
+        peer: ClusterId,
+        servers: Vec<String>,
+    },
+    /// Does what a `Settle` or a `SettleFiltered` would do for each of many proxies. Refused whole if one of
+    /// them has changed or is gone. Needs protocol version 14.
+    SettleUnwanted(Unwanted),
+    /// Has only the effect that every command of protocol version 14 has: from then on the machine may
+    /// do what older builds cannot follow.
+    BeginProtocol14,
+    /// Like `ChangeQos` for a proxy, and sets its `dead_letter_channel`. This and the following commands
+    /// need protocol version 14.
+    SetDeadLetterChannel {
+        proxy: ProxyId,
+        channel: Name,
+        settings: Vec<QosSetting>,
+    },
+    /// Sets labels of a channel, or with `None` removes them; all or nothing.
+    ChangeLabels {
+        channel: ChannelId,
+        changes: BTreeMap<String, Option<String>>,
+    },
+    /// Gives a user an access key. If it has this key already, the command succeeds and changes nothing.
+    AddAccessKey(Box<KeyRecord>),
+    /// Revokes an access key.
+    RemoveAccessKey {
+        id: String,
+    },
+    /// Changes a bridge with the proxies of its exports, all or nothing, and records what is to change
+    /// at the proxies of its imports. This and the following commands need protocol version 15.
+    UpdateBridge {
+        bridge: BridgeId,
+        update: Box<BridgeUpdate>,
+    },
+    /// Records that the peer has applied this change to the proxy of an import. Ignored if another
+    /// change has come since.
+    ConfirmImportUpdate {
+        bridge: BridgeId,
+        remote: Name,
+        update: ProxyUpdate,
+    },
+    /// Like `RotateUser`, for a member cluster.
+    RotateCluster {
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    },
+    /// Says whether a member cluster may pass on the events of other clusters.
+    PermitRelay {
+        name: Name,
+        relay: bool,
+    },
+    /// From here on, older commands have the effects of protocol version 15, which older builds would
+    /// not follow: history that a proxy replays takes no room from suppliers.
+    BeginProtocol15,
+    /// Ends the redelivery delays of events, and keeps their counts of failures.
+    EndDelays {
+        proxy: ProxyId,
+        sequences: SeqRanges,
+    },
+    /// Starts a task that moves a proxy's pending events below `end`.
+    StartMove {
+        channel: ChannelId,
+        end: Seq,
+        spec: Box<MoveSpec>,
+    },
+    /// Moves the next events of a task, if it runs and its rate allows.
+    AdvanceMove {
+        channel: ChannelId,
+        id: u64,
+    },
+    /// Ends a move task, if it runs.
+    CancelMove {
+        channel: ChannelId,
+        id: u64,
+    },
+    /// Creates or replaces a schedule. `next` and `overdue` apply only to a new expression or zone.
+    SetSchedule {
+        channel: ChannelId,
+        name: Name,
+        definition: Box<ScheduleDefinition>,
+        next: Timestamp,
+        overdue: Option<Overdue>,
+    },
+    /// Pauses a schedule, which then has no next time.
+    PauseSchedule {
+        channel: ChannelId,
+        name: Name,
+        overdue: Option<Overdue>,
+    },
+    /// Resumes a paused schedule with the time that was computed for this revision.
+    ResumeSchedule {
+        channel: ChannelId,
+        name: Name,
+        revision: u64,
+        next: Option<Timestamp>,
+    },
+    RemoveSchedule {
+        channel: ChannelId,
+        name: Name,
+    },
+    /// Publishes the event of a schedule that is due. Refused with `fenced` if the schedule has another
+    /// revision or next time, or if the time has not come.
+    FireSchedule(Box<Firing>),
+    /// Cancels the latest event of a subject if its start time has not come, and stops keeping it as the
+    /// subject's last.
+    CancelSubject {
+        channel: ChannelId,
+        subject: SubjectKey,
+    },
+    /// Acknowledges and publishes events, all or none.
+    Transact(Box<Transact>),
+}
+
+/// A released variant cannot be renamed, so the product knows it by this name.
+pub use Command::MoorImport as BindImport;
+
+impl Command {
+    /// The first block of events that it carries. Only a transaction has several.
+    pub fn events(&self) -> Option<&Publish> {
+        self.publishes().next()
+    }
+
+    /// The events that it carries. They have payload positions in the entry, accepted or not.
+    pub(crate) fn publishes(&self) -> slice::Iter<'_, Publish> {
+        match self {
+            Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
+            Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
+            Command::Transact(transact) => transact.publishes.as_slice(),
+            _ => &[],
+        }
+        .iter()
+    }
+
+    /// Like [`Command::publishes`], to change them.
+    pub(crate) fn publishes_mut(&mut self) -> &mut [Publish] {
+        match self {
+            Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
+            Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
+            Command::Transact(transact) => &mut transact.publishes,
+            _ => &mut [],
+        }
+    }
+
+    /// The protocol version that a node must speak to read it; 0 if every release can. The match has no
+    /// wildcard arm, so that a new command cannot count as an old one.
+    pub(crate) fn since(&self) -> u16 {
+        match self {
+            Command::CreateChannel { qos, .. } => qos.since(),
+            Command::CreateProxy { qos, types, .. } | Command::CreateAdmin { qos, types, .. } => {
+                qos.since().max(types.since())
+            }
+            Command::DefineBridge { wish: spec, .. } => {
+                spec.legs.iter().map(|leg| leg.types.since()).fold(spec.qos.since(), u16::max)
+            }
+            Command::ChangeQos { settings, .. } => {
+                settings.iter().map(|(key, _)| key.since()).fold(13, u16::max)
+            }
+            Command::CreateWebhookProxy { qos, types, .. } => {
+                qos.since().max(types.since()).max(13)
+            }
+            Command::SetDeadLetterChannel { settings, .. } => {
+                settings.iter().map(|(key, _)| key.since()).fold(14, u16::max)
+            }
+            Command::SetFilter { .. }
+            | Command::SettleFiltered(_)
+            | Command::Purge { .. }
+            | Command::Seek { .. }
+            | Command::AddUser { .. }
+            | Command::ChangeUser { .. }
+            | Command::RotateUser { .. }
+            | Command::RemoveUser { .. }
+            | Command::OpenOwnedLane { .. }
+            | Command::Announce(_)
+            | Command::SetWebhook { .. }
+            | Command::SetHost { .. }
+            | Command::SilenceHosts { .. }
+            | Command::DrainHost { .. }
+            | Command::ForgetHost { .. }
+            | Command::ExpireHosts { .. }
+            | Command::ChangeUserWithHosts { .. }
+            | Command::RemoveWebhook { .. } => 13,
+            Command::RecordLeases { .. }
+            | Command::ReplayLettersWithIds { .. }
+            | Command::RecordLearnedServers { .. }
+            | Command::SettleUnwanted(_)
+            | Command::BeginProtocol14
+            | Command::ChangeLabels { .. }
+            | Command::AddAccessKey(_)
+            | Command::RemoveAccessKey { .. } => 14,
+            Command::UpdateBridge { update, .. } => {
+                update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
+            }
+            Command::ConfirmImportUpdate { .. }
+            | Command::CancelSubject { .. }
+            | Command::StartMove { .. }
+            | Command::AdvanceMove { .. }
+            | Command::CancelMove { .. }
+            | Command::BeginProtocol15
+            | Command::EndDelays { .. }
+            | Command::Transact(_)
+            | Command::RotateCluster { .. }
+            | Command::SetSchedule { .. }
+            | Command::PauseSchedule { .. }
+            | Command::ResumeSchedule { .. }
+            | Command::RemoveSchedule { .. }
+            | Command::FireSchedule(_)
+            | Command::PermitRelay { .. } => 15,
+            Command::BeginTenure { .. }
+            | Command::DeleteChannel { .. }
+            | Command::DeleteProxy { .. }
+            | Command::DeleteAdmin { .. }
+            | Command::SetQos { .. }
+            | Command::Suspend { .. }
+            | Command::OpenLane { .. }
+            | Command::ExpireLanes { .. }
+            | Command::Publish(_)
+            | Command::SkipSequences { .. }
+            | Command::Settle(_)
+            | Command::CountAttempts { .. }
+            | Command::Checkpoint
+            | Command::ReplayLetters { .. }
+            | Command::DropLetters { .. }
+            | Command::TrimHistory { .. }
+            | Command::Hold { .. }
+            | Command::Subscribe { .. }
+            | Command::MarkActive { .. }
+            | Command::ExpireProxies { .. }
+            | Command::AddCluster(_)
+            | Command::RemoveCluster { .. }
+            | Command::BindCluster { .. }
+            | Command::DeleteBridge { .. }
+            | Command::PauseBridge { .. }
+            | Command::BindBridge { .. }
+            | Command::SeeCluster { .. }
+            | Command::PermitCluster { .. }
+            | Command::Delay { .. }
+            | Command::OpenSeatedLane { .. }
+            | Command::MoorImport { .. } => 0,
+        }
+    }
+}
+
+/// The results of evaluating the filters of one proxy. They take effect in one step.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct FilterResults {
+    pub proxy: ProxyId,
+    /// The filter revision under which the events were evaluated. Results of another revision than
+    /// the proxy's are ignored.
+    pub revision: u64,
+    /// Events that did not pass.
+    pub filtered: SeqRanges,
+    /// Events that become dead letters because their evaluation failed, each with its reason.
+    pub dead_letters: Vec<(Seq, String)>,
+    /// Events whose evaluation failed. Those below an earlier `evaluated` are not counted again.
+    pub errors: SeqRanges,
+    /// The last of those failures.
+    pub latest_error: Option<FilterError>,
+    /// Every failure below this sequence is in these or in earlier results.
+    pub evaluated: Seq,
+    /// Every event below this sequence is settled now, or has passed.
+    pub watermark: Seq,
+}
+
+/// The proxies that get a replayed dead letter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplayTo {
+    /// Only the proxy that dead-lettered it; the others settle it as `skipped` at once.
+    #[default]
+    Proxy,
+    /// All proxies of the channel it came from.
+    All,
+}
+
+/// The object that a command changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    Channel(ChannelId),
+    Admin(ChannelId, Side, Name),
+    Proxy(ProxyId),
+    Lane(LaneId),
+}
+
+/// Which lane to open.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum LaneTarget {
+    /// A new, nameless lane.
+    Fresh,
+    /// The lane of this name in the channel, created if there is none.
+    Named(Name),
+    /// An existing lane; refused with `unknown_lane` if it expired.
+    Existing(LaneId),
+    /// A lane that the opener already had; refused with `lane_fenced` if another client has it now.
+    Reopened(LaneId),
+}
+
+/// Consecutive events of one lane.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Publish {
+    pub channel: ChannelId,
+    pub lane: LaneId,
+    pub epoch: u32,
+    /// Lane sequence of the first event; lane sequences count from 1.
+    pub first_sequence: u64,
+    /// How many events the block holds.
+    pub count: u32,
+    /// The events: per event `u32` length (little endian), then its bytes. Checked by the session
+    /// before it is proposed, and shared with the frame it came in.
+    pub events: Bytes,
+}
+
+/// Settlements of one proxy. Sequences never offered to the proxy are ignored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Settle {
+    pub proxy: ProxyId,
+    /// The revision of the proxy under which the policy settlements (`filtered`, `expired`,
+    /// `discarded`) were made. They are ignored if the definition has changed since.
+    pub revision: u64,
+    /// The fencing token under which an exclusive proxy's consumer settled; an outdated one is
+    /// refused. 0 if no consumer settled or the proxy is not exclusive.
+    pub fencing: u64,
+    /// Parts in order; if two name the same sequence the first wins.
+    pub parts: Vec<SettlePart>,
+}
+
+/// Sequences with one outcome.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SettlePart {
+    pub outcome: Outcome,
+    pub sequences: SeqRanges,
+    /// For `dead_lettered`: why, in words (kept beside the dead letter).
+    pub reason: String,
+}
+
+/// The answer to one command.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Reply {
+    /// Deterministically refused; nothing changed. `tenure_lost` here is definite: the command
+    /// took no effect.
+    Rejected(Rejection),
+    TenureBegun {
+        tenure: Tenure,
+    },
+    ChannelCreated {
+        channel: ChannelId,
+    },
+    ProxyReady {
+        proxy: ProxyId,
+        revision: u64,
+        start_seq: Seq,
+        created: bool,
+    },
+    LaneOpened {
+        lane: LaneId,
+        epoch: u32,
+        /// The epoch since which only this client has opened the lane.
+        held_since: u32,
+        last_sequence: u64,
+    },
+    Published(Published),
+    Settled(Settled),
+    Checkpoint {
+        index: u64,
+        hash: u64,
+    },
+    /// A definition changed. Once the leader has applied entry `index`, the new definition governs
+    /// all events. `next_seq` is the first sequence accepted after the change.
+    Changed {
+        index: u64,
+        next_seq: Seq,
+    },
+    /// Success without a result.
+    Done,
+    /// The result for each dead letter, in the order of the command.
+    Letters(Vec<DeadLetterRun>),
+    /// The current token of an exclusive proxy.
+    Held {
+        fencing: u64,
+    },
+    /// The proxies that were deleted.
+    Expired(Vec<(ProxyId, ChannelId, Name)>),
+    BridgeDefined {
+        bridge: BridgeId,
+    },
+}
+
+/// Consecutive dead letters with the same result.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct DeadLetterRun {
+    /// Their sequences in the dead-letter channel.
+    pub letters: SeqRange,
+    pub fate: DeadLetterEffect,
+}
+
+/// The result of replaying or dropping dead letters.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum DeadLetterEffect {
+    /// They are events of `channel` again, from sequence `first` on.
+    Replayed {
+        channel: ChannelId,
+        first: Seq,
+    },
+    Dropped,
+    /// No such dead letters exist.
+    Unknown,
+    /// The dead letters were left in place.
+    Refused(Rejection),
+}
+
+/// The result of a publish on a known lane and epoch (otherwise the reply is `Rejected`): accepted
+/// runs in lane order, then possibly a refusal of the rest (`channel_full`, `out_of_sequence`).
+/// After a refusal the lane expects the first refused sequence again.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Published {
+    pub runs: Vec<PublishRun>,
+    pub refused: Option<Rejection>,
+}
+
+/// Consecutive lane sequences that lie consecutively in the channel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishRun {
+    pub first_sequence: u64,
+    pub count: u32,
+    /// Channel sequence of the first event; 0 if it was accepted but its sequence is no longer
+    /// known.
+    pub first_seq: Seq,
+    /// Accepted by an earlier command; this is its original place.
+    pub duplicate: bool,
+}
+
+/// The result of a settlement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Settled {
+    /// Events this command settled, of any outcome.
+    pub settled: u64,
+    /// Sequences that were already settled, perhaps by an earlier part of this command. Their
+    /// outcome is known while an earlier event is unsettled.
+    pub already: Vec<(SeqRange, Option<Outcome>)>,
+    /// Events whose policy settlement was ignored because the definition changed; they are still
+    /// pending.
+    pub stale: u64,
+    /// Where dead letters went: the dead-letter channel and their sequences there.
+    pub dead_letters: Option<(ChannelId, SeqRange)>,
+}

@@ -1,0 +1,127 @@
+//! The replicated state machine: a pure function of the Raft log.
+//!
+//! Its one input is [`Machine::apply`]. It uses no I/O, clock, randomness or hash order: time comes
+//! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
+//! same [`Machine::hash`].
+//!
+//! It holds users, access keys, hosts, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
+//! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
+//! nothing that the leader alone can derive, such as delivery order or credit. It stores filters as
+//! text and leases as records, and evaluates neither.
+//!
+//! Invariants:
+//! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.
+//! - *The ledger adds up.* For each proxy, `next_seq − start_seq` equals its outcome counters plus
+//!   its pending events, and all three are kept independently: [`Machine::check_ledger`].
+//! - *Dropped events stay dropped.* An event that is not in the history, pending, a subject's kept last event or a
+//!   kept dead letter is never retained again. A new proxy that starts before such holes settles them as
+//!   `skipped`.
+//! - *Every dead letter is accounted for.* It is kept, or counted as replayed, dropped, pushed out
+//!   or lost. A dead-letter channel retains only the kept ones.
+//! - *Ids are never reused.* Channels and proxies share one counter; a lane's id is its position in
+//!   the log.
+//! - *Time never runs backwards.* A batch with an earlier stamp is applied at the machine's time.
+//!
+//! Policies:
+//! - A channel's limit on pending events is checked per event, and only while it has durable
+//!   proxies. Dead letters bypass it, since refusing them would block their proxy.
+//! - The dead-letter channel `X.dead` is created with its first dead letter, and suppliers cannot
+//!   publish to it. An event that one of its proxies dead-letters is `discarded`: there is no
+//!   `X.dead.dead`. Dead letters stay until replayed or dropped; beyond a limit the oldest are
+//!   pushed out, since refusing new ones would block their proxy.
+//! - A proxy with a `dead_letter_channel` appends its dead letters there as new events with the old
+//!   payload keys. One that this channel cannot keep goes to `X.dead` after all.
+//! - A dead letter is replayed as a new event with the old payload key, either to all proxies or
+//!   only to the one that dead-lettered it (the others settle it as `skipped` in the same step).
+//!   Limits apply as to a publish.
+//! - An event type has an id in its channel while events of it are retained. A publish beyond the
+//!   channel's limit on types is refused; dead letters keep their type regardless.
+//! - `@system` is created by the first `Announce`, with a fixed id. It has no lanes and no dead-letter
+//!   channel, and when it is full its oldest pending events are `discarded`.
+//! - A change of a proxy's definition raises its revision. Until the log has a command of protocol version
+//!   14, it raises those of all proxies of the channel, as older builds do.
+//! - Settlements of sequences that were never offered to the proxy are ignored. A transaction is refused
+//!   unless each event that it acknowledges is pending.
+//! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
+//!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
+//! - A webhook belongs to one proxy. It follows that proxy through a seek, and is deleted with it.
+//!   Other consumers may attach to the proxy, and then share its events with the webhook.
+//!
+//! Handled elsewhere: payloads (`storage`), events in flight (`dispatch`) and connections
+//! (`session`).
+//!
+//! Clones share slots, proxies, channels and lanes copy-on-write, so a snapshot is built from a
+//! clone while apply continues.
+#![deny(clippy::float_arithmetic)]
+
+mod access_keys;
+mod admin;
+mod apply;
+mod batch;
+mod block;
+mod channel;
+mod command;
+mod cron;
+mod federation;
+mod hosts;
+mod lane;
+mod protocol_15;
+mod proxy;
+mod rejections;
+mod renumber;
+mod restored;
+mod results;
+mod shared;
+mod snapshot;
+mod state;
+mod state_hash;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod transaction_ids;
+mod transient;
+mod unwanted;
+mod users;
+mod webhooks;
+
+pub use access_keys::KeyRecord;
+pub use admin::{Admin, Admins};
+pub use batch::BatchError;
+pub use block::{
+    EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
+};
+pub use channel::Channel;
+pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
+pub use channel::live::LiveRun;
+pub use channel::loss::Loss;
+pub use channel::slot::{DeliveryAttributes, Slot, Tally};
+pub use channel::subjects::table::SubjectKey;
+pub use command::{
+    Batch, BindImport, Command, DeadLetterEffect, DeadLetterRun, FilterResults, LaneTarget,
+    Publish, PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
+};
+pub(crate) use cron::unknown_schedule;
+pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
+pub use federation::bridge::Bridge;
+pub(crate) use federation::bridge::is_of_bridge;
+pub(crate) use federation::has_passed;
+pub use federation::import_binding::ImportBinding;
+pub use federation::reports::{ClusterReportRecord, ReporterId};
+pub(crate) use hosts::unknown_host;
+pub use hosts::{Host, HostHealth};
+pub use lane::Lane;
+pub use proxy::Proxy;
+pub use proxy::filter::ContentFilter;
+pub use proxy::outcomes::RecordedOutcome;
+pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
+pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
+pub(crate) use results::Cancellation;
+pub use snapshot::SnapshotError;
+pub use state::Machine;
+pub(crate) use transaction::{
+    Transact, TransactionCommitted, TransactionId, TransactionRefused, TransactionResult,
+};
+pub use transient::SEQUENCE_BLOCK;
+pub(crate) use unwanted::Unwanted;
+pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
+pub use webhooks::{WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate};

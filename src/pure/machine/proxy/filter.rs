@@ -1,0 +1,105 @@
+//! What a proxy selects events by, and how far the leader has evaluated its filters.
+//!
+//! A proxy that never had a filter has no state here that is hashed or stored.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Proxy;
+use crate::machine::state_hash::{self, HashKind};
+use crate::types::{FilterErrors, Interest, OnFilterError, ProxyId, Seq, Subscription};
+
+/// The state of the filters of a proxy and its admin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ContentFilter {
+    /// The *filter revision*. It rises exactly when the patterns, the filters or `on_filter_error`
+    /// change, and never repeats for one proxy.
+    pub revision: u64,
+    /// Unsettled events below this sequence have passed.
+    pub watermark: Seq,
+    /// What becomes of an event whose evaluation fails.
+    pub on_error: OnFilterError,
+}
+
+/// Everything that decides which events a proxy gets, with inherited values.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Selection {
+    pub interest: Interest,
+    pub on_error: OnFilterError,
+}
+
+/// The progress of evaluation under one filter revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    pub revision: u64,
+    /// Errors below this sequence are counted.
+    pub evaluated: Seq,
+    pub watermark: Seq,
+}
+
+/// The replicated state of a proxy's filters, apart from their text.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FilterState {
+    /// `Some` while the proxy or its admin has a filter.
+    pub marks: Option<Marks>,
+    /// The errors of all filters that the proxy has had.
+    pub errors: FilterErrors,
+}
+
+impl FilterState {
+    pub fn is_empty(&self) -> bool {
+        *self == FilterState::default()
+    }
+
+    /// This part of the state hash.
+    pub fn hash(&self, proxy: ProxyId) -> u64 {
+        if self.is_empty() { 0 } else { state_hash::of_value(HashKind::Filter, &(proxy, self)) }
+    }
+}
+
+impl Marks {
+    /// The marks of a filter that has evaluated nothing from `start` on.
+    pub fn new(revision: u64, start: Seq) -> Marks {
+        Marks { revision, evaluated: start, watermark: start }
+    }
+}
+
+impl Proxy {
+    /// The state of its filters; `None` if neither it nor its admin has one.
+    pub(crate) fn content_filter(&self) -> Option<ContentFilter> {
+        let Marks { revision, watermark, .. } = self.filter.marks?;
+        Some(ContentFilter { revision, watermark, on_error: self.on_filter_error() })
+    }
+
+    /// The failed evaluations of all filters that it has had.
+    pub fn filter_errors(&self) -> &FilterErrors {
+        &self.filter.errors
+    }
+
+    /// The effective value of the QoS property `on_filter_error`.
+    pub(crate) fn on_filter_error(&self) -> OnFilterError {
+        self.selection.on_error
+    }
+
+    /// Its selection under these inherited values, if that differs from the one that it has.
+    pub(in crate::machine) fn changed_selection(
+        &self,
+        admin: Subscription,
+        on_error: OnFilterError,
+    ) -> Option<Arc<Selection>> {
+        let known = &self.selection;
+        let is_same = known.on_error == on_error
+            && known.interest.own == self.types
+            && known.interest.admin == admin;
+        let interest = || Interest { own: self.types.clone(), admin };
+        (!is_same).then(|| Arc::new(Selection { interest: interest(), on_error }))
+    }
+
+    /// Starts a filter revision, under which every unsettled event is evaluated again. It is named
+    /// by the proxy's revision, on which all nodes agree even if some have run an older build.
+    pub(in crate::machine) fn begin_filter_revision(&mut self) {
+        let has_filter = self.selection.interest.has_filter();
+        self.filter.marks = has_filter.then(|| Marks::new(self.revision, self.start_seq));
+    }
+}

@@ -1,0 +1,284 @@
+//! Implements the dispatcher's [`StateView`] over the replicated and the in-memory machine.
+
+use std::sync::Arc;
+
+use crate::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
+use crate::leases::LeaseTable;
+use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
+use crate::planted::{Bug, planted};
+use crate::types::{
+    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
+    Scheduling, Seq, SeqRange, Side, Timestamp, TypeId,
+};
+
+/// A consistent view of the replicated machine and the leader's in-memory one.
+#[derive(Debug, Clone, Copy)]
+pub struct MachinePair<'a> {
+    /// The replicated machine.
+    pub facts: &'a Machine,
+    /// Best-effort channels with their events. The replicated machine has only their definitions.
+    pub transient: Option<&'a Machine>,
+}
+
+impl<'a> MachinePair<'a> {
+    pub(crate) fn new(replicated: &'a Machine, transient: Option<&'a Machine>) -> MachinePair<'a> {
+        MachinePair { facts: replicated, transient }
+    }
+
+    /// The replicated machine. Its field keeps the name of release 11c9717.
+    pub(crate) fn replicated(&self) -> &'a Machine {
+        self.facts
+    }
+
+    /// Which machine has the events of this channel.
+    pub fn of(&self, channel: ChannelId) -> &'a Machine {
+        self.transient
+            .filter(|machine| machine.channel(channel).is_some())
+            .unwrap_or(self.replicated())
+    }
+
+    /// All channels, with their events, by id.
+    pub fn all_channels(&self) -> impl Iterator<Item = &'a Channel> {
+        self.replicated().channels().filter_map(|channel| self.channel(channel.id()))
+    }
+
+    fn channel(&self, channel: ChannelId) -> Option<&'a Channel> {
+        self.of(channel).channel(channel)
+    }
+
+    /// Which machine has what was published on this lane.
+    pub fn of_lane(&self, lane: LaneId) -> &'a Machine {
+        self.transient.filter(|machine| machine.lane(lane).is_some()).unwrap_or(self.replicated())
+    }
+
+    pub(crate) fn of_proxy(&self, proxy: ProxyId) -> &'a Machine {
+        self.transient.filter(|machine| machine.proxy(proxy).is_some()).unwrap_or(self.replicated())
+    }
+}
+
+fn slot_view(slot: Slot) -> SlotView {
+    SlotView {
+        key: slot.key(),
+        size: slot.size,
+        accepted: slot.accepted,
+        priority: slot.mark.priority,
+        start: slot.mark.start,
+        stop: slot.mark.stop,
+        kind: slot.kind,
+        order_key: slot.order_key,
+        waiting: slot.waiting,
+        again: slot.mark.again,
+    }
+}
+
+impl StateView for MachinePair<'_> {
+    fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
+        self.of_proxy(proxy).next_unsettled(proxy, from)
+    }
+
+    fn last_unsettled(&self, proxy: ProxyId, upto: Seq) -> Option<Seq> {
+        self.of_proxy(proxy).last_unsettled(proxy, upto)
+    }
+
+    fn unsettled_from(&self, proxy: ProxyId, from: Seq) -> Option<SeqRange> {
+        self.of_proxy(proxy).unsettled_from(proxy, from)
+    }
+
+    fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {
+        self.of_proxy(proxy).is_pending(proxy, seq)
+    }
+
+    fn pending(&self, proxy: ProxyId) -> u64 {
+        let machine = self.of_proxy(proxy);
+        machine.proxy(proxy).map_or(0, |proxy| machine.pending(proxy))
+    }
+
+    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
+        let mut slot = self.channel(channel)?.slot(seq).map(slot_view)?;
+        if planted(Bug::StartForgotten) && slot.key.index < self.replicated().tenure().0 {
+            slot.start = Timestamp(0);
+        }
+        Some(slot)
+    }
+
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
+        let found = self.channel(channel)?;
+        let seq = found.next_retained(from)?;
+        let mut slot = self.slot(channel, seq)?;
+        if found.is_cancelled(seq) {
+            slot.stop = Timestamp(1);
+        }
+        Some((seq, slot))
+    }
+
+    fn cancellations(&self, channel: ChannelId) -> u64 {
+        self.channel(channel).map_or(0, Channel::cancellations)
+    }
+
+    fn last_events_end(&self, channel: ChannelId, from: Seq) -> Seq {
+        let channel = self.channel(channel).filter(|channel| channel.keeps_last());
+        channel.filter(|channel| channel.first_retained() == from).map_or(0, Channel::history_start)
+    }
+
+    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
+        let marked = self.channel(channel).map(|channel| channel.marked_from(from));
+        marked.into_iter().flatten().map(|(seq, slot)| (seq, slot_view(slot)))
+    }
+
+    fn active(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        let active = self.channel(channel).map(|channel| channel.active_from(from, time));
+        active.into_iter().flatten().map(|(seq, slot)| (seq, slot_view(slot)))
+    }
+
+    fn first_seq(&self, channel: ChannelId) -> Option<Seq> {
+        self.channel(channel).map(|channel| channel.first_seq())
+    }
+
+    fn channels(&self) -> Vec<ChannelId> {
+        self.replicated().channels().map(|channel| channel.id()).collect()
+    }
+
+    fn definitions(&self, channel: ChannelId) -> u64 {
+        self.channel(channel).map_or(0, |channel| channel.definitions())
+    }
+
+    fn redefined_proxies(&self, channel: ChannelId, known: u64) -> Option<Vec<ProxyId>> {
+        self.channel(channel)?.redefined_proxies(known)
+    }
+
+    fn proxies(&self, channel: ChannelId) -> Vec<ProxyId> {
+        let channel = self.channel(channel);
+        channel.map(|channel| channel.proxies().map(|(_, id)| id).collect()).unwrap_or_default()
+    }
+
+    fn subscribers_rest(&self, channel: ChannelId) -> bool {
+        let channel = self.channel(channel);
+        channel.is_some_and(|channel| channel.admins().is_default_suspended(Side::Consumer))
+    }
+
+    fn scheduling(&self, channel: ChannelId) -> Scheduling {
+        let channel = self.channel(channel);
+        channel.map(|channel| channel.admission().scheduling).unwrap_or_default()
+    }
+
+    fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)> {
+        let channel = self.channel(channel)?;
+        let rules = channel.admission();
+        let limited = rules.max_queue_length > 0 && !rules.reject_new_events;
+        let excess = channel.pending().events.saturating_sub(rules.max_queue_length);
+        limited.then_some((excess, rules.discard))
+    }
+
+    fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)> {
+        let offered = self.channel(channel).map(|channel| channel.offered_types());
+        offered.into_iter().flatten().map(|(id, name, _)| (id, name))
+    }
+
+    fn event_type(&self, channel: ChannelId, id: TypeId) -> Option<&Arc<EventType>> {
+        self.channel(channel)?.event_type(id)
+    }
+
+    fn types_in(
+        &self,
+        channel: ChannelId,
+        range: SeqRange,
+    ) -> impl Iterator<Item = (SeqRange, TypeId)> {
+        self.channel(channel).map(|channel| channel.types_in(range)).into_iter().flatten()
+    }
+
+    fn interest(&self, proxy: ProxyId) -> Interest {
+        let machine = self.of_proxy(proxy);
+        machine.proxy(proxy).map(|proxy| machine.interest(proxy)).unwrap_or_default()
+    }
+
+    fn filter(&self, proxy: ProxyId) -> Option<FilterView> {
+        let ContentFilter { revision, watermark, on_error } =
+            self.of_proxy(proxy).proxy(proxy)?.content_filter()?;
+        Some(FilterView { revision, watermark, on_error })
+    }
+
+    fn on_filter_error(&self, channel: ChannelId) -> OnFilterError {
+        let resolve = |channel: &Channel| OnFilterError::resolve(&[channel.qos()]);
+        self.channel(channel).map(resolve).unwrap_or_default()
+    }
+
+    fn is_scarce(&self, channel: ChannelId) -> bool {
+        self.channel(channel).is_some_and(|channel| {
+            let rules = channel.admission();
+            rules.max_queue_length > 0 || channel.pending().bytes > rules.max_queue_bytes / 2
+        })
+    }
+
+    fn next_seq(&self, channel: ChannelId) -> Option<Seq> {
+        self.channel(channel).map(|channel| channel.next_seq())
+    }
+
+    fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {
+        let proxy = self.of_proxy(proxy).proxy(proxy)?;
+        let held = Some(proxy).filter(|proxy| proxy.service().exclusive);
+        Some(ProxyView {
+            channel: proxy.channel(),
+            revision: proxy.revision(),
+            service: *proxy.service(),
+            rests: proxy.is_delivery_suspended(),
+            picks: proxy.has_patterns() && proxy.content_filter().is_none(),
+            holder: held.and_then(Proxy::holder),
+            fencing: held.map_or(0, Proxy::fencing),
+            start_seq: proxy.start_seq(),
+        })
+    }
+
+    fn key_qos(&self, proxy: ProxyId) -> KeyQos {
+        let Some(proxy) = self.of_proxy(proxy).proxy(proxy) else { return KeyQos::default() };
+        KeyQos {
+            fair_by_key: proxy.fair_by_key,
+            max_in_flight_per_key: proxy.max_in_flight_per_key,
+        }
+    }
+
+    fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {
+        self.of_proxy(proxy).proxy(proxy)?.delay(seq)
+    }
+
+    /// A bridge needs no lease, because its destination recognizes repeats.
+    fn leases(&self, proxy: ProxyId) -> Option<&LeaseTable> {
+        let proxy = self.replicated().proxy(proxy).filter(|proxy| !is_of_bridge(proxy.name()))?;
+        let is_persistent = !self.replicated().channel(proxy.channel())?.admission().best_effort;
+        is_persistent.then(|| proxy.leases())
+    }
+
+    fn attempted(&self, proxy: ProxyId) -> Vec<Seq> {
+        self.of_proxy(proxy).proxy(proxy).map(Proxy::attempted).unwrap_or_default()
+    }
+
+    fn seek_end(&self, proxy: ProxyId) -> Seq {
+        self.of_proxy(proxy).proxy(proxy).map_or(0, Proxy::seek_end)
+    }
+
+    /// True for a standard queue of SQS with a redrive policy, which that adapter keeps in a label.
+    fn dead_letters_on_demand(&self, proxy: ProxyId) -> bool {
+        let Some(proxy) = self.replicated().proxy(proxy) else { return false };
+        let label = format!("aws:{}:RedrivePolicy", proxy.name());
+        let channel = self.replicated().channel(proxy.channel());
+        !proxy.service().by_key && channel.is_some_and(|of| of.labels().contains_key(&label))
+    }
+
+    fn is_dead_letter(&self, proxy: ProxyId, seq: Seq) -> bool {
+        let machine = self.of_proxy(proxy);
+        let outcome = machine.proxy(proxy).map(|proxy| machine.recorded_outcome(proxy, seq));
+        matches!(outcome, Some(RecordedOutcome::Known(Outcome::DeadLettered)))
+    }
+
+    fn was_moved(&self, proxy: ProxyId) -> bool {
+        self.replicated().moved_proxy(proxy).is_some()
+    }
+
+    fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {
+        self.of_proxy(proxy).proxy(proxy).map_or(0, |proxy| proxy.attempts(seq))
+    }
+}

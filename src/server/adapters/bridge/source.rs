@@ -1,0 +1,155 @@
+//! The durable proxy that a leg consumes from, and its replacement if it was deleted.
+
+use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
+
+use super::supervisor::propose;
+use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
+use crate::core::delivery::Cluster;
+use crate::core::filter::Origin;
+use crate::core::machine::{BindImport, ImportBinding, Machine};
+use crate::support::log::warn;
+use crate::types::{
+    BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, ProxyId, QosKey, Rejection, Seq, Start,
+};
+use crate::wire::IMPORT_BINDINGS_SINCE;
+
+/// The lease at a new proxy of an older peer. See [`SourceProxy::has_short_leases`].
+const SHORT_LEASE_MS: i64 = 5_000;
+
+/// The durable proxy at which a leg's events wait.
+pub struct SourceProxy<C> {
+    /// The replicated state of the cluster that has the bridge.
+    pub cluster: C,
+    pub bridge: BridgeId,
+    pub peer: ClusterId,
+    pub leg: Leg,
+    /// The options with which a missing proxy is created. `Start::All` means that its channel is
+    /// new.
+    pub options: SubscribeOptions,
+}
+
+impl<C: Cluster> SourceProxy<C> {
+    /// Attaches to the proxy. An import commits the proxy's id before it consumes anything.
+    pub async fn attach(&self, client: &Client) -> Result<Subscriber, Rejection> {
+        let mut from = if self.options.from == Start::All { Start::All } else { self.start() };
+        let mut qos = self.options.qos.clone();
+        if self.has_short_leases(client)
+            && qos.value(QosKey::ACK_WAIT)
+                == BridgeSpec::default().proxy_qos().value(QosKey::ACK_WAIT)
+        {
+            qos.apply(&[(QosKey::ACK_WAIT, Some(SHORT_LEASE_MS))]);
+        }
+        loop {
+            let options = SubscribeOptions { from, qos: qos.clone(), ..self.options.clone() };
+            let subscriber = client.subscribe(self.leg.source().clone(), options).await;
+            let subscriber = subscriber.map_err(|rejection| self.explain(rejection))?;
+            self.bind(subscriber.proxy().ok_or_else(|| self.gone())?).await?;
+            // A reconnecting client repeats its subscription and may thereby create the next proxy,
+            // so the subscription must have the start position for that one.
+            let next = self.start();
+            if std::mem::replace(&mut from, next) == next {
+                return Ok(subscriber);
+            }
+            subscriber.leave().await;
+        }
+    }
+
+    /// Whether the source is a peer that replaces a silent holder only when a lease ends.
+    pub fn has_short_leases(&self, client: &Client) -> bool {
+        let is_older = client.server().is_some_and(|server| server.newest < BRIDGE_UPDATES_SINCE);
+        is_older && self.leg.way == Direction::Import
+    }
+
+    /// The source channel in `cluster`, as the default `source` of its events names it.
+    pub async fn origin(
+        &self,
+        client: &Client,
+        cluster: ClusterId,
+    ) -> Result<Option<Origin>, Rejection> {
+        let name = self.leg.source();
+        let id = match self.leg.way {
+            Direction::Export => {
+                self.cluster.read(|machine| Some(machine.channel_by_name(name)?.id()))
+            }
+            // Only a plain subscriber is told the channel's id. One that resumes is always admitted.
+            Direction::Import => {
+                let from = Start::Seq(Seq::MAX - 1);
+                let options =
+                    SubscribeOptions { from, credit_events: 1, ..SubscribeOptions::default() };
+                client.resume(name.clone(), options, Seq::MAX - 1).await?.channel_id()
+            }
+        };
+        Ok(id.map(|id| Origin::new(cluster, name, id)))
+    }
+
+    /// Says which cluster is too old for an import's filter. The leg does not run without it.
+    fn explain(&self, mut rejection: Rejection) -> Rejection {
+        if rejection.code == Code::VersionMismatch && self.leg.way == Direction::Import {
+            rejection.message = format!(
+                "the other cluster cannot apply this import's filter: {}; upgrade its nodes, or \
+                 define the bridge without the filter",
+                rejection.message
+            );
+        }
+        rejection
+    }
+
+    /// Removes and returns the deliveries that were already imported through an earlier proxy.
+    pub fn take_repeats(&self, batch: &mut Vec<Delivery>) -> Vec<Delivery> {
+        let repeats = self.cluster.read_pair(|machines| {
+            let binding = self.binding(machines.replicated()).filter(|binding| binding.lost > 0)?;
+            let id = machines.replicated().channel_by_name(&self.leg.local)?.id();
+            let into = machines.of(id).channel(id)?;
+            Some(
+                batch
+                    .extract_if(.., |event| binding.had(into, event.seq, event.accepted))
+                    .collect(),
+            )
+        });
+        repeats.unwrap_or_default()
+    }
+
+    /// The error for a leg whose proxy was deleted.
+    pub fn gone(&self) -> Rejection {
+        Rejection::new(Code::UnknownProxy, format!("the proxy of '{}' is gone", self.leg.source()))
+    }
+
+    /// Whether `proxy` still has to be recorded as this import's proxy.
+    pub fn is_unbound(&self, proxy: ProxyId) -> bool {
+        match self.cluster.read(|machine| self.binding(machine).map(|at| (at.peer, at.proxy))) {
+            Some(known) => known != (self.peer, Some(proxy)),
+            None => {
+                self.leg.way == Direction::Import
+                    && self.cluster.common_version() >= IMPORT_BINDINGS_SINCE
+            }
+        }
+    }
+
+    async fn bind(&self, proxy: ProxyId) -> Result<(), Rejection> {
+        if !self.is_unbound(proxy) {
+            return Ok(());
+        }
+        let (bridge, remote, peer) = (self.bridge, self.leg.remote.clone(), self.peer);
+        if self
+            .cluster
+            .read(|machine| self.binding(machine).is_some_and(|at| at.proxy != Some(proxy)))
+        {
+            warn!(%peer, channel = %remote, "the proxy of an import was gone: events may be missing");
+        }
+        propose(&self.cluster, BindImport { bridge, remote, peer, proxy }).await
+    }
+
+    /// The start position of the next proxy. A best-effort channel cannot recognize repeats, so it
+    /// gets new events only.
+    fn start(&self) -> Start {
+        self.cluster.read(|machine| {
+            let into = machine.channel_by_name(&self.leg.local);
+            let remembers = into.is_some_and(|channel| !channel.admission().best_effort);
+            self.binding(machine).filter(|_| remembers).map_or(Start::New, ImportBinding::start)
+        })
+    }
+
+    fn binding<'f>(&self, machine: &'f Machine) -> Option<&'f ImportBinding> {
+        machine.bridges().find(|bridge| bridge.id() == self.bridge)?.import_binding(&self.leg)
+    }
+}

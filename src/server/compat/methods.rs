@@ -1,0 +1,77 @@
+//! Methods of release 11c9717 that have another name now.
+
+use crate::adapters::bridge;
+use crate::core::access::{Client, Principal};
+use crate::core::delivery::{MachinePair, Transient};
+use crate::core::machine::Machine;
+use crate::operations::admin::{self, AdminContext, AdminHandler, Caller};
+use crate::transport::Net;
+use crate::types::{Name, Rejection, Seq, Tenure, Timestamp, TokenDigest};
+use crate::wire::PROTOCOL_VERSION;
+use crate::wire::admin::{ClusterReport, DeadLetterDetail, DeadLetterList, Member};
+
+impl<N: Net> AdminHandler<N> {
+    pub fn new(admin: AdminContext<N>, caller: Caller) -> AdminHandler<N> {
+        let (principal, token) = match caller {
+            Caller::Client => (Principal::Root, None),
+            Caller::Node | Caller::Member => (Principal::Node, None),
+            // With a token, the principal is looked up for each request.
+            Caller::Cluster(token) => (Principal::Root, Some(token)),
+        };
+        let (name, addr, adapter) = Default::default();
+        let client = Client { principal, token, name, addr, adapter, via: None };
+        AdminHandler::for_client(admin, caller, client, PROTOCOL_VERSION)
+    }
+}
+
+impl<N: Net> AdminContext<N> {
+    pub fn new(options: admin::Options<N>) -> AdminContext<N> {
+        AdminContext::start(options, Default::default(), Default::default(), Default::default())
+    }
+
+    pub fn look<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.read_state(read)
+    }
+
+    pub fn hear(&self, member: &Member) {
+        self.note_addresses(member);
+    }
+
+    pub async fn hear_cluster(
+        &self,
+        report: ClusterReport,
+        member: Option<TokenDigest>,
+    ) -> Result<(), Rejection> {
+        self.record_cluster_report(report, member).await
+    }
+
+    pub async fn letters(
+        &self,
+        name: &Name,
+        from: Seq,
+        limit: u32,
+    ) -> Result<DeadLetterList, Rejection> {
+        self.dead_letters(name, from, limit).await
+    }
+
+    pub async fn letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
+        self.dead_letter(name, seq).await
+    }
+}
+
+impl bridge::Handle {
+    pub fn look_again(&self) {
+        self.notify_changed();
+    }
+}
+
+impl Transient {
+    pub fn see<T>(
+        &self,
+        facts: &Machine,
+        tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
+        read: impl FnOnce(MachinePair<'_>) -> T,
+    ) -> T {
+        self.read_pair(facts, tenure, read)
+    }
+}

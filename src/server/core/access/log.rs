@@ -1,0 +1,171 @@
+//! The log of refusals and administrative changes, at a bounded rate.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::core::system::{Announcer, Kind};
+use crate::support::log::{info, warn};
+use crate::types::{Rejection, limits};
+use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange};
+
+/// The arguments of a request that its log line shows. Others may hold tokens or be very long.
+const SHOWN: &[&str] = &[
+    "channel",
+    "name",
+    "side",
+    "target",
+    "proxy",
+    "seqs",
+    "paused",
+    "node",
+    "to",
+    "id",
+    "start",
+    "suspended",
+    "drained",
+    "rights",
+    "overlap_ms",
+    "relay",
+];
+/// The longest description of a request, in characters.
+const SUMMARY_CHARS_MAX: usize = 400;
+
+/// Writes to the log target `aqueduct::access`, and announces refusals. Clones share the limits.
+#[derive(Debug, Clone, Default)]
+pub struct AccessLog(Arc<Mutex<Lines>>, Announcer);
+
+/// Refusals and changes have a limit each, so that a flood of refusals hides no change.
+#[derive(Debug, Default)]
+struct Lines {
+    refusals: Limiter,
+    changes: Limiter,
+}
+
+/// Counts the lines of one second.
+#[derive(Debug, Default)]
+struct Limiter {
+    since: Option<Instant>,
+    written: u64,
+    omitted: u64,
+    total: u64,
+}
+
+impl Limiter {
+    /// Whether another line may be written, if there may be `most` in a second.
+    fn allows(&mut self, most: u64, what: &str, now: Instant) -> bool {
+        self.end_second(what, now);
+        self.since.get_or_insert(now);
+        self.total += 1;
+        let allows = self.written < most;
+        *(if allows { &mut self.written } else { &mut self.omitted }) += 1;
+        allows
+    }
+
+    /// Reports the omitted lines once their second is over.
+    fn end_second(&mut self, what: &str, now: Instant) {
+        if self.since.take_if(|since| now - *since >= Duration::from_secs(1)).is_none() {
+            return;
+        }
+        self.written = 0;
+        let omitted = std::mem::take(&mut self.omitted);
+        if omitted > 0 {
+            warn!(target: "aqueduct::access", omitted, "more {what} in one second were not logged");
+        }
+    }
+}
+
+impl AccessLog {
+    pub(super) fn announcer(&self) -> &Announcer {
+        &self.1
+    }
+
+    /// Logs a refusal. `user` is `None` if the client has not proved who it is.
+    pub fn refused(&self, user: Option<&str>, addr: &str, what: &str, why: &dyn std::fmt::Display) {
+        self.1.announce_with(Kind::AccessDenied, user.unwrap_or("unknown"), &|| {
+            let reason: String = why.to_string().chars().take(SUMMARY_CHARS_MAX).collect();
+            json!({ "user": user, "addr": addr, "action": what, "reason": reason })
+        });
+        let most = limits::REFUSALS_LOGGED_MAX;
+        if self.0.lock().refusals.allows(most, "refusals", Instant::now()) {
+            // Debug formatting escapes a client's text.
+            let (user, why) = (user.unwrap_or("unknown"), why.to_string());
+            warn!(target: "aqueduct::access", user, addr, what, why, "refused");
+        }
+    }
+
+    /// Logs an administrative change, or the attempt at one.
+    pub fn changed(&self, user: &str, addr: &str, what: &str, failure: Option<&Rejection>) {
+        let most = limits::CHANGES_LOGGED_MAX;
+        if !self.0.lock().changes.allows(most, "changes", Instant::now()) {
+            return;
+        }
+        match failure.map(|rejection| rejection.code.as_str()) {
+            None => info!(target: "aqueduct::access", user, addr, what, "changed"),
+            Some(code) => {
+                info!(target: "aqueduct::access", user, addr, what, code, "change failed")
+            }
+        }
+    }
+
+    /// Reports omitted lines whose second is over. Call it regularly.
+    pub fn flush(&self) {
+        let (mut lines, now) = (self.0.lock(), Instant::now());
+        lines.refusals.end_second("refusals", now);
+        lines.changes.end_second("changes", now);
+    }
+
+    /// The number of refusals so far, logged or not.
+    pub fn refusals(&self) -> u64 {
+        self.0.lock().refusals.total
+    }
+}
+
+/// A request for the log: its operation and the names of its objects.
+pub fn summary(request: &Request) -> String {
+    let json = serde_json::to_value(request).unwrap_or_default();
+    let Some((operation, arguments)) = json.as_object().and_then(|map| map.iter().next()) else {
+        return String::new();
+    };
+    let mut text = operation.clone();
+    // A new proxy's name is inside its settings.
+    let named = arguments.get("wish").and_then(|spec| spec.get("name"));
+    let shown = SHOWN.iter().filter_map(|key| Some((*key, arguments.get(key)?)));
+    let mut shown: Vec<(&str, Value)> = shown.map(|(key, value)| (key, value.clone())).collect();
+    shown.extend(named.map(|name| ("proxy", name.clone())));
+    match request {
+        // The change has the digest of the new token.
+        Request::ChangeClusters { change: ClusterChange::Add(member) } => {
+            shown.push(("add", member.name.as_str().into()));
+        }
+        Request::AddAccessKey { key, .. } => shown.push(("id", key.access_key_id.as_str().into())),
+        // The rest of a URL can be a credential.
+        Request::CreateWebhook { webhook, .. } => shown.push(("to", webhook.url.origin().into())),
+        Request::SetWebhook { webhook, .. } => {
+            shown.extend(webhook.url.as_ref().map(|url| ("to", url.origin().into())));
+        }
+        _ => shown.extend(arguments.get("change").map(|change| ("change", change.clone()))),
+    }
+    for (key, value) in shown.into_iter().filter(|(_, value)| !value.is_null()) {
+        text.push_str(&format!(" {key}={}", value.to_string().replace('"', "")));
+    }
+    text.chars().take(SUMMARY_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_has_a_limited_number_of_lines() {
+        let (mut limiter, start) = (Limiter::default(), Instant::now());
+        let mut allows = |ms| limiter.allows(2, "lines", start + Duration::from_millis(ms));
+        assert_eq!(
+            [0, 1, 2, 999, 1000, 1001, 1002].map(&mut allows),
+            [true, true, false, false, true, true, false]
+        );
+        assert_eq!((limiter.total, limiter.omitted), (7, 1));
+    }
+}

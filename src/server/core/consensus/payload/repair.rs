@@ -1,0 +1,178 @@
+//! Repairs corrupt files of the event store from this node's log or from other members.
+//!
+//! ```text
+//! a read, a scrub, a refused snapshot ─► suspect ─► examine ─► fetch what is lost ─► heal
+//!                                                      └─ a snapshot: build another one
+//! ```
+//!
+//! A member serves only events that it has applied: a key is a position in the committed log, and
+//! an uncommitted entry may hold a different event there. A fetched event must pass its CRC and
+//! match the corrupt segment's index. An event that no member has stays listed as damaged; its
+//! delivery is retried, and so is the repair, every [`limits::REPAIR_RETRY_MS`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::WatchReceiver;
+
+use crate::core::storage::events::record;
+use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, StorageError};
+use crate::support::log::{debug, error, warn};
+use crate::support::planted::{Bug, planted};
+use crate::transport::Net;
+use crate::types::{Payload, PayloadKey, limits};
+
+use crate::core::consensus::member::Member;
+use crate::core::consensus::peer::dial::Dialer;
+use crate::core::consensus::peer::link::Link;
+use crate::core::consensus::peer::rpc::{Request, Response};
+use crate::core::consensus::raft::config::RaftRuntime;
+use crate::core::consensus::raft::instance::Raft;
+use crate::core::consensus::shared_state::SharedState;
+
+/// Longest wait for a fetch. It allows for a busy disk, and for the slowest supported link being
+/// shared with the answers of other members.
+const FETCH_MAX: Duration =
+    Duration::from_secs(5 + (limits::FETCH_BYTES_MAX / limits::SLOWEST_SHARE_BYTES_PER_S) as u64);
+
+/// The task that repairs the event store.
+pub(crate) struct Repairer<N, E: RaftRuntime> {
+    pub raft: Raft<E>,
+    pub shared: Arc<SharedState>,
+    pub dialer: Dialer<N>,
+    pub env: E,
+}
+
+impl<N: Net, E: RaftRuntime> Repairer<N, E> {
+    /// Runs until dropped.
+    pub async fn run(self) {
+        let mut damage = self.store().damage();
+        while damage.wait_for(|damage| !damage.suspects.is_empty()).await.is_some() {
+            if let Err(error) = self.round().await {
+                warn!(%error, "repairing failed; trying again in a while");
+            }
+            if !damage.get().suspects.is_empty() {
+                tokio::select! { biased;
+                    _ = damage.changed() => {}
+                    () = self.env.sleep(Duration::from_millis(limits::REPAIR_RETRY_MS)) => {}
+                }
+            }
+        }
+    }
+
+    /// Examines every suspect file once and repairs the corrupt ones.
+    async fn round(&self) -> Result<(), StorageError> {
+        let store = self.store().clone();
+        for file in self.blocking(move || store.examine()).await? {
+            match file {
+                CorruptFile::Snapshot(name) => {
+                    warn!(snapshot = name, "a snapshot is damaged: another one is due");
+                    self.shared.snapshot_due.notify_one();
+                }
+                CorruptFile::Segment(segment) => self.repair_segment(segment).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn repair_segment(&self, segment: CorruptSegment) -> Result<(), StorageError> {
+        let (name, lost) = (segment.name().to_owned(), segment.lost.len());
+        warn!(segment = name, lost, "a segment is damaged");
+        let found = self.find(&segment).await;
+        let store = self.store().clone();
+        let still = self.blocking(move || store.heal(segment, found)).await?;
+        if let Some(key) = still.first() {
+            let lost = still.len();
+            error!(segment = name, lost, first = %key, "no member has an intact copy of damaged events");
+            // If they are settled by now, the next snapshot does not need them.
+            self.shared.snapshot_due.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Collects intact copies of the corrupt events. All members are asked concurrently, because
+    /// deliveries are waiting and one member may be down.
+    async fn find(&self, segment: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
+        let lost: BTreeMap<_, _> = segment.lost.iter().map(|lost| (lost.key, *lost)).collect();
+        let fits = |(key, payload): &(PayloadKey, Payload)| {
+            if planted(Bug::RepairUnchecked) {
+                return true;
+            }
+            lost.get(key).is_some_and(|lost| lost.is(payload))
+        };
+        let payloads = self.shared.payloads.clone();
+        let keys: Vec<_> = lost.keys().copied().collect();
+        let here = self.env.blocking(move || payloads.read_elsewhere(&keys)).await;
+        let mut found: BTreeMap<_, _> = here.into_iter().flatten().filter(fits).collect();
+        let wanted: Vec<_> = lost.keys().copied().filter(|key| !found.contains_key(key)).collect();
+        let fetch = |member| self.fetch(member, &wanted);
+        let mut answers: FuturesUnordered<_> = self.others().into_iter().map(fetch).collect();
+        while found.len() < lost.len()
+            && let Some(fetched) = answers.next().await
+        {
+            found.extend(fetched.into_iter().filter(fits));
+        }
+        found
+    }
+
+    /// Fetches the ascending keys `wanted` from one member, until it stops answering.
+    async fn fetch(&self, member: Member, mut wanted: &[PayloadKey]) -> Vec<(PayloadKey, Payload)> {
+        let link = Link::new(member, self.dialer.clone(), self.env.clone());
+        let mut fetched = Vec::new();
+        while let Some(keys) = wanted.chunks(limits::FETCH_KEYS_MAX).next() {
+            let Some(payloads) = self.ask(&link, keys.to_vec()).await else { break };
+            // An answer is limited in size and may skip events: continue after its last key.
+            let came = keys.iter().rposition(|key| payloads.contains_key(key));
+            wanted = &wanted[came.map_or(keys.len(), |at| at + 1)..];
+            fetched.extend(payloads);
+        }
+        fetched
+    }
+
+    /// Requests one batch of events. `None` if the member does not answer.
+    async fn ask(
+        &self,
+        link: &Link<E>,
+        keys: Vec<PayloadKey>,
+    ) -> Option<BTreeMap<PayloadKey, Payload>> {
+        match link.call(&Request::Fetch { keys }, Vec::new(), FETCH_MAX).await {
+            Ok((Response::Fetched, records)) => return Some(decode(records)),
+            Ok((other, _)) => {
+                debug!(?other, "unexpected response to a request for events");
+            }
+            Err(error) => debug!(%error, "a member could not be asked for events"),
+        }
+        None
+    }
+
+    /// All other members, voters and learners.
+    fn others(&self) -> Vec<Member> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let nodes = metrics.membership_config.membership().nodes();
+        let me = self.dialer.identity.node;
+        nodes.map(|(_, member)| member.clone()).filter(|member| member.id != me).collect()
+    }
+
+    fn store(&self) -> &EventStore {
+        &self.shared.payloads.store
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        self.env.blocking(work).await.unwrap_or(Err(StorageError::Closed))
+    }
+}
+
+/// Decodes fetched records and skips corrupt ones.
+fn decode(mut records: Bytes) -> BTreeMap<PayloadKey, Payload> {
+    let next = || record::next(&mut records);
+    std::iter::from_fn(next)
+        .filter_map(|(key, bytes)| Some((key, record::decode(bytes)?)))
+        .collect()
+}

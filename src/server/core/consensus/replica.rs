@@ -1,0 +1,739 @@
+//! [`Replica`], the handle to this node's Raft replica, and the startup of its background tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{Fatal, LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, LogIdOptionExt, ServerState};
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
+
+use crate::core::intake::LaneTurns;
+use crate::core::machine::{Command, Machine, Reply};
+use crate::core::storage::{Identity, LogStore, Storage, StorageError};
+use crate::support::env::{Watch, WatchSender, watch};
+use crate::support::log::error;
+use crate::support::planted::{Bug, planted};
+use crate::transport::Net;
+use crate::types::{
+    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
+};
+use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use aqueduct_client::unstable::debug_without_token;
+
+use super::changes::Changes;
+use super::disk::monitor::{DiskMonitor, SpaceOptions};
+use super::disk::space::DiskSpace;
+use super::election::failure_detector::{DetectorTask, FailureDetector};
+use super::election::leadership::{Handover, LeadershipMonitor};
+use super::election::log_regression::Confirmed;
+use super::election::participation::LeaderContact;
+use super::election::preparation::Preparation;
+use super::election::timeouts::{Timeouts, Times};
+use super::election::timer::ElectionTimer;
+use super::error::{ProposeError, StartError};
+use super::member::{Leadership, Member, ReplicaStatus, Role};
+use super::payload::lookup::{PayloadError, Payloads};
+use super::payload::repair::Repairer;
+use super::payload::scrub::{Pace, Scrubber};
+use super::peer::addresses::Addresses;
+use super::peer::dial::{ASK_ROUND_TRIPS, Dialer, PeerIdentity};
+use super::peer::link::Link;
+use super::peer::links::Links;
+use super::peer::network::Peers;
+use super::peer::rpc::Request;
+use super::peer::token::SharedToken;
+use super::peer::versions::Versions;
+use super::propose::clock::LogClock;
+use super::propose::clock_sync::ClockSync;
+use super::propose::proposer::{Done, Proposer};
+use super::raft::config::{RaftRuntime, Timing};
+use super::raft::instance::{Raft, RaftWriter};
+use super::raft::log_activity::LogActivity;
+use super::raft::log_store::RaftLog;
+use super::raft::state_machine::StateMachine;
+use super::shared_state::{Audit, SharedState};
+use super::snapshot::policy::SnapshotScheduler;
+use super::snapshot::receive::Inbox;
+use super::snapshot::send::SnapshotSender;
+use super::timings::TimingsRecorder;
+
+/// The settings of a replica.
+#[derive(Clone)]
+pub struct Options {
+    /// This node's id and addresses. The id must match the data directory.
+    pub member: Member,
+    /// The cluster token; empty if the cluster has none.
+    pub token: String,
+    pub timing: Timing,
+    /// Bytes of entries applied after which the next snapshot is built.
+    pub snapshot_log_bytes: u64,
+    /// Capacity of the payload cache in bytes.
+    pub payload_cache_bytes: usize,
+    /// The scrub's rate and interval.
+    pub scrub: Pace,
+    /// How much disk space to keep free.
+    pub space: SpaceOptions,
+    /// Rate limit for sending a snapshot.
+    pub snapshot_bytes_per_s: u64,
+}
+
+debug_without_token!(Options {
+    member,
+    timing,
+    snapshot_log_bytes,
+    payload_cache_bytes,
+    scrub,
+    space,
+    snapshot_bytes_per_s
+});
+
+impl Options {
+    /// The default options for `member`.
+    pub fn new(member: Member) -> Options {
+        Options {
+            member,
+            token: String::new(),
+            timing: Timing::default(),
+            snapshot_log_bytes: 64 << 20,
+            payload_cache_bytes: 64 << 20,
+            scrub: Pace {
+                bytes_per_s: limits::SCRUB_BYTES_PER_S,
+                pause: Duration::from_millis(limits::SCRUB_PAUSE_MS),
+            },
+            space: SpaceOptions { floor: 0, ballast: 0, reserve: limits::ROOM_TO_OPEN_BYTES },
+            snapshot_bytes_per_s: limits::SNAPSHOT_BYTES_PER_S,
+        }
+    }
+}
+
+/// This node's Raft replica: proposes commands, reads the machine and changes the membership. Cheap
+/// to clone.
+///
+/// Dropping handles stops nothing; [`Replica::shutdown`] does.
+pub struct Replica<E: RaftRuntime>(Arc<Inner<E>>);
+
+struct Inner<E: RaftRuntime> {
+    cluster: ClusterId,
+    member: Member,
+    raft: Raft<E>,
+    shared: Arc<SharedState>,
+    addresses: Addresses,
+    versions: Versions,
+    token: SharedToken,
+    detector: FailureDetector,
+    proposer: Proposer,
+    clock: LogClock<E>,
+    leadership: Watch<Leadership>,
+    space: Watch<DiskSpace>,
+    /// The reason why publishes are blocked for lack of disk space, if they are.
+    write_block: Watch<Option<String>>,
+    stop: WatchSender<bool>,
+    stopped: Watch<bool>,
+    /// Held during a change of the membership.
+    changing: Arc<Mutex<()>>,
+    inbox: Inbox,
+    handover: Handover,
+    preparation: Preparation,
+    contact: LeaderContact,
+    timings: TimingsRecorder,
+    links: Links<E>,
+    timeouts: Timeouts,
+    log_activity: LogActivity,
+    /// Keeps the directory locked until the end.
+    storage: parking_lot::Mutex<Option<Storage>>,
+    env: E,
+}
+
+/// Asks a member an empty question, and says whether it was answered.
+pub(crate) type RoundTrip = Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+
+impl<E: RaftRuntime> Clone for Replica<E> {
+    fn clone(&self) -> Self {
+        Replica(self.0.clone())
+    }
+}
+
+/// Starts the replica from its storage. A node with an empty disk waits for a configuration, from
+/// [`Replica::bootstrap`] or from a leader that adds it.
+///
+/// It speaks no protocol version above `version_max`, or above the nearest one that this build has.
+pub async fn start<N: Net, E: RaftRuntime>(
+    options: Options,
+    storage: Storage,
+    net: N,
+    env: E,
+    version_max: u16,
+) -> Result<Replica<E>, StartError> {
+    let Options { member, token, timing, .. } = options;
+    let Identity { cluster, node, incarnation } = storage.identity;
+    if member.id != node {
+        return Err(StartError::Config(format!("the disk is that of node {node}, not {member}")));
+    }
+    let (log, store) = (storage.log.clone(), storage.events.clone());
+    let config = timing.raft_config().map_err(StartError::Config)?;
+    let bytes_per_s = options.snapshot_bytes_per_s.max(1);
+    let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
+    let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
+    let clock = LogClock::new(env.clone());
+    let token = SharedToken::from(token.as_str());
+    let identity = PeerIdentity { node, cluster, token: token.clone(), incarnation };
+    let addresses = Addresses::default();
+    let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
+    let timeouts = Timeouts::new(timing, env.clone());
+    let dialer = Dialer {
+        identity,
+        addresses: addresses.clone(),
+        versions: versions.clone(),
+        timeouts: timeouts.clone(),
+        net,
+    };
+    let links = Links::new(dialer.clone(), env.clone());
+    let log_activity = LogActivity::new(timeouts.clone());
+    let (detector, alarms) = FailureDetector::new();
+    let raft = Raft::new(
+        member.id.0,
+        config,
+        Peers {
+            links: links.clone(),
+            timeouts: timeouts.clone(),
+            log_activity: log_activity.clone(),
+            confirmed: Confirmed::default(),
+            sender: SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
+            env: env.clone(),
+        },
+        RaftLog::new(log, env.clone()).reporting_to(log_activity.clone()),
+        StateMachine::new(shared.clone(), clock.clone(), env.clone()),
+    );
+    let (registers, pace) = (storage.registers(), options.scrub);
+    let scrubber = Scrubber { shared: shared.clone(), registers, pace, env: env.clone() };
+    if planted(Bug::ScrubBeforeStart) {
+        let _ = scrubber.files().await;
+    }
+    let raft = raft.await.map_err(|e| match shared.failure().filter(StorageError::is_full) {
+        Some(full) => StartError::Full(full),
+        None => StartError::Storage(e.to_string()),
+    })?;
+    let writer = RaftWriter(raft.clone(), timeouts.clone());
+    let proposer = Proposer::start(writer, shared.clone(), clock.clone(), env.clone());
+    let (publisher, leadership) = watch(Leadership {
+        me: member.id,
+        leader: None,
+        term: 0,
+        tenure: None,
+        handed_over: false,
+        removed: false,
+    });
+    let handover = Handover::default();
+    let (stop, stopped) = watch(false);
+    let ((space, space_seen), (write_block, write_block_seen)) =
+        (watch(DiskSpace::default()), watch(None));
+    let disk = storage.disk.clone();
+    let replica = Replica(Arc::new(Inner {
+        cluster,
+        member,
+        raft: raft.clone(),
+        shared: shared.clone(),
+        addresses: addresses.clone(),
+        versions,
+        token,
+        detector: detector.clone(),
+        proposer: proposer.clone(),
+        clock: clock.clone(),
+        leadership,
+        space: space_seen,
+        write_block: write_block_seen,
+        stop,
+        stopped,
+        changing: Arc::default(),
+        inbox: Inbox::default(),
+        handover: handover.clone(),
+        preparation: Preparation::default(),
+        contact: LeaderContact::default(),
+        timings: TimingsRecorder::default(),
+        links: links.clone(),
+        timeouts: timeouts.clone(),
+        log_activity: log_activity.clone(),
+        storage: parking_lot::Mutex::new(Some(storage)),
+        env: env.clone(),
+    }));
+    let me = replica.me();
+    let detector_task = DetectorTask::new(
+        raft.clone(),
+        detector.clone(),
+        dialer.clone(),
+        links.clone(),
+        env.clone(),
+    );
+    let repairer = Repairer {
+        raft: raft.clone(),
+        shared: shared.clone(),
+        dialer: dialer.clone(),
+        env: env.clone(),
+    };
+    let clock_sync = ClockSync { raft: raft.clone(), links, timeouts: timeouts.clone(), clock };
+    let disk_monitor = DiskMonitor {
+        raft: raft.clone(),
+        shared: shared.clone(),
+        dialer,
+        disk,
+        options: options.space,
+        space,
+        write_block,
+        preparation: replica.preparation().clone(),
+        env: env.clone(),
+    };
+    let compaction = SnapshotScheduler {
+        raft: raft.clone(),
+        shared: shared.clone(),
+        waste_max: options.snapshot_log_bytes,
+        env: env.clone(),
+    };
+    let leadership_monitor = LeadershipMonitor {
+        me,
+        raft,
+        proposer,
+        clock_sync,
+        publisher,
+        addresses,
+        detector,
+        handover,
+        contact: replica.contact().clone(),
+        log_activity,
+        timeouts,
+        env,
+    };
+    replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
+    replica.run_until_stopped(detector_task.run(alarms));
+    replica.run_until_stopped(compaction.run());
+    replica.run_until_stopped(super::catch_up::run(shared, replica.env().clone()));
+    replica.run_until_stopped(repairer.run());
+    replica.run_until_stopped(disk_monitor.run());
+    replica.run_until_stopped(scrubber.run());
+    let (ending, mut failed) = (replica.clone(), replica.log().has_failed());
+    replica.run_until_stopped(async move {
+        failed.wait_for(|failed| *failed).await;
+        ending.stop_now();
+    });
+    let ending = replica.clone();
+    replica.env().spawn(async move {
+        leadership_monitor.run().await;
+        ending.stop_now();
+    });
+    Ok(replica)
+}
+
+impl<E: RaftRuntime> Replica<E> {
+    /// Makes this node the first and only member of a new cluster; its disk must be empty.
+    pub async fn bootstrap(&self) -> Result<(), StartError> {
+        let members = BTreeMap::from([(self.me().0, self.0.member.clone())]);
+        let done = self.0.raft.initialize(members).await;
+        done.map_err(|e| match self.failure().filter(StorageError::is_full) {
+            Some(full) => StartError::Full(full),
+            None => StartError::Bootstrap(e.to_string()),
+        })
+    }
+
+    /// The cluster token that this node presents; empty if the cluster has none.
+    pub fn token(&self) -> String {
+        self.0.token.get()
+    }
+
+    /// Replaces the cluster token for all later connections. Open connections stay.
+    pub(crate) fn set_token(&self, token: impl Into<String>) {
+        self.0.token.set(token.into());
+    }
+
+    /// Whether the disk knows a configuration: bootstrapped, or joined.
+    pub async fn is_initialized(&self) -> bool {
+        self.0.raft.is_initialized().await.unwrap_or(false)
+    }
+
+    /// This node's id.
+    pub fn me(&self) -> NodeId {
+        self.0.member.id
+    }
+
+    /// This node, as it was started.
+    pub fn member(&self) -> &Member {
+        &self.0.member
+    }
+
+    /// Proposes a command on behalf of `source` (fairness is between sources) and waits for its
+    /// reply. Dropping the future does not take the command back.
+    pub async fn propose(&self, source: u64, command: Command) -> Result<Reply, ProposeError> {
+        let (tell, told) = oneshot::channel();
+        let done = move |result| {
+            let _ = tell.send(result);
+        };
+        self.submit(source, command, Box::new(done));
+        told.await.unwrap_or(Err(ProposeError::TenureLost))
+    }
+
+    /// Like [`Replica::propose`], with a callback that must be quick and may run before this
+    /// returns. A command that a member cannot read is rejected, and does not enter the log.
+    pub fn submit(&self, source: u64, command: Command, done: Done) {
+        let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
+        if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
+            return done(Ok(Reply::Rejected(rejection)));
+        }
+        let mut needs_space =
+            command.publishes().next().is_some() && !matches!(command, Command::Announce(_));
+        if planted(Bug::GateShutsAll) {
+            needs_space = true;
+        }
+        if needs_space && let Some(lack) = self.0.write_block.peek() {
+            return done(Err(ProposeError::NoRoom(lack)));
+        }
+        if command.changes_with_version_15()
+            && self.read(|machine| machine.gains_from_version_15(&command))
+            && self.may_log_version_15()
+        {
+            // The commands of one source keep their order.
+            self.0.proposer.submit(source, Command::BeginProtocol15, Box::new(|_| ()));
+        }
+        self.0.proposer.submit(source, command, done);
+    }
+
+    /// Scheduling statistics of these lanes in the proposal queue.
+    pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
+        self.0.proposer.lane_turns(lanes)
+    }
+
+    /// Bytes of commands that wait for a log entry.
+    pub fn waiting_bytes(&self) -> usize {
+        self.0.proposer.waiting_bytes()
+    }
+
+    /// Who leads, and whether this node may serve.
+    pub fn leadership(&self) -> Watch<Leadership> {
+        self.0.leadership.clone()
+    }
+
+    /// The step before every planned change of leader.
+    pub(crate) fn preparation(&self) -> &Preparation {
+        &self.0.preparation
+    }
+
+    pub(super) fn versions(&self) -> &Versions {
+        &self.0.versions
+    }
+
+    /// The newest protocol version that this node speaks.
+    pub(crate) fn protocol_version(&self) -> u16 {
+        self.0.versions.own()
+    }
+
+    /// The newest protocol version that all members speak, as far as this node has met them.
+    pub fn common_version(&self) -> u16 {
+        self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
+    }
+
+    /// Whether every member can read the commands of protocol version 14. A member that this node has
+    /// not met may be older, unless the log has such commands already.
+    pub(crate) fn may_log_version_14(&self) -> bool {
+        self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
+            && (self.read(Machine::needs_version_14) || self.has_met_all())
+    }
+
+    /// The same for protocol version 15.
+    pub(crate) fn may_log_version_15(&self) -> bool {
+        self.common_version() >= 15 && (self.read(Machine::needs_version_15) || self.has_met_all())
+    }
+
+    fn has_met_all(&self) -> bool {
+        let is_met = |id: NodeId| id == self.me() || self.0.versions.knows(id);
+        self.membership().nodes().all(|(id, _)| is_met(NodeId(*id)))
+    }
+
+    /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
+    /// protocol version `since`. [`Replica::submit`] does this for commands.
+    pub(crate) fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        let membership = self.membership();
+        let members = membership.nodes().map(|(id, _)| NodeId(*id));
+        self.0.versions.check((self.me(), members), since, feature)
+    }
+
+    /// The cluster's id.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.0.cluster
+    }
+
+    /// Reads the machine. Keep the closure short: no entries are applied while it runs.
+    pub fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(&self.0.shared.read())
+    }
+
+    /// Subscribes to the channels whose state changes from now on.
+    pub fn changes(&self) -> Changes {
+        self.0.shared.changes.subscribe()
+    }
+
+    /// The payload, if it is among the newest in memory. Never blocks.
+    pub fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
+        self.0.shared.payloads.cache.get(key)
+    }
+
+    /// Reads payloads from memory or disk, in the order of the keys; ascending keys are fastest.
+    /// Waits up to [`limits::REPAIR_WAIT_MS`] for corrupt ones to be fetched from another member.
+    pub async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, PayloadError>> {
+        let found = self.local_payloads(keys.clone()).await;
+        if !found.iter().any(|read| matches!(read, Err(PayloadError::Unreadable { .. }))) {
+            return found;
+        }
+        let mut damage = self.0.shared.payloads.store.damage();
+        tokio::select! { biased;
+            _ = damage.wait_for(|damage| !damage.is_healing()) => {}
+            // The repair that takes so long may be of another file.
+            () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => {}
+        }
+        self.local_payloads(keys).await
+    }
+
+    /// Like [`Replica::payloads`], but does not wait for repairs: two members that serve each
+    /// other's repair would deadlock.
+    pub(super) async fn local_payloads(
+        &self,
+        keys: Vec<PayloadKey>,
+    ) -> Vec<Result<Payload, PayloadError>> {
+        let payloads = self.0.shared.payloads.clone();
+        let stopping = |key: &PayloadKey| {
+            Err(PayloadError::Unreadable { key: *key, reason: "the node is stopping".into() })
+        };
+        let asked = keys.clone();
+        match self.0.env.blocking(move || payloads.read(&keys)).await {
+            Some(found) => found,
+            None => asked.iter().map(stopping).collect(),
+        }
+    }
+
+    /// Waits until this node has applied everything acknowledged anywhere before the call (it
+    /// must lead, and asks a majority). Returns the index that was reached.
+    pub async fn linearize(&self) -> Result<u64, ProposeError> {
+        if planted(Bug::StatusWithoutReadIndex) {
+            return Ok(self.read(Machine::applied));
+        }
+        // No earlier answer counts, which makes this a read index.
+        let read_index = LinearizerOption::new(Some(Duration::ZERO), self.may_send_heartbeats())
+            .with_wait_timeout(self.times().lease());
+        match self.0.raft.ensure_linearizable(read_index).await {
+            Ok(read) => Ok(read.index()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
+                Err(ProposeError::NotLeader { leader: forward.leader_node })
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                Err(ProposeError::NotLeader { leader: None })
+            }
+            Err(RaftError::Fatal(Fatal::StorageError(error))) => {
+                Err(ProposeError::Storage(error.to_string()))
+            }
+            Err(RaftError::Fatal(_)) => Err(ProposeError::ShuttingDown),
+        }
+    }
+
+    /// This node's wall-clock time.
+    pub fn wall(&self) -> Timestamp {
+        self.0.clock.wall()
+    }
+
+    /// Log time: the clock that stamps entries while this node leads.
+    pub fn now(&self) -> Timestamp {
+        self.0.clock.now()
+    }
+
+    /// This node's result for the checkpoint at `index`, once computed. Only the last few are kept.
+    pub fn audit_local(&self, index: u64) -> Option<Audit> {
+        self.0.shared.audit_at(index)
+    }
+
+    /// All results that are kept, with their log indexes, the oldest first.
+    pub(crate) fn recent_audits(&self) -> Vec<(u64, Audit)> {
+        self.0.shared.recent_audits()
+    }
+
+    /// The current status of this replica.
+    pub fn status(&self) -> ReplicaStatus {
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let role = match metrics.state {
+            _ if metrics.running_state.is_err() => Role::Stopped,
+            ServerState::Learner => Role::Learner,
+            ServerState::Follower => Role::Follower,
+            ServerState::Candidate => Role::Candidate,
+            ServerState::Leader => Role::Leader,
+            ServerState::Shutdown => Role::Stopped,
+        };
+        let payloads = &self.0.shared.payloads;
+        let failure = self.0.shared.failure();
+        let stopped = metrics.running_state.as_ref().err().map(|error| error.to_string());
+        ReplicaStatus {
+            role,
+            term: metrics.current_term,
+            leader: metrics.current_leader.map(NodeId),
+            tenure: self.0.leadership.peek().tenure,
+            applied: self.0.shared.read().applied(),
+            committed: metrics.local_committed.index().unwrap_or(0),
+            committed_anywhere: metrics.cluster_committed.index().unwrap_or(0),
+            last_log: metrics.last_log_index.unwrap_or(0),
+            purged: metrics.purged.index().unwrap_or(0),
+            snapshot_index: metrics.snapshot.index().unwrap_or(0),
+            log_bytes: payloads.log.bytes(),
+            store_bytes: payloads.store.bytes(),
+            damage: payloads.store.damage().peek(),
+            snapshots: self.0.shared.transfers.counts(),
+            scrubbed_bytes: self.0.shared.scrubbed.load(Ordering::Relaxed),
+            room: self.room(),
+            failure: failure
+                .map(|error| error.to_string())
+                .or(stopped)
+                .or_else(|| self.divergence()),
+        }
+    }
+
+    /// The latest measurement of this node's free disk space.
+    pub fn room(&self) -> DiskSpace {
+        self.0.space.peek()
+    }
+
+    /// The reason why publishes are blocked for lack of disk space, if they are.
+    pub fn lacks_room(&self) -> Option<String> {
+        self.0.write_block.peek()
+    }
+
+    /// For how long this node has slowed the suppliers, so that followers caught up.
+    pub(crate) fn suppliers_slowed(&self) -> Duration {
+        self.0.shared.throttle.slowed()
+    }
+
+    /// Where this node's scheduling delay is recorded.
+    pub(crate) fn timings_recorder(&self) -> &TimingsRecorder {
+        &self.0.timings
+    }
+
+    /// The storage error that stopped this replica, if any.
+    pub fn failure(&self) -> Option<StorageError> {
+        self.0.shared.failure()
+    }
+
+    /// Completes when this replica has stopped: shut down, or its storage failed.
+    pub async fn stopped(&self) {
+        self.0.stopped.clone().wait_for(|stopped| *stopped).await;
+    }
+
+    /// Fails pending proposals, stops openraft and closes the log. Idempotent.
+    pub async fn shutdown(&self) {
+        self.stop_now();
+        if let Err(error) = self.0.raft.shutdown().await {
+            error!(%error, "openraft did not end cleanly");
+        }
+        self.0.links.close();
+        let storage = self.0.storage.lock().take();
+        let closed = self.0.env.blocking(move || storage.map(|storage| storage.log.close()));
+        closed.await;
+    }
+
+    pub(super) fn stop_now(&self) {
+        self.0.proposer.stop();
+        self.0.shared.changes.close();
+        self.0.stop.set(true);
+    }
+
+    fn run_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut stopped = self.0.stopped.clone();
+        self.0.env.spawn(async move {
+            tokio::select! { biased;
+                _ = stopped.wait_for(|stopped| *stopped) => {}
+                () = task => {}
+            }
+        });
+    }
+
+    pub(super) fn raft(&self) -> &Raft<E> {
+        &self.0.raft
+    }
+
+    pub(super) fn link_to(&self, member: Member) -> Link<E> {
+        self.0.links.separate(member)
+    }
+
+    pub(super) fn links(&self) -> &Links<E> {
+        &self.0.links
+    }
+
+    /// The time limits of consensus that apply now.
+    pub(crate) fn times(&self) -> Times {
+        self.0.timeouts.current()
+    }
+
+    /// Adapts the time limit for connecting to a member and asking it, to the timing and the link.
+    /// It grows only so far, because a status waits that long for a hung member.
+    pub(crate) fn time_to_ask(&self, member: NodeId, limit: Duration) -> Duration {
+        self.times().scale(limit).min(2 * limit)
+            + ASK_ROUND_TRIPS * self.0.timeouts.round_trip_to(member.0)
+    }
+
+    pub(super) fn timeouts(&self) -> &Timeouts {
+        &self.0.timeouts
+    }
+
+    pub(super) fn log_activity(&self) -> &LogActivity {
+        &self.0.log_activity
+    }
+
+    /// Makes round trips to a member, on a connection of their own. Each ends within the patience.
+    pub(crate) fn round_trips_to(&self, member: Member) -> RoundTrip {
+        let link = self.link_to(member);
+        let timeouts = self.0.timeouts.clone();
+        Box::new(move || {
+            let asked = link.call(&Request::Room, Vec::new(), timeouts.current().patience());
+            Box::pin(async move { asked.await.is_ok() })
+        })
+    }
+
+    pub(super) fn patience(&self) -> Duration {
+        self.times().patience()
+    }
+
+    pub(super) fn inbox(&self) -> &Inbox {
+        &self.0.inbox
+    }
+
+    pub(super) fn handover(&self) -> &Handover {
+        &self.0.handover
+    }
+
+    pub(super) fn contact(&self) -> &LeaderContact {
+        &self.0.contact
+    }
+
+    pub(super) fn detector(&self) -> &FailureDetector {
+        &self.0.detector
+    }
+
+    pub(super) fn addresses(&self) -> &Addresses {
+        &self.0.addresses
+    }
+
+    pub(super) fn shared(&self) -> &SharedState {
+        &self.0.shared
+    }
+
+    pub(super) fn log(&self) -> &LogStore {
+        &self.0.shared.payloads.log
+    }
+
+    pub(super) fn env(&self) -> &E {
+        &self.0.env
+    }
+
+    pub(super) fn last_node(&self) -> u64 {
+        self.0.shared.last_node()
+    }
+
+    pub(super) async fn membership_lock(&self) -> OwnedMutexGuard<()> {
+        self.0.changing.clone().lock_owned().await
+    }
+}

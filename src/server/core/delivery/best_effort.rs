@@ -1,0 +1,225 @@
+//! Adds best-effort channels to a [`Cluster`]: commands about their events are applied in the
+//! leader's memory, and all other commands go to the log.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+
+use super::MachinePair;
+use super::cluster::{Changes, Cluster, Done};
+use super::transient::Transient;
+use crate::core::consensus::Prepare;
+use crate::core::intake::SourceId;
+use crate::core::machine::{Command, Machine, Reply};
+use crate::types::{
+    ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp,
+};
+
+/// A cluster whose leader keeps the events of best-effort channels in its memory.
+#[derive(Clone)]
+pub struct BestEffort<C> {
+    cluster: C,
+    transient: Transient,
+}
+
+impl<C: Cluster> BestEffort<C> {
+    /// Wraps `cluster`, with no events in memory.
+    pub fn new(cluster: C) -> BestEffort<C> {
+        BestEffort { cluster, transient: Transient::default() }
+    }
+
+    /// Wraps `cluster`, with the in-memory state of another wrapper of it.
+    pub(crate) fn sharing(cluster: C, transient: Transient) -> BestEffort<C> {
+        BestEffort { cluster, transient }
+    }
+
+    /// The in-memory state of the best-effort channels.
+    pub fn transient(&self) -> Transient {
+        self.transient.clone()
+    }
+
+    fn mirror<T>(&self, replicated: &Machine, read: impl FnOnce(Option<&mut Machine>) -> T) -> T {
+        self.transient.mirror(replicated, || self.moment(), read)
+    }
+
+    /// The tenure served, if any, and the time.
+    fn moment(&self) -> (Option<Tenure>, Timestamp) {
+        (self.cluster.tenure(), self.cluster.now())
+    }
+
+    /// Proposes an empty command: every log entry raises the ceiling of best-effort sequences.
+    fn request_ceiling(&self) {
+        let own = self.clone();
+        let nothing = Command::TrimHistory { channels: Vec::new() };
+        self.cluster.submit(
+            SourceId::BestEffort.into(),
+            nothing,
+            Box::new(move |_| own.read_pair(|_| ())),
+        );
+    }
+
+    /// Copies a proxy's new holder to the in-memory machine, before the reply is passed on.
+    fn held(&self, id: ProxyId) {
+        self.cluster.read(|replicated| {
+            self.mirror(replicated, |machine| {
+                machine.map(|machine| machine.mirror_proxy(replicated, id))
+            });
+        });
+    }
+
+    /// Copies a newly opened lane to the in-memory machine before its supplier hears of it, and
+    /// takes `last_sequence` from there.
+    fn lane_opened(&self, id: LaneId, last_sequence: &mut u64) {
+        self.cluster.read(|replicated| {
+            self.mirror(replicated, |machine| {
+                let Some(machine) = machine else { return };
+                let of = |channel| machine.channel(channel).is_some();
+                if replicated.lane(id).is_some_and(|lane| of(lane.channel())) {
+                    machine.mirror_lane(replicated, id);
+                    *last_sequence = machine.lane(id).map_or(0, |lane| lane.next_sequence() - 1);
+                }
+            });
+        });
+    }
+}
+
+impl<C: Cluster> Cluster for BestEffort<C> {
+    type Changes = AllChanges<C::Changes>;
+
+    fn submit(&self, source: u64, command: Command, done: Done) {
+        let command = match self.transient.apply(command, || self.moment()) {
+            Ok((reply, short)) => {
+                if short {
+                    self.request_ceiling();
+                }
+                return done(Ok(reply));
+            }
+            Err(command) => command,
+        };
+        let held = match &command {
+            Command::OpenLane { .. }
+            | Command::OpenSeatedLane { .. }
+            | Command::OpenOwnedLane { .. }
+            | Command::CreateProxy { .. }
+            | Command::CreateWebhookProxy { .. }
+            | Command::Seek { .. } => None,
+            Command::Hold { proxy, .. } => Some(*proxy),
+            _ => return self.cluster.submit(source, command, done),
+        };
+        let own = self.clone();
+        let done = move |mut outcome: Result<Reply, Rejection>| {
+            match &mut outcome {
+                Ok(Reply::LaneOpened { lane, last_sequence, .. }) => {
+                    own.lane_opened(*lane, last_sequence);
+                }
+                Ok(Reply::ProxyReady { .. }) => own.read_pair(|_| ()),
+                _ => held.into_iter().for_each(|proxy| own.held(proxy)),
+            }
+            done(outcome);
+        };
+        self.cluster.submit(source, command, Box::new(done));
+    }
+
+    fn common_version(&self) -> u16 {
+        self.cluster.common_version()
+    }
+
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        self.cluster.check_version(since, feature)
+    }
+
+    fn may_record_leases(&self) -> bool {
+        self.cluster.may_record_leases()
+    }
+
+    fn before_handover(&self, prepare: Prepare) {
+        self.cluster.before_handover(prepare);
+    }
+
+    fn cluster_id(&self) -> ClusterId {
+        self.cluster.cluster_id()
+    }
+
+    fn is_congested(&self) -> bool {
+        self.cluster.is_congested()
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        self.cluster.read(read)
+    }
+
+    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.read_pair(read)
+    }
+
+    fn read_pair<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.cluster.read(|replicated| self.transient.read_pair(replicated, || self.moment(), read))
+    }
+
+    fn now(&self) -> Timestamp {
+        self.cluster.now()
+    }
+
+    fn wall(&self) -> Timestamp {
+        self.cluster.wall()
+    }
+
+    fn client_addresses(&self) -> Vec<String> {
+        self.cluster.client_addresses()
+    }
+
+    fn tenure(&self) -> Option<Tenure> {
+        self.cluster.tenure()
+    }
+
+    fn was_handed_over(&self) -> bool {
+        self.cluster.was_handed_over()
+    }
+
+    fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send {
+        self.cluster.tenure_after(seen)
+    }
+
+    async fn confirm(&self) -> Result<(), Rejection> {
+        self.cluster.confirm().await
+    }
+
+    fn not_serving(&self) -> Rejection {
+        self.cluster.not_serving()
+    }
+
+    fn changes(&self) -> Self::Changes {
+        AllChanges { replicated: self.cluster.changes(), transient: self.transient.clone() }
+    }
+
+    fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
+        match Transient::holds(key) {
+            true => self.transient.payload(key),
+            false => self.cluster.cached_payload(key),
+        }
+    }
+
+    async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
+        if keys.iter().any(|key| Transient::holds(*key)) {
+            // The keys of one delivery belong to one channel, so all of them are in memory or gone.
+            let gone =
+                || "it is no longer in memory: it was settled or expired meanwhile".to_string();
+            return keys.iter().map(|key| self.cached_payload(*key).ok_or_else(gone)).collect();
+        }
+        self.cluster.payloads(keys).await
+    }
+}
+
+/// The changes of both the replicated and the in-memory machine.
+pub struct AllChanges<C> {
+    replicated: C,
+    transient: Transient,
+}
+
+impl<C: Changes> Changes for AllChanges<C> {
+    async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
+        tokio::select! { biased;
+            replicated = self.replicated.next() => replicated,
+            changed = self.transient.changed() => Some(changed),
+        }
+    }
+}

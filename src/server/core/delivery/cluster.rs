@@ -1,0 +1,115 @@
+//! The interface of sessions and delivery to replication. `consensus::Replica` implements it; tests
+//! use a single machine instead.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+
+use super::MachinePair;
+use crate::core::consensus::{Prepare, needs_version};
+use crate::core::machine::{Command, Machine, Reply};
+use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
+use crate::wire::RECORDED_LEASES_SINCE;
+
+/// Called with a command's reply, or with the reason why it was not or may not have been applied.
+/// Must be quick.
+pub type Done = Box<dyn FnOnce(Result<Reply, Rejection>) + Send>;
+
+/// The replicated state machine as seen from one node.
+pub trait Cluster: Clone + Send + Sync + 'static {
+    type Changes: Changes;
+
+    /// Queues a command; `done` may be called before this returns. Commands of one source keep
+    /// their order, and sources get fair shares.
+    fn submit(&self, source: u64, command: Command, done: Done);
+
+    /// Whether the proposal queue is so long that pull suppliers should not be polled.
+    fn is_congested(&self) -> bool;
+
+    /// The newest protocol version that all members speak: commands of a later one are not submitted.
+    fn common_version(&self) -> u16;
+
+    /// Refuses `feature` while a member speaks less than protocol version `since`.
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        match self.common_version() {
+            common if common < since => Err(needs_version(feature, since, "a member", common)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether all members are known to read lease records.
+    fn may_record_leases(&self) -> bool {
+        self.common_version() >= RECORDED_LEASES_SINCE
+    }
+
+    /// Registers the step that precedes every planned change of leader.
+    fn before_handover(&self, _prepare: Prepare) {}
+
+    /// The cluster's id.
+    fn cluster_id(&self) -> ClusterId {
+        ClusterId(0)
+    }
+
+    /// Reads the replicated machine. Keep the closure short: it blocks applying.
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
+
+    /// Like [`Cluster::read`], together with the in-memory machine of best-effort channels.
+    fn read_pair<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.see(read)
+    }
+
+    /// The name of [`Cluster::read_pair`] in release 11c9717, whose programs call and implement it.
+    #[doc(hidden)]
+    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.read(|machine| read(MachinePair::new(machine, None)))
+    }
+
+    /// Replicated time, as the leader would stamp it now.
+    fn now(&self) -> Timestamp;
+
+    /// This node's own clock.
+    fn wall(&self) -> Timestamp {
+        self.now()
+    }
+
+    /// The members' advertised client addresses.
+    fn client_addresses(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The tenure this node serves, if it does.
+    fn tenure(&self) -> Option<Tenure>;
+
+    /// Whether this node became leader through a handover.
+    fn was_handed_over(&self) -> bool;
+
+    /// Waits until the tenure served differs from `seen`, and returns it. Also returns `None` when
+    /// the node stops.
+    fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send;
+
+    /// Confirms with a majority that this node leads and has applied everything acknowledged before
+    /// the call. This exposes a deposed leader that has not yet heard of its successor.
+    fn confirm(&self) -> impl Future<Output = Result<(), Rejection>> + Send;
+
+    /// The rejection for clients while this node does not serve; it names the leader if known.
+    fn not_serving(&self) -> Rejection;
+
+    /// Subscribes to the channels whose state changes from now on.
+    fn changes(&self) -> Self::Changes;
+
+    /// A payload that is in memory.
+    fn cached_payload(&self, key: PayloadKey) -> Option<Payload>;
+
+    /// Reads payloads from memory or disk, in the order of the keys. An error is the reason why
+    /// that payload cannot be read.
+    fn payloads(
+        &self,
+        keys: Vec<PayloadKey>,
+    ) -> impl Future<Output = Vec<Result<Payload, String>>> + Send;
+}
+
+/// A coalesced stream of changed channels.
+pub trait Changes: Send + 'static {
+    /// The channels changed since the last call; waits for some. `None`: no more will come.
+    /// Cancel-safe.
+    fn next(&mut self) -> impl Future<Output = Option<BTreeSet<ChannelId>>> + Send;
+}

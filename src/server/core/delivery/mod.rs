@@ -1,0 +1,68 @@
+//! Runs the dispatcher on the leader. One task per node turns session requests and state changes
+//! into deliveries, settlements and confirmations.
+//!
+//! ```text
+//! sessions ─► Handle ─► requests ─┐                  ┌─► outbox of each session
+//! changed channels, tenure, time ─┼─► Driver ─► outputs
+//! replies of settlements ─────────┘                  └─► Settle, CountAttempts (replicated)
+//! ```
+//!
+//! [`Driver`] does no I/O: it takes inputs, reads the state through [`MachinePair`] and returns
+//! outputs. The task around it drains its queues and then polls the driver once. Inputs accumulate
+//! during a round, so many acks become one settlement command.
+//!
+//! Invariants:
+//! - Delivery is active only during this node's tenure. Its state is dropped with the tenure, and
+//!   late replies from an earlier tenure are ignored.
+//! - It never waits for a session or a payload. Outboxes receive deliveries without payloads, and
+//!   are bounded by the consumers' credit.
+//! - Each settlement is confirmed once its outcome is committed, or refused with a reason, unless
+//!   its session ends first. While the proposal queue is full, it waits.
+//! - Events of best-effort channels exist only in the leader's memory ([`BestEffort`]), in a second
+//!   machine that lasts as long as the tenure.
+//! - A delivery belongs to the user who got it, until the event is settled or delivered again. A
+//!   restricted session ([`Connection::restrict_to`]) changes nothing about those of other users.
+//! - Before a planned change of leader, deliveries stop and all open leases are committed
+//!   (`driver/handover.rs`).
+//! - Order, leases and retries are decided by `dispatch`.
+//!
+//! Filters are evaluated in tasks of their own (`filter_job`). Loading the payloads of deliveries and
+//! writing frames is the job of `session`.
+//!
+//! A filter that exceeds its share of the steps of a job continues in jobs of its own.
+
+mod best_effort;
+mod cluster;
+mod confirmations;
+mod consumers;
+mod copy;
+mod cron;
+mod driver;
+mod filter_job;
+mod handle;
+mod jobs;
+mod outbox;
+mod replicated;
+mod request;
+mod sweep;
+mod task;
+mod transient;
+
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use aqueduct_pure::machine_pair::MachinePair;
+pub use best_effort::BestEffort;
+pub use cluster::{Changes, Cluster, Done};
+pub(crate) use consumers::{ConsumerSource, SessionConsumers};
+pub(crate) use copy::StateCopy;
+pub(crate) use cron::Blocked;
+pub use driver::{Driver, Output};
+pub use handle::{Connection, Handle, ProxyStats, Stats};
+pub use outbox::{Heads, Outbox, Outgoing};
+pub use request::{ConsumerId, Request, SessionId};
+pub(crate) use request::{LeaseRequest, SessionKind};
+pub use task::start;
+pub use transient::Transient;

@@ -1,0 +1,621 @@
+//! The delivery task: feeds inputs to the [`Driver`] and carries out its outputs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::cluster::{Changes, Cluster};
+use super::consumers::PAGE_ITEMS;
+use super::driver::{Driver, Output, SessionUser};
+use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
+use super::outbox::Outbox;
+use super::request::{LeaseRequest, Request, SessionId, SessionKind};
+use super::sweep::Sweep;
+use super::{cron, filter_job};
+use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
+use crate::core::intake::SourceId;
+use crate::core::machine::{Command, Machine, Reply, Transact};
+use crate::support::env::Runtime;
+use crate::support::log::info;
+use crate::support::planted::{Bug, planted};
+use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
+use crate::wire::{DELAYS_SINCE, LeaseRule, PullNamed};
+
+/// Requests taken before the next poll.
+const ROUND_REQUESTS: usize = 1024;
+/// How often the members' versions are checked for whether leases may be recorded.
+const VERSION_CHECK_MS: u64 = 100;
+
+/// Starts the delivery task of a node. It ends when every handle is gone.
+pub fn start<C: Cluster, E: Runtime>(cluster: C, env: E) -> Handle {
+    let (task, handle) = create(cluster, env.clone());
+    task.cluster.before_handover(handle.handover_step());
+    env.spawn(task.run());
+    handle
+}
+
+fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
+    let (queued_in, queued) = mpsc::channel(limits::DELIVERY_REQUESTS_MAX);
+    let (urgent_in, urgent) = mpsc::unbounded_channel();
+    let (completions_in, completions) = mpsc::unbounded_channel();
+    let shared = Arc::new(Shared::default());
+    let task = Task {
+        changes: cluster.changes(),
+        cluster,
+        env,
+        queued,
+        urgent,
+        completions_in,
+        completions,
+        shared: shared.clone(),
+        outboxes: BTreeMap::new(),
+        labels: BTreeMap::new(),
+        users: BTreeMap::new(),
+        kinds: BTreeMap::new(),
+        handovers: 0,
+        handover_waiters: Vec::new(),
+        version_check: Timestamp(0),
+        driver: None,
+        overtaken: false,
+        next_token: 1,
+        sweep: Sweep::new(Timestamp(0)),
+        has_schedule_timer: false,
+    };
+    (task, Handle::new(queued_in, urgent_in, shared))
+}
+
+/// The end of work that the task has started.
+enum Completion {
+    /// The outcome of the proposal with this token.
+    Proposal(u64, Result<Reply, Rejection>),
+    FilterJob(Tenure, FilterJobResult),
+    Transaction {
+        session: SessionId,
+        request: u64,
+        acks: Vec<(ProxyId, Seq, u64)>,
+        outcome: Result<Reply, Rejection>,
+    },
+}
+
+struct Task<C: Cluster, E> {
+    cluster: C,
+    env: E,
+    changes: C::Changes,
+    queued: mpsc::Receiver<QueuedInput>,
+    urgent: mpsc::UnboundedReceiver<UrgentInput>,
+    completions_in: mpsc::UnboundedSender<Completion>,
+    /// Bounded, because each proxy and session has few proposals in flight, and few filter jobs run.
+    completions: mpsc::UnboundedReceiver<Completion>,
+    shared: Arc<Shared>,
+    outboxes: BTreeMap<SessionId, Outbox>,
+    /// The words that name each session's client.
+    labels: BTreeMap<SessionId, String>,
+    /// Kept for the next driver: a session may connect before the task has seen its tenure.
+    users: BTreeMap<SessionId, SessionUser>,
+    kinds: BTreeMap<SessionId, SessionKind>,
+    /// The handovers that are under way, and those of them that wait until the node is ready.
+    handovers: usize,
+    handover_waiters: Vec<oneshot::Sender<()>>,
+    /// When the members' versions are checked next.
+    version_check: Timestamp,
+    /// Set while this node serves.
+    driver: Option<Driver>,
+    /// The machine has applied a later tenure, so another leader delivers now.
+    overtaken: bool,
+    next_token: u64,
+    sweep: Sweep,
+    /// Whether this tenure's timer for schedules runs. The first schedule starts it.
+    has_schedule_timer: bool,
+}
+
+/// The input that starts a round.
+enum Wakeup {
+    Tenure(Option<Tenure>),
+    Urgent(UrgentInput),
+    Completion(Completion),
+    Queued(QueuedInput),
+    Changed(BTreeSet<ChannelId>),
+    Time,
+    Stop,
+}
+
+impl<C: Cluster, E: Runtime> Task<C, E> {
+    async fn run(mut self) {
+        self.set_tenure(self.cluster.tenure());
+        loop {
+            let mut wakeup = self.next_event().await;
+            if planted(Bug::LateAcksAwaited) && matches!(wakeup, Wakeup::Tenure(Some(_))) {
+                self.env.sleep(Duration::from_secs(1)).await;
+                wakeup = Wakeup::Tenure(self.cluster.tenure());
+            }
+            match wakeup {
+                Wakeup::Tenure(tenure) => self.set_tenure(tenure),
+                Wakeup::Urgent(notice) => self.notice(notice),
+                Wakeup::Completion(completion) => self.completed(completion),
+                Wakeup::Queued(ask) => self.ask(ask),
+                Wakeup::Changed(channels) => self.changed(&channels),
+                Wakeup::Time => {}
+                Wakeup::Stop => return,
+            }
+            self.drain_inputs();
+            self.round();
+            if self.overtaken || self.driver.as_ref().is_none_or(Driver::is_ready_to_hand_over) {
+                // A caller may have given up.
+                self.handover_waiters.drain(..).for_each(|waiter| _ = waiter.send(()));
+            }
+        }
+    }
+
+    async fn next_event(&mut self) -> Wakeup {
+        let served = self.driver.as_ref().map(Driver::tenure);
+        let wait = self.wait();
+        tokio::select! { biased;
+            tenure = self.cluster.tenure_after(served) => Wakeup::Tenure(tenure),
+            notice = self.urgent.recv() => notice.map_or(Wakeup::Stop, Wakeup::Urgent),
+            end = self.completions.recv() => end.map_or(Wakeup::Stop, Wakeup::Completion),
+            // Ahead of requests: changes are coalesced, so they cannot starve requests.
+            changed = self.changes.next() => changed.map_or(Wakeup::Stop, Wakeup::Changed),
+            ask = self.queued.recv() => ask.map_or(Wakeup::Stop, Wakeup::Queued),
+            () = sleep(&self.env, wait) => Wakeup::Time,
+        }
+    }
+
+    /// The time until the next timer, or `None` if only an input can cause work.
+    fn wait(&self) -> Option<Duration> {
+        let driver = self.driver.as_ref().filter(|_| !self.overtaken)?;
+        let sweep = self.sweep.due();
+        let due = driver.next_wakeup().map_or(sweep, |due| due.min(sweep));
+        if due == Timestamp(0) {
+            return Some(Duration::ZERO);
+        }
+        Some(Duration::from_micros(due.0.saturating_sub(self.cluster.now().0)))
+    }
+
+    /// Drains the queues into the current round.
+    fn drain_inputs(&mut self) {
+        self.drain_urgent();
+        while let Ok(completion) = self.completions.try_recv() {
+            self.completed(completion);
+        }
+        for _ in 0..ROUND_REQUESTS {
+            let Ok(ask) = self.queued.try_recv() else { break };
+            self.ask(ask);
+        }
+    }
+
+    fn drain_urgent(&mut self) {
+        while let Ok(notice) = self.urgent.try_recv() {
+            self.notice(notice);
+        }
+    }
+
+    fn set_tenure(&mut self, tenure: Option<Tenure>) {
+        if let Some(old) = &self.driver {
+            self.next_token = old.next_token();
+        }
+        let handed_over = self.cluster.was_handed_over();
+        self.driver = tenure.map(|tenure| Driver::new(tenure, self.next_token, handed_over));
+        if let Some(driver) = &mut self.driver {
+            self.users.iter().for_each(|(session, user)| driver.set_user(*session, user));
+            self.labels.iter().for_each(|(session, label)| driver.set_label(*session, label));
+            let now = self.cluster.now();
+            self.cluster.read_pair(|machines| driver.inherit(&machines, now));
+            if self.handovers > 0 {
+                driver.begin_handover(now);
+            }
+        }
+        self.check_versions();
+        self.overtaken = false;
+        // Reading the state drops the best-effort events of the previous tenure.
+        self.cluster.read_pair(|_| ());
+        self.sweep = Sweep::new(self.cluster.now());
+        self.has_schedule_timer = false;
+        self.shared.set_subscribers(BTreeMap::new());
+    }
+
+    /// Lets the driver record leases if all members can read the records.
+    fn check_versions(&mut self) {
+        let Some(driver) = &mut self.driver else { return };
+        let (is_on, now) = (self.cluster.may_record_leases(), self.cluster.now());
+        self.cluster.read_pair(|machines| driver.set_recording(&machines, is_on, now));
+        self.version_check = now.plus_millis(VERSION_CHECK_MS);
+    }
+
+    fn notice(&mut self, notice: UrgentInput) {
+        match notice {
+            UrgentInput::Connect(session, outbox) => {
+                self.outboxes.insert(session, outbox);
+            }
+            UrgentInput::Describe(session, label) => {
+                if self.outboxes.contains_key(&session) {
+                    self.driver.iter_mut().for_each(|driver| driver.set_label(session, &label));
+                    self.labels.insert(session, label);
+                }
+            }
+            UrgentInput::User(session, user) => {
+                if self.outboxes.contains_key(&session) {
+                    self.driver.iter_mut().for_each(|driver| driver.set_user(session, &user));
+                    self.users.insert(session, user);
+                }
+            }
+            UrgentInput::Kind(session, kind) => {
+                if self.outboxes.contains_key(&session) {
+                    self.kinds.insert(session, kind);
+                }
+            }
+            UrgentInput::BeginHandover(waiter) => {
+                self.handovers += 1;
+                self.handover_waiters.push(waiter);
+                self.check_versions();
+                self.driver.iter_mut().for_each(|driver| driver.begin_handover(self.cluster.now()));
+            }
+            UrgentInput::EndHandover => {
+                self.handovers = self.handovers.saturating_sub(1);
+                if self.handovers == 0 {
+                    self.handover_waiters.clear();
+                    self.driver.iter_mut().for_each(Driver::cancel_handover);
+                }
+            }
+            UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
+        }
+    }
+
+    fn leave(&mut self, session: SessionId, departure: Departure) {
+        self.outboxes.remove(&session);
+        self.labels.remove(&session);
+        self.users.remove(&session);
+        self.kinds.remove(&session);
+        if let Some(driver) = &mut self.driver {
+            driver.disconnect(session, departure);
+            self.shared.set_subscribers(driver.subscribers());
+        }
+    }
+
+    fn completed(&mut self, completion: Completion) {
+        let Some(driver) = &mut self.driver else { return };
+        let now = self.cluster.now();
+        match completion {
+            Completion::Proposal(token, outcome) => driver.completed(token, outcome, now),
+            Completion::FilterJob(tenure, result) if tenure == driver.tenure() => {
+                self.cluster.read_pair(|machines| driver.evaluated(&machines, result, now));
+            }
+            Completion::FilterJob(..) => {}
+            Completion::Transaction { session, request, acks, outcome } => {
+                let result = driver.end_transaction(&acks, outcome);
+                if let Some(outbox) = self.outboxes.get(&session) {
+                    outbox.answer_transaction(request, result);
+                }
+            }
+        }
+    }
+
+    fn changed(&mut self, channels: &BTreeSet<ChannelId>) {
+        if let Some(driver) = &mut self.driver {
+            driver.changed(channels);
+        }
+    }
+
+    fn ask(&mut self, ask: QueuedInput) {
+        // A session's user must be known before its first request.
+        self.drain_urgent();
+        // The sender may already be in a tenure that began after this round did.
+        let tenure = self.cluster.tenure();
+        if tenure != self.driver.as_ref().map(Driver::tenure) {
+            self.set_tenure(tenure);
+        }
+        match ask {
+            QueuedInput::Request(request) => self.request(request),
+            QueuedInput::LeaseRequest(session, request) => self.lease_request(session, request),
+            QueuedInput::Transact(session, request, transact) => {
+                self.transact(session, request, transact)
+            }
+            QueuedInput::Leave(session, departure) => self.leave(session, departure),
+            QueuedInput::AwaitClaims(session) => {
+                let now = self.cluster.now();
+                self.driver.iter_mut().for_each(|driver| driver.await_claims(session, now));
+            }
+            QueuedInput::Stats(proxies, answer) => {
+                let (driver, now) = (self.driver.as_ref(), self.cluster.now());
+                let proxies = driver.map(|d| d.stats(&proxies, now)).unwrap_or_default();
+                let subscribers = driver.map(|d| d.subscriber_stats(now)).unwrap_or_default();
+                let consumers = driver.map_or(0, Driver::consumers);
+                // The caller may have gone.
+                let _ = answer.send(Stats { proxies, subscribers, consumers });
+            }
+            QueuedInput::ProxyStats(proxies, answer) => {
+                if let Some(driver) = &self.driver {
+                    let now = self.cluster.now();
+                    let stats = proxies.into_iter().map(|proxy| driver.proxy_stats(proxy, now));
+                    let _ = answer.send(stats.collect());
+                }
+            }
+            QueuedInput::Explain(proxies, seq, answer) => {
+                let _ = answer.send(self.explain(proxies, seq));
+            }
+            QueuedInput::Backlogs(proxies, answer) => {
+                if let Some(driver) = &mut self.driver {
+                    let now = self.cluster.now();
+                    let count = |id| {
+                        Some((id, self.cluster.read_pair(|state| driver.backlog(&state, id, now))?))
+                    };
+                    let _ = answer.send(proxies.into_iter().filter_map(count).collect());
+                }
+            }
+            QueuedInput::LegLedgers(proxies, answer) => {
+                if let Some(driver) = &mut self.driver {
+                    let now = self.cluster.now();
+                    let count = |id| {
+                        Some((
+                            id,
+                            self.cluster.read_pair(|state| driver.leg_ledger(&state, id, now))?,
+                        ))
+                    };
+                    let _ = answer.send(proxies.into_iter().filter_map(count).collect());
+                }
+            }
+            QueuedInput::FilterErrors(answer) => {
+                let errors = self.driver.as_ref().map(Driver::subscriber_filter_errors);
+                let _ = answer.send(errors.unwrap_or_default());
+            }
+            QueuedInput::Consumers(first, answer) => {
+                if let Some(driver) = &self.driver {
+                    let _ = answer.send(driver.consumer_page(first, PAGE_ITEMS));
+                }
+            }
+            QueuedInput::InFlight(first, answer) => {
+                if let Some(driver) = &self.driver {
+                    let _ = answer.send(driver.in_flight_page(first, PAGE_ITEMS));
+                }
+            }
+            QueuedInput::Call(call) => {
+                if let Some(driver) = &mut self.driver {
+                    let now = self.cluster.now();
+                    self.cluster.read_pair(|state| call(driver.dispatcher_mut(), &state, now));
+                }
+            }
+            QueuedInput::Purged(proxy) => {
+                if let Some(driver) = &mut self.driver {
+                    self.cluster.read_pair(|machines| driver.purged(&machines, proxy));
+                }
+            }
+        }
+    }
+
+    fn explain(
+        &mut self,
+        proxies: Vec<ProxyId>,
+        seq: Option<Seq>,
+    ) -> BTreeMap<ProxyId, Explanation> {
+        let Some(driver) = &mut self.driver else { return BTreeMap::new() };
+        let now = self.cluster.now();
+        let label = |session: &SessionId| {
+            Some(self.labels.get(session).cloned().unwrap_or_else(|| "a client".into()))
+        };
+        let explain = |proxy| {
+            let found =
+                self.cluster.read_pair(|machines| driver.explain(&machines, proxy, seq, now))?;
+            Some((proxy, found.named(label)))
+        };
+        proxies.into_iter().filter_map(explain).collect()
+    }
+
+    fn request(&mut self, request: Request) {
+        let Some(driver) = &mut self.driver else { return };
+        let attach = match &request {
+            // Its session ended first: nobody would take the deliveries.
+            Request::Attach { consumer, .. } if !self.outboxes.contains_key(&consumer.session) => {
+                return;
+            }
+            // Its session was dropped, so it is no longer known whose deliveries it may settle.
+            Request::Settle { session, .. } if !self.outboxes.contains_key(session) => return,
+            Request::Attach { .. } | Request::Detach { .. } => true,
+            _ => false,
+        };
+        let now = self.cluster.now();
+        let new =
+            if let Request::Attach { consumer, .. } = request { Some(consumer) } else { None };
+        self.cluster.read_pair(|machines| {
+            driver.request(&machines, request, now);
+            if let Some(consumer) = new {
+                let kind = self.kinds.get(&consumer.session).copied().unwrap_or_default();
+                driver.classify(&machines, consumer, kind);
+                if kind == SessionKind::Internal {
+                    driver.take_export_over(machines.replicated(), consumer);
+                }
+            }
+        });
+        if attach {
+            self.shared.set_subscribers(driver.subscribers());
+        }
+    }
+
+    fn lease_request(&mut self, session: SessionId, mut request: LeaseRequest) {
+        if let LeaseRequest::NamedPull(named) = &mut request {
+            // An older leader would take a recorded id for a consumer that never claims its leases.
+            named.id = named.id.filter(|_| self.cluster.common_version() >= PullNamed::SINCE);
+            // It would also give the events of a batch to several consumers.
+            if named.rule == LeaseRule::Strict && self.cluster.common_version() < PullNamed::SINCE {
+                named.rule = LeaseRule::Native;
+            }
+        }
+        let now = self.cluster.now();
+        if self.version_check <= now {
+            self.check_versions();
+        }
+        // A session without a kind has been dropped.
+        let (Some(driver), Some(kind)) = (&mut self.driver, self.kinds.get(&session)) else {
+            return;
+        };
+        if *kind != SessionKind::Internal || !matches!(request, LeaseRequest::Claim(_)) {
+            self.cluster
+                .read_pair(|machines| driver.lease_request(&machines, session, request, now));
+        }
+    }
+
+    fn transact(&mut self, session: SessionId, request: u64, mut transact: Box<Transact>) {
+        // Without either, the session has ended or is about to.
+        let (Some(driver), Some(outbox)) = (&mut self.driver, self.outboxes.get(&session)) else {
+            return;
+        };
+        if let Err(refused) = driver.begin_transaction(session, &mut transact) {
+            return outbox.answer_transaction(request, Err(refused));
+        }
+        let acks = transact.acks.clone();
+        let completions = self.completions_in.clone();
+        let done = move |outcome| {
+            // The task may have ended meanwhile.
+            let _ = completions.send(Completion::Transaction { session, request, acks, outcome });
+        };
+        self.cluster.submit(
+            SourceId::Session(session.0).into(),
+            Command::Transact(transact),
+            Box::new(done),
+        );
+    }
+
+    fn round(&mut self) {
+        let now = self.cluster.now();
+        if self.version_check <= now {
+            self.check_versions();
+        }
+        let Some(driver) = &mut self.driver else { return };
+        let mut has_schedules = false;
+        let outputs = self.cluster.read_pair(|machines| {
+            has_schedules = machines.replicated().has_schedules();
+            let is_current = machines.replicated().tenure() <= driver.tenure();
+            is_current.then(|| driver.poll(&machines, now))
+        });
+        self.overtaken = outputs.is_none();
+        let Some(outputs) = outputs else { return };
+        if has_schedules && !self.has_schedule_timer {
+            self.has_schedule_timer = true;
+            let cluster = self.cluster.clone();
+            self.env.spawn(cron::run(
+                cluster,
+                self.env.clone(),
+                driver.tenure(),
+                self.shared.clone(),
+            ));
+        }
+        for job in driver.take_filter_jobs() {
+            let running = filter_job::run(self.cluster.clone(), self.env.clone(), job);
+            let (tenure, completions) = (driver.tenure(), self.completions_in.clone());
+            self.env.spawn(async move {
+                // The task may have ended meanwhile.
+                let _ = completions.send(Completion::FilterJob(tenure, running.await));
+            });
+        }
+        outputs.into_iter().for_each(|output| self.carry_out(output));
+        if self.sweep.due() <= now {
+            let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
+            let mut commands =
+                self.cluster.read_pair(|machines| self.sweep.commands(&machines, active, now));
+            if self.cluster.read(Machine::gains_from_version_14) && self.cluster.may_record_leases()
+            {
+                commands.push(Command::BeginProtocol14);
+            }
+            for command in commands {
+                self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
+            }
+        }
+    }
+
+    fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::Send { session, message } => {
+                if let Some(outbox) = self.outboxes.get(&session) {
+                    outbox.send(message);
+                }
+            }
+            Output::Deliver { session, heads } => {
+                if let Some(outbox) = self.outboxes.get(&session) {
+                    outbox.deliver(heads);
+                }
+            }
+            Output::Propose { proxy, command, token } => {
+                let completions = self.completions_in.clone();
+                let done = move |outcome| {
+                    // The task may have ended meanwhile.
+                    let _ = completions.send(Completion::Proposal(token, outcome));
+                };
+                match command {
+                    // Older nodes cannot read this command: the delay lasts only as long as this
+                    // leader.
+                    Command::Delay { .. } if self.cluster.common_version() < DELAYS_SINCE => {
+                        done(Ok(Reply::Done))
+                    }
+                    // An older node has joined since the last check.
+                    Command::RecordLeases { .. } | Command::SettleUnwanted(_)
+                        if !self.cluster.may_record_leases() =>
+                    {
+                        done(Err(self.cluster.not_serving()))
+                    }
+                    _ => {
+                        self.cluster.submit(SourceId::Proxy(proxy).into(), command, Box::new(done))
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Logs expired proxies, so that an operator can find out why one is gone.
+fn log_expired(outcome: Result<Reply, Rejection>) {
+    let Ok(Reply::Expired(proxies)) = outcome else { return };
+    for (proxy, channel, name) in proxies {
+        info!(%channel, %name, %proxy, "a proxy was deleted: it had no client for too long");
+    }
+}
+
+async fn sleep(env: &impl Runtime, wait: Option<Duration>) {
+    match wait {
+        Some(wait) => env.sleep(wait).await,
+        None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{FakeCluster, default_channel};
+    use super::super::{ConsumerId, Outbox};
+    use super::*;
+    use crate::core::dispatch::{Attachment, Mode};
+
+    #[tokio::test]
+    async fn whoever_attaches_in_a_new_tenure_is_not_lost_with_the_old_one() {
+        let cluster = FakeCluster::new();
+        let (mut task, handle) = create(cluster.clone(), cluster.time());
+        task.set_tenure(cluster.tenure());
+        // The tenure changes after the task has looked, and before it takes what waits.
+        cluster.begin_tenure();
+        let connection = handle.connect(Outbox::default());
+        let consumer = ConsumerId { session: connection.id(), handle: 1 };
+        let channel = cluster.read(default_channel);
+        let attachment =
+            Attachment::Volatile { channel, next_seq: 1, types: Default::default(), resumes: None };
+        let member = crate::types::ConsumerIdentity::default();
+        let (mode, dead_letters) = (Mode::Push { events: 1, bytes: 1 }, false);
+        handle.ask(Request::Attach { consumer, attachment, mode, member, dead_letters }).await;
+        task.drain_inputs();
+        let driver = task.driver.as_ref().unwrap();
+        assert_eq!((Some(driver.tenure()), driver.consumers()), (cluster.tenure(), 1));
+    }
+
+    /// The machine can apply the next leader's tenure before this node's is withdrawn.
+    #[tokio::test]
+    async fn what_the_next_leader_delivers_goes_from_here_no_more() {
+        let cluster = FakeCluster::new();
+        let (mut task, _handle) = create(cluster.clone(), cluster.time());
+        task.set_tenure(cluster.tenure());
+        task.round();
+        assert!(task.wait().is_some());
+        cluster.begin_tenure();
+        task.round();
+        assert!(task.overtaken && task.wait().is_none());
+        task.set_tenure(cluster.tenure());
+        task.round();
+        assert!(!task.overtaken && task.wait().is_some());
+    }
+}

@@ -1,0 +1,15 @@
+//! The replicated core: what a cluster stores and agrees on, and how its leader serves clients.
+//!
+//! [`session`] turns a client's frames into commands, [`consensus`] commits them to the log in
+//! [`storage`], [`machine`] applies them, and [`delivery`] sends out the events that [`dispatch`]
+//! chooses. Nothing here knows of HTTP, settings or the command line.
+
+pub mod access;
+pub mod consensus;
+pub mod cron;
+pub mod delivery;
+pub mod session;
+pub mod storage;
+pub mod system;
+
+pub use aqueduct_pure::{dispatch, fairness, filter, intake, leases, machine};

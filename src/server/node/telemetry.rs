@@ -1,0 +1,94 @@
+//! Logging through `tracing`. Logs go to standard error, because standard output is for
+//! announcements.
+
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+
+use tracing_subscriber::EnvFilter;
+
+/// The modules whose folder a filter may leave out, as it did before 0.2.0.
+const FOLDERS: [(&str, &str); 4] = [
+    ("adapters", "bridge console datagram http relay webhook"),
+    ("core", "access consensus delivery session storage system"),
+    ("operations", "admin agent handover hosts"),
+    ("support", "env tls"),
+];
+
+/// Replaces the filter of the subscriber that [`start`] has installed.
+static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
+
+/// Starts logging with `filter` (a level or `tracing` directives). A second call changes nothing.
+///
+/// # Errors
+/// A filter that does not parse; see [`check_filter`].
+pub fn start(filter: &str) -> Result<(), String> {
+    let filter = parse(filter)?;
+    let subscriber = tracing_subscriber::fmt()
+        .compact()
+        // A failed write would be reported on standard error too, which panics on a full disk.
+        .log_internal_errors(false)
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_env_filter(filter)
+        .with_filter_reloading();
+    let handle = subscriber.reload_handle();
+    // Fails only if logging is already set up, as in tests that start several nodes.
+    if subscriber.try_init().is_ok() {
+        let _ = SET_FILTER.set(Box::new(move |filter| drop(handle.reload(filter))));
+    }
+    Ok(())
+}
+
+/// Replaces the filter given to [`start`] by one that has passed [`check_filter`]. A subscriber that
+/// the program has installed itself is left alone.
+pub(super) fn set_filter(filter: &str) {
+    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), parse(filter)) {
+        set(filter);
+    }
+}
+
+/// Checks that `filter` parses; the error is a message for the operator.
+pub fn check_filter(filter: &str) -> Result<(), String> {
+    parse(filter).map(|_| ())
+}
+
+fn parse(filter: &str) -> Result<EnvFilter, String> {
+    EnvFilter::try_new(with_full_paths(filter)).map_err(|e| {
+        format!("'{filter}' is not a log filter ({e}): write a level, or info,aqueduct=debug")
+    })
+}
+
+/// Repeats each directive that names a module without its folder, with the module's full path.
+fn with_full_paths(filter: &str) -> String {
+    let full = filter.split(',').filter_map(|directive| {
+        let named = directive.trim().strip_prefix("aqueduct::")?;
+        let end = named.find([':', '=', '[']).unwrap_or(named.len());
+        let (name, rest) = named.split_at(end);
+        let name = if name == "api" { "http" } else { name };
+        let (folder, _) = FOLDERS.iter().find(|(_, all)| all.split(' ').any(|m| m == name))?;
+        Some(format!(",aqueduct::{folder}::{name}{rest}"))
+    });
+    full.fold(filter.into(), |all, directive| all + &directive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_may_leave_out_the_folder() {
+        for (filter, added) in [
+            ("info,aqueduct::consensus=debug", ",aqueduct::core::consensus=debug"),
+            ("aqueduct::api::pull[x]=off", ",aqueduct::adapters::http::pull[x]=off"),
+            ("aqueduct::tls", ",aqueduct::support::tls"),
+            ("aqueduct::node=debug,aqueduct::core=warn,openraft::storage", ""),
+        ] {
+            assert_eq!(with_full_paths(filter), format!("{filter}{added}"));
+        }
+        for (folder, modules) in FOLDERS {
+            let head = format!("{}/{folder}/mod.rs", env!("CARGO_MANIFEST_DIR"));
+            let head = std::fs::read_to_string(head).unwrap();
+            assert!(modules.split(' ').all(|module| head.contains(&format!("pub mod {module};"))));
+        }
+    }
+}

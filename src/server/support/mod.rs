@@ -1,0 +1,13 @@
+//! What all layers use besides each other: disks, clocks, certificates, metrics and reports.
+
+pub mod env;
+pub mod event_times;
+pub mod log;
+pub mod metrics;
+pub mod qos_warnings;
+pub mod reports;
+pub mod tls;
+pub mod trace_context;
+pub mod version;
+
+pub use aqueduct_pure::planted;

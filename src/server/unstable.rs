@@ -1,0 +1,90 @@
+//! What the command line, the simulation and the tests use of the private modules. It may change in
+//! any release.
+
+pub use aqueduct_client::unstable as client;
+
+pub use crate::core::{filter, intake};
+pub use crate::operations::agent;
+pub use crate::support::{env, event_times, planted, qos_warnings, reports, version};
+
+pub mod access {
+    pub use crate::core::access::new_webhook_secret;
+}
+
+pub mod bridge {
+    pub use crate::adapters::bridge::{BridgeStatus, Handle, Options, StatusTable, supervise};
+}
+
+pub mod consensus {
+    pub use crate::core::consensus::{
+        ClientRoute, LEADER_WAIT, Member, Options, Pace, ProposeError, RaftRuntime, Replica,
+        SpaceOptions, StartError, offline, route, serve_peer, start,
+    };
+}
+
+pub mod cron {
+    pub use crate::core::cron::set_command;
+    pub use crate::core::machine::Schedule;
+}
+
+pub mod delivery {
+    pub use crate::core::delivery::{BestEffort, Handle, ProxyStats, start};
+}
+
+/// For the targets in `fuzz/`.
+#[cfg(fuzzing)]
+pub mod fuzz {
+    pub use crate::adapters::http::sqs::fuzz::{check_sqs_parameters, is_sqs_request_signed};
+    pub use crate::core::consensus::offline::fuzz::restore_in_memory;
+    pub use crate::core::filter::fuzz::find_in_json;
+    pub use crate::core::filter::{Members, Selector, SelectorSet};
+}
+
+pub mod http {
+    pub use crate::adapters::http::limits;
+}
+
+pub mod machine {
+    pub use crate::core::machine::{
+        Batch, Bridge, Channel, Command, Machine, Proxy, Reply, SubjectKey, Target, USERS_MAX,
+        WEBHOOKS_MAX,
+    };
+
+    /// Whether some chunk has dropped the slots that nobody waits for.
+    pub fn has_thin_chunks(machine: &Machine) -> bool {
+        machine.channels().any(Channel::has_thin_chunks)
+    }
+}
+
+pub mod node {
+    pub use crate::node::listeners::LISTENERS;
+
+    pub mod notify {
+        pub use crate::node::notify::*;
+    }
+}
+
+pub mod relay {
+    pub use crate::adapters::relay::{RELAYED_WAIT, Relay};
+}
+
+pub mod session {
+    pub use crate::core::session::{Options, Refusals, SubscriberCount, Suppliers, serve};
+}
+
+pub mod storage {
+    pub use crate::core::storage::{
+        BALLAST, Ballast, FileInfo, Identity, LogStore, Opened, Options, Owner, StorageError,
+        WriterMode, is_in_use, open_on, peek,
+    };
+}
+
+pub mod tls {
+    pub use crate::support::tls::{
+        CERTIFICATE_DAYS_MAX, Issued, NodeTls, Port, TlsFiles, TlsMode, init_certificates,
+    };
+}
+
+pub mod webhook {
+    pub use crate::adapters::webhook::limits;
+}

@@ -1,0 +1,101 @@
+//! The values that clients and servers share: ids, names, events, QoS properties, limits and
+//! rejections.
+//!
+//! Most programs need [`Event`], [`Name`], [`Start`], [`Qos`] and [`Rejection`].
+//!
+//! This is the lowest layer: nothing here uses the network, the disk, a clock or a runtime.
+//! Constructors and parsers validate their input, so later code need not check it again.
+#![deny(clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod access_key;
+mod address;
+mod backoff;
+mod bridge;
+mod bridge_update;
+mod cloud_event;
+mod compat;
+mod dedup_key;
+mod delay;
+mod effective_qos;
+mod event;
+mod event_type;
+mod host;
+mod id;
+mod job;
+mod lease;
+pub mod limits;
+mod member_cluster;
+mod moves;
+mod name;
+mod order_key;
+mod outcome;
+pub mod parse;
+mod qos;
+mod ranges;
+mod redacted;
+mod rejection;
+mod route;
+#[cfg(feature = "openapi")]
+mod schemas;
+mod side;
+mod start;
+mod subject;
+mod subscription;
+mod transaction;
+mod user;
+mod webhook;
+
+pub use access_key::AccessKey;
+pub use address::Recipients;
+pub use backoff::RedeliveryDelays;
+pub use bridge::{BridgeSpec, Direction, Leg, PinnedClusters};
+pub use bridge_update::{BridgeUpdate, LegUpdate, ProxyUpdate};
+pub use cloud_event::{CloudDefaults, CloudEventError};
+pub use dedup_key::DedupKey;
+pub use delay::Delay;
+pub use effective_qos::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
+pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
+pub use event_type::{EventType, PatternError, TypeId, TypePattern, TypeRef};
+pub use host::{
+    HOST_DOWN_AFTER_MS, HOST_FORGET_AFTER_MS, HOST_REPORT_EVERY_MS, HOST_TEXT_BYTES_MAX, HOSTS_MAX,
+    HostLoad, HostState, WEIGHT_MAX, host_of_node, is_host_of_node,
+};
+pub use id::{
+    BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
+    PayloadKey, ProxyId, Seq, Tenure, Timestamp,
+};
+pub use job::{JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition};
+pub use lease::Lease;
+pub use member_cluster::{
+    ChannelPattern, ChannelPatternError, ChannelSet, MemberCluster, TokenDigest,
+};
+#[doc(hidden)]
+pub use moves::{MoveSpec, MoveState, MoveTask, Provenance, Provenances, QueueName};
+pub use name::{Name, NameError};
+pub use order_key::OrderKey;
+pub use outcome::{Counts, Outcome};
+pub use qos::{
+    Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosError,
+    QosKey, QosSetting, QosSource, QosValues, SettingError, Spec,
+};
+pub use ranges::{SeqRange, SeqRanges};
+pub use rejection::{Code, Rejection};
+pub use route::{HopPosition, Route};
+pub use side::Side;
+pub use start::Start;
+pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
+pub use transaction::{Placement, TransactionItem};
+pub use user::{Right, Rights, User, UserRole};
+pub use webhook::{
+    Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,
+};
+
+/// What the other packages of Aqueduct share with this one. It may change in any release.
+#[doc(hidden)]
+pub mod unstable {
+    pub use crate::cloud_event::attributes::is_reserved_attribute;
+    pub use crate::qos::QosEntry;
+    pub use crate::subject::read_subject;
+}
+
+pub use compat::*;

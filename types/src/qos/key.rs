@@ -1,0 +1,184 @@
+//! Finds, parses, checks and encodes QoS properties by their keys.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use super::table::DEFINITIONS;
+use super::{Definition, Level, Qos, QosKey, SettingError};
+use crate::parse;
+
+impl QosKey {
+    /// All properties, in numeric order.
+    pub fn all() -> impl Iterator<Item = QosKey> {
+        (0..DEFINITIONS.len() as u8).map(QosKey)
+    }
+
+    /// The properties that can be set at `level`, in numeric order.
+    pub fn at(level: Level) -> impl Iterator<Item = QosKey> {
+        QosKey::all().filter(move |key| key.definition().levels.contains(&level))
+    }
+
+    /// The definition of this property.
+    pub fn definition(self) -> Definition {
+        // A key is made only from a row of the table.
+        DEFINITIONS[usize::from(self.0)]
+    }
+
+    /// The protocol version that a node must speak to know this property; 0 if any will do.
+    pub fn since(self) -> u16 {
+        self.definition().since
+    }
+
+    /// The greatest [`since`](QosKey::since) of the named properties. Unknown names count as 0.
+    pub fn since_of<'a>(names: impl IntoIterator<Item = &'a String>) -> u16 {
+        let keys = names.into_iter().filter_map(|name| name.parse().ok());
+        keys.map(QosKey::since).max().unwrap_or(0)
+    }
+
+    /// Parses and validates a value. The word `inherit` yields `None`.
+    pub fn parse_value(self, text: &str) -> Result<Option<i64>, SettingError> {
+        if parse::spells(text, "inherit") {
+            return Ok(None);
+        }
+        let bad = || SettingError::BadValue { key: self, value: text.to_string() };
+        let domain = self.definition().domain;
+        domain.read(text).filter(|value| domain.holds(*value)).map(Some).ok_or_else(bad)
+    }
+
+    /// Formats a value in the syntax that [`QosKey::parse_value`] accepts.
+    pub fn show(self, value: Option<i64>) -> String {
+        value.map_or_else(|| "inherit".to_string(), |value| self.definition().domain.show(value))
+    }
+
+    /// Checks that the property can be set to `value`, or unset, at `level`.
+    pub fn check(self, level: Level, value: Option<i64>) -> Result<(), SettingError> {
+        let Definition { levels, domain, .. } = self.definition();
+        if !levels.contains(&level) {
+            return Err(SettingError::Unavailable { key: self, level });
+        }
+        match value.filter(|value| !domain.holds(*value)) {
+            Some(value) => Err(SettingError::BadValue { key: self, value: value.to_string() }),
+            None => Ok(()),
+        }
+    }
+
+    /// The effective value: the first one set in `levels`, which lists the lowest level first, or
+    /// else the default.
+    pub fn resolve(self, levels: &[&Qos]) -> i64 {
+        let set = levels.iter().find_map(|qos| qos.value(self));
+        set.unwrap_or_else(|| self.definition().default)
+    }
+}
+
+impl fmt::Debug for QosKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.definition().omg)
+    }
+}
+
+impl fmt::Display for QosKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.definition().name)
+    }
+}
+
+/// Parses the property's name or its OMG name, ignoring letter case and separators.
+impl FromStr for QosKey {
+    type Err = SettingError;
+
+    fn from_str(text: &str) -> Result<QosKey, SettingError> {
+        let found = QosKey::all().find(|key| parse::spells(text, key.definition().omg));
+        found.ok_or_else(|| SettingError::BadProperty(text.to_string()))
+    }
+}
+
+/// Human-readable formats use the name. Binary formats, as on disk, use the number.
+impl Serialize for QosKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match serializer.is_human_readable() {
+            true => serializer.serialize_str(self.definition().name),
+            false => serializer.serialize_u8(self.0),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for QosKey {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<QosKey, D::Error> {
+        if deserializer.is_human_readable() {
+            return String::deserialize(deserializer)?.parse().map_err(de::Error::custom);
+        }
+        let number = u8::deserialize(deserializer)?;
+        let found = QosKey::all().find(|key| key.0 == number);
+        found.ok_or_else(|| de::Error::custom("a QoS property that this build does not know"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{OnFilterError, Property};
+
+    const KEY: QosKey = QosKey::ON_FILTER_ERROR;
+
+    #[test]
+    fn every_key_has_its_number_its_names_and_an_allowed_default() {
+        for (number, key) in QosKey::all().enumerate() {
+            let Definition { name, omg, domain, default, since, .. } = key.definition();
+            assert_eq!(postcard::to_stdvec(&key).unwrap(), [number as u8], "{name}");
+            assert_eq!([name.parse(), omg.parse()], [Ok(key), Ok(key)]);
+            assert!(domain.holds(default), "{name}");
+            assert_eq!(key.parse_value(&key.show(Some(default))), Ok(Some(default)));
+            assert_eq!(since == 0, key.property().is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn on_filter_error_is_read_as_people_write_it() {
+        for (text, expected) in [
+            ("skip", OnFilterError::Skip),
+            ("Deliver", OnFilterError::Deliver),
+            ("dead_letter", OnFilterError::DeadLetter),
+            ("dead-letter", OnFilterError::DeadLetter),
+            ("DeadLetter", OnFilterError::DeadLetter),
+        ] {
+            assert_eq!((KEY, KEY.parse_value(text).unwrap()), expected.setting(), "{text}");
+            assert_eq!(OnFilterError::resolve(&[&Qos::from_iter([expected.setting()])]), expected);
+        }
+    }
+
+    #[test]
+    fn errors_name_what_would_be_right() {
+        for (error, expected) in [
+            (KEY.parse_value("drop").unwrap_err(), "allowed: skip, deliver, dead_letter"),
+            (KEY.check(Level::Proxy, Some(3)).unwrap_err(), "on_filter_error cannot be '3'"),
+            (KEY.check(Level::Lane, None).unwrap_err(), "set it on a channel, an admin, a proxy"),
+            ("on_error".parse::<QosKey>().unwrap_err(), "there is no property 'on_error'"),
+        ] {
+            let message = error.to_string();
+            assert!(message.starts_with(error.code()) && message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn an_added_property_is_encoded_like_the_others_and_hidden_from_property_methods() {
+        let mut qos = Qos::from([(Property::OrderPolicy, 2)]);
+        let released = qos.clone();
+        qos.apply(&[OnFilterError::DeadLetter.setting()]);
+        let json = r#"{"order_policy":"priority","on_filter_error":"dead_letter"}"#;
+        assert_eq!(serde_json::to_string(&qos).unwrap(), json);
+        assert_eq!(serde_json::from_str::<Qos>(json).unwrap(), qos);
+        let bytes = [2, 9, 4, 37, 4];
+        assert_eq!(postcard::to_stdvec(&qos).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes::<Qos>(&bytes).unwrap(), qos);
+
+        assert!(qos.iter().eq(released.iter()));
+        assert_eq!((released.since(), qos.since()), (0, 13));
+        assert_eq!(QosKey::since_of(qos.to_spec().keys()), 13);
+        qos.retain_known(13);
+        assert_ne!(qos, released);
+        qos.retain_known(12);
+        assert_eq!(qos, released);
+    }
+}
