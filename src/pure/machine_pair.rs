@@ -14,20 +14,19 @@ use crate::types::{
 /// A consistent view of the replicated machine and the leader's in-memory one.
 #[derive(Debug, Clone, Copy)]
 pub struct MachinePair<'a> {
-    /// The replicated machine.
-    pub facts: &'a Machine,
+    replicated: &'a Machine,
     /// Best-effort channels with their events. The replicated machine has only their definitions.
     pub transient: Option<&'a Machine>,
 }
 
 impl<'a> MachinePair<'a> {
-    pub(crate) fn new(replicated: &'a Machine, transient: Option<&'a Machine>) -> MachinePair<'a> {
-        MachinePair { facts: replicated, transient }
+    pub fn new(replicated: &'a Machine, transient: Option<&'a Machine>) -> MachinePair<'a> {
+        MachinePair { replicated, transient }
     }
 
-    /// The replicated machine. Its field keeps the name of release 11c9717.
-    pub(crate) fn replicated(&self) -> &'a Machine {
-        self.facts
+    /// The replicated machine.
+    pub fn replicated(&self) -> &'a Machine {
+        self.replicated
     }
 
     /// Which machine has the events of this channel.
@@ -42,7 +41,7 @@ impl<'a> MachinePair<'a> {
         self.replicated().channels().filter_map(|channel| self.channel(channel.id()))
     }
 
-    fn channel(&self, channel: ChannelId) -> Option<&'a Channel> {
+    pub(crate) fn channel(&self, channel: ChannelId) -> Option<&'a Channel> {
         self.of(channel).channel(channel)
     }
 
@@ -51,12 +50,12 @@ impl<'a> MachinePair<'a> {
         self.transient.filter(|machine| machine.lane(lane).is_some()).unwrap_or(self.replicated())
     }
 
-    pub(crate) fn of_proxy(&self, proxy: ProxyId) -> &'a Machine {
+    pub fn of_proxy(&self, proxy: ProxyId) -> &'a Machine {
         self.transient.filter(|machine| machine.proxy(proxy).is_some()).unwrap_or(self.replicated())
     }
 }
 
-fn slot_view(slot: Slot) -> SlotView {
+pub(crate) fn slot_view(slot: Slot) -> SlotView {
     SlotView {
         key: slot.key(),
         size: slot.size,
@@ -156,7 +155,7 @@ impl StateView for MachinePair<'_> {
         channel.map(|channel| channel.proxies().map(|(_, id)| id).collect()).unwrap_or_default()
     }
 
-    fn subscribers_rest(&self, channel: ChannelId) -> bool {
+    fn are_subscribers_suspended(&self, channel: ChannelId) -> bool {
         let channel = self.channel(channel);
         channel.is_some_and(|channel| channel.admins().is_default_suspended(Side::Consumer))
     }
@@ -225,8 +224,8 @@ impl StateView for MachinePair<'_> {
             channel: proxy.channel(),
             revision: proxy.revision(),
             service: *proxy.service(),
-            rests: proxy.is_delivery_suspended(),
-            picks: proxy.has_patterns() && proxy.content_filter().is_none(),
+            is_suspended: proxy.is_delivery_suspended(),
+            selects_by_type: proxy.has_patterns() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),
             fencing: held.map_or(0, Proxy::fencing),
             start_seq: proxy.start_seq(),

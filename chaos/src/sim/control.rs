@@ -35,7 +35,7 @@ impl Cluster {
         while now() < deadline {
             if let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) {
                 let answer = tokio::select! { biased;
-                    answer = leader.propose(SourceId::Admin.into(), command.clone()) => answer,
+                    answer = leader.execute(SourceId::Admin.into(), command.clone()) => answer,
                     () = SimRuntime::sleep(ANSWER_MAX) => continue,
                 };
                 match answer {
@@ -61,7 +61,7 @@ impl Control for Cluster {
             Err(rejection) => return Outcome::Fail(rejection.code.to_string()),
         };
         let answer = tokio::select! { biased;
-            answer = replica.propose(SourceId::Admin.into(), command) => answer,
+            answer = replica.execute(SourceId::Admin.into(), command) => answer,
             () = SimRuntime::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
         };
         match answer {

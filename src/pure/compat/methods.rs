@@ -5,7 +5,6 @@ use crate::machine::{
     Bridge, Channel, ClusterReportRecord, DeadLetterCounts, ImportBinding, Machine, Proxy,
     ReporterId, Target,
 };
-use crate::machine_pair::MachinePair;
 use crate::types::{
     BridgeSpec, ChannelId, LaneId, Leg, PinnedClusters, QosChange, Rejection, Timestamp,
 };
@@ -13,12 +12,6 @@ use crate::types::{
 impl<T> Intake<T> {
     pub fn fared(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
         self.lane_turns(channel, lane, now)
-    }
-}
-
-impl<'a> MachinePair<'a> {
-    pub fn of_facts(facts: &'a Machine) -> MachinePair<'a> {
-        MachinePair::new(facts, None)
     }
 }
 

@@ -194,7 +194,7 @@ impl Queue {
         let stalled = self.filter.as_ref().filter(|filter| filter.is_stalled);
         let is_full = self.window.len() >= service.max_in_flight as usize;
         let obstacles = [
-            self.definition.rests.then_some(Wait::Resume),
+            self.definition.is_suspended.then_some(Wait::Resume),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
             self.attached.is_empty().then(|| self.wait_for_worker()),

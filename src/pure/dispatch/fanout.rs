@@ -124,7 +124,7 @@ impl Cursor {
         out: &mut Vec<Action>,
     ) -> usize {
         self.correct_position(context);
-        if context.view.subscribers_rest(self.channel) {
+        if context.view.are_subscribers_suspended(self.channel) {
             consumers.end_round(self.consumer, out);
             return 0;
         }

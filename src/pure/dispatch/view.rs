@@ -80,14 +80,10 @@ pub trait StateView {
     fn interest(&self, proxy: ProxyId) -> Interest;
 
     /// The state of a proxy's filter; `None` if neither it nor its admin has one.
-    fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
-        None
-    }
+    fn filter(&self, proxy: ProxyId) -> Option<FilterView>;
 
     /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
-    fn on_filter_error(&self, _channel: ChannelId) -> OnFilterError {
-        OnFilterError::default()
-    }
+    fn on_filter_error(&self, channel: ChannelId) -> OnFilterError;
 
     /// Whether the channel's limits require `filtered` settlements to be proposed at once.
     fn is_scarce(&self, channel: ChannelId) -> bool;
@@ -107,15 +103,13 @@ pub trait StateView {
 
     /// The proxies that were created, changed or deleted since that number was `known`. `None` if anything
     /// else may have changed.
-    fn redefined_proxies(&self, _channel: ChannelId, _known: u64) -> Option<Vec<ProxyId>> {
-        None
-    }
+    fn redefined_proxies(&self, channel: ChannelId, known: u64) -> Option<Vec<ProxyId>>;
 
     /// The durable proxies of a channel.
     fn proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
 
     /// Whether plain subscribers are suspended, because the default admin that they share is.
-    fn subscribers_rest(&self, channel: ChannelId) -> bool;
+    fn are_subscribers_suspended(&self, channel: ChannelId) -> bool;
 
     /// The policy that picks the channel's next proxy to serve.
     fn scheduling(&self, channel: ChannelId) -> Scheduling;
@@ -128,9 +122,7 @@ pub trait StateView {
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView>;
 
     /// The proxy's effective properties about keys.
-    fn key_qos(&self, _proxy: ProxyId) -> KeyQos {
-        KeyQos::default()
-    }
+    fn key_qos(&self, proxy: ProxyId) -> KeyQos;
 
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
@@ -139,46 +131,30 @@ pub trait StateView {
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay>;
 
     /// The unsettled events with an attempt, a delay or an ended lease on record, ascending.
-    fn attempted(&self, _proxy: ProxyId) -> Vec<Seq> {
-        Vec::new()
-    }
+    fn attempted(&self, proxy: ProxyId) -> Vec<Seq>;
 
     /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
-    fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
-        None
-    }
+    fn leases(&self, proxy: ProxyId) -> Option<&LeaseTable>;
 
     /// A number that changes whenever an event of the channel is cancelled.
-    fn cancellations(&self, _channel: ChannelId) -> u64 {
-        0
-    }
+    fn cancellations(&self, channel: ChannelId) -> u64;
 
     /// For a new subscriber that begins at `from` with the last events of all subjects: the sequence at
     /// which the history follows them. Otherwise 0.
-    fn last_events_end(&self, _channel: ChannelId, _from: Seq) -> Seq {
-        0
-    }
+    fn last_events_end(&self, channel: ChannelId, from: Seq) -> Seq;
 
     /// The sequence before which a proxy's events may have been delivered before a seek.
-    fn seek_end(&self, _proxy: ProxyId) -> Seq {
-        0
-    }
+    fn seek_end(&self, proxy: ProxyId) -> Seq;
 
     /// Whether an event whose last lease was lenient and has run out becomes a dead letter only in place
     /// of its next delivery, so that a late ack counts until then.
-    fn dead_letters_on_demand(&self, _proxy: ProxyId) -> bool {
-        false
-    }
+    fn dead_letters_on_demand(&self, proxy: ProxyId) -> bool;
 
     /// Whether the proxy is known to have settled this event as a dead letter.
-    fn is_dead_letter(&self, _proxy: ProxyId, _seq: Seq) -> bool {
-        false
-    }
+    fn is_dead_letter(&self, proxy: ProxyId, seq: Seq) -> bool;
 
     /// Whether a seek has given the proxy of this id another one.
-    fn was_moved(&self, _proxy: ProxyId) -> bool {
-        false
-    }
+    fn was_moved(&self, proxy: ProxyId) -> bool;
 }
 
 /// One retained event.
@@ -214,9 +190,8 @@ pub struct FilterView {
     pub on_error: OnFilterError,
 }
 
-/// A proxy's properties about keys. They are apart from [`ProxyView`], which is released.
+/// A proxy's properties about keys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeyQos {
     pub fair_by_key: bool,
     /// 0: no limit.
@@ -232,9 +207,9 @@ pub struct ProxyView {
     /// Its effective QoS, with inherited values.
     pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
-    pub rests: bool,
+    pub is_suspended: bool,
     /// It has type patterns and no filter: see [`StateView::interest`].
-    pub picks: bool,
+    pub selects_by_type: bool,
     /// The holder of an exclusive proxy, if any.
     pub holder: Option<ConsumerIdentity>,
     /// The latest holder's fencing token; 0 if there was none or the proxy is not exclusive.
@@ -246,6 +221,6 @@ pub struct ProxyView {
 impl ProxyView {
     /// Whether the proxy has work even without a consumer: filtering, expiry or discards.
     pub fn acts_alone(&self) -> bool {
-        self.picks || self.service.acts_alone()
+        self.selects_by_type || self.service.acts_alone()
     }
 }

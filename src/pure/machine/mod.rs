@@ -1,6 +1,6 @@
 //! The replicated state machine: a pure function of the Raft log.
 //!
-//! Its one input is [`Machine::apply`]. It uses no I/O, clock, randomness or hash order: time comes
+//! Its one input is [`Machine::apply_batch`]. It uses no I/O, clock, randomness or hash order: time comes
 //! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
 //! same [`Machine::hash`].
 //!
@@ -65,12 +65,12 @@ mod cron;
 mod federation;
 mod hosts;
 mod lane;
-mod protocol_15;
+mod level;
 mod proxy;
 mod rejections;
 mod renumber;
+mod reply;
 mod restored;
-mod results;
 mod shared;
 mod snapshot;
 mod state;
@@ -97,8 +97,8 @@ pub use channel::loss::Loss;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use channel::subjects::table::SubjectKey;
 pub use command::{
-    Batch, BindImport, Command, DeadLetterEffect, DeadLetterRun, FilterResults, LaneTarget,
-    Publish, PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
+    Batch, BindImport, Command, FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart,
+    Target,
 };
 pub(crate) use cron::unknown_schedule;
 pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
@@ -110,12 +110,15 @@ pub use federation::reports::{ClusterReportRecord, ReporterId};
 pub(crate) use hosts::unknown_host;
 pub use hosts::{Host, HostHealth};
 pub use lane::Lane;
+pub use level::ProtocolLevel;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
 pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
 pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
-pub(crate) use results::Cancellation;
+pub use reply::{
+    Cancellation, DeadLetterEffect, DeadLetterRun, PublishRun, Published, Reply, Settled,
+};
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub(crate) use transaction::{

@@ -16,9 +16,6 @@ use crate::types::{
     Seq, SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
 };
 
-/// With fewer proxies in a channel, revising all of them costs far less than the commit.
-const MANY_PROXIES: usize = 64;
-
 /// The replicated state machine. Clones are cheap, because they share data copy-on-write.
 #[derive(Debug, Clone)]
 pub struct Machine {
@@ -48,14 +45,7 @@ pub struct Machine {
     pub(super) spared: BTreeMap<ProxyId, u64>,
     /// The running and the latest move tasks, oldest first.
     pub(super) move_tasks: Arc<Vec<MoveTask>>,
-    /// Whether a command that needs protocol version 13 was applied. This decides only the version
-    /// of snapshots, and is not hashed.
-    pub(super) extended: bool,
-    /// Whether a command that needs protocol version 14 was applied. Not hashed, but the same on all
-    /// replicas: a snapshot's version tells it.
-    pub(super) needs_version_14: bool,
-    /// Whether older commands have the effects of protocol version 15.
-    pub(super) needs_version_15: bool,
+    pub(super) level: ProtocolLevel,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -99,9 +89,7 @@ impl Machine {
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
             move_tasks: Arc::default(),
-            extended: false,
-            needs_version_14: false,
-            needs_version_15: false,
+            level: ProtocolLevel::V12,
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
@@ -163,27 +151,6 @@ impl Machine {
     /// The proxy that had this id before a seek, as far as this node remembers.
     pub(crate) fn moved_proxy(&self, former: ProxyId) -> Option<&Proxy> {
         self.proxies.range(former..).map(|(_, proxy)| &**proxy).find(|proxy| proxy.had_id(former))
-    }
-
-    /// Whether the log has ever had a command that only nodes of protocol version 14 can read.
-    pub(crate) fn needs_version_14(&self) -> bool {
-        self.needs_version_14
-    }
-
-    /// Whether a first such command would save work: a channel has many proxies, or scattered events.
-    pub(crate) fn gains_from_version_14(&self) -> bool {
-        let gains = |channel: &Channel| {
-            channel.proxies.len() >= MANY_PROXIES || channel.slots.is_scattered()
-        };
-        !self.needs_version_14 && self.channels().any(gains)
-    }
-
-    /// Notes the first such command.
-    pub(super) fn begin_version_14(&mut self) {
-        self.needs_version_14 = true;
-        self.channels
-            .values_mut()
-            .for_each(|channel| Arc::make_mut(channel).slots.allow_thinning());
     }
 
     /// All durable proxies, by id.
@@ -377,7 +344,10 @@ impl Machine {
             .chain(bridges)
             .chain([self.move_tasks_hash()])
             .chain(spared)
-            .chain(self.needs_version_15.then(|| state_hash::of_words(HashKind::Protocol, [15])))
+            .chain(
+                (self.level >= ProtocolLevel::V15)
+                    .then(|| state_hash::of_words(HashKind::Protocol, [15])),
+            )
             .chain(self.channels().flat_map(Channel::predecessor_terms))
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
@@ -406,7 +376,7 @@ impl Machine {
         let id = ChannelId(self.next_id());
         self.names.insert(name.clone(), id);
         let mut channel = Channel::new(id, name, qos);
-        if self.needs_version_14 {
+        if self.level >= ProtocolLevel::V14 {
             channel.slots.allow_thinning();
         }
         self.channels.insert(id, Arc::new(channel));

@@ -6,10 +6,10 @@ use aqueduct_client::unstable::serve_requests;
 use futures::StreamExt;
 use tarpc::server::{BaseChannel, Channel};
 
+use super::cluster::{Adapted, Cluster};
 use crate::adapters::bridge;
 use crate::client;
 use crate::core::consensus::{self, RaftRuntime, Replica, StartError};
-use crate::core::delivery::Cluster;
 use crate::core::session::Suppliers;
 use crate::core::storage::Storage;
 use crate::operations::admin::{AdminContext, AdminHandler, Caller};
@@ -62,7 +62,7 @@ pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: Home<N, E, C>) {
         net,
         version_max: PROTOCOL_VERSION,
         env,
-        cluster: facts,
+        cluster: Adapted(facts),
         cluster_id: cluster,
         local,
         handle,

@@ -1,9 +1,14 @@
-//! Methods of release 11c9717 that have another name now.
+//! Methods of release 11c9717 that have another name or other types now.
 
+use aqueduct_pure::compat::{Reply, World};
+
+use super::view::View;
 use crate::adapters::bridge;
 use crate::core::access::{Client, Principal};
-use crate::core::delivery::{MachinePair, Transient};
-use crate::core::machine::Machine;
+use crate::core::consensus::{ProposeError, RaftRuntime, Replica};
+use crate::core::delivery::{Driver, Transient};
+use crate::core::machine::{Command, Machine};
+use crate::core::session::{Pending, Session};
 use crate::operations::admin::{self, AdminContext, AdminHandler, Caller};
 use crate::transport::Net;
 use crate::types::{Name, Rejection, Seq, Tenure, Timestamp, TokenDigest};
@@ -29,8 +34,12 @@ impl<N: Net> AdminContext<N> {
         AdminContext::start(options, Default::default(), Default::default(), Default::default())
     }
 
-    pub fn look<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
-        self.read_state(read)
+    pub fn look<T>(&self, read: impl FnOnce(World<'_>) -> T) -> T {
+        self.read_state(|pair| read(pair.into()))
+    }
+
+    pub async fn propose(&self, command: Command) -> Result<Reply, Rejection> {
+        self.execute(command).await.map(Reply::from)
     }
 
     pub fn hear(&self, member: &Member) {
@@ -70,8 +79,37 @@ impl Transient {
         &self,
         facts: &Machine,
         tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
-        read: impl FnOnce(MachinePair<'_>) -> T,
+        read: impl FnOnce(World<'_>) -> T,
     ) -> T {
-        self.read_pair(facts, tenure, read)
+        self.read_pair(facts, tenure, |pair| read(pair.into()))
+    }
+}
+
+pub type Done = Box<dyn FnOnce(Result<Reply, ProposeError>) + Send>;
+
+impl<E: RaftRuntime> Replica<E> {
+    pub async fn propose(&self, source: u64, command: Command) -> Result<Reply, ProposeError> {
+        self.execute(source, command).await.map(Reply::from)
+    }
+
+    pub fn submit(&self, source: u64, command: Command, done: Done) {
+        self.enqueue(source, command, Box::new(|outcome| done(outcome.map(Reply::from))));
+    }
+}
+
+impl Driver {
+    pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
+        self.on_outcome(token, outcome.map(Into::into), now);
+    }
+}
+
+impl Session {
+    pub fn on_reply(
+        &mut self,
+        pending: Pending,
+        outcome: Result<Reply, Rejection>,
+        view: &impl View,
+    ) {
+        self.on_outcome(pending, outcome.map(Into::into), view);
     }
 }

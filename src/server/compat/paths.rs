@@ -18,9 +18,10 @@ pub mod bridge {
 
 pub mod consensus {
     pub use crate::compat::functions::start;
+    pub use crate::compat::methods::Done;
     pub use crate::core::consensus::{
-        Audit, Changes, ClientRoute as Route, DiskSpace as Room, Done, LEADER_WAIT, Leadership,
-        Member, MemberInfo, MembershipError, Options, Pace, PayloadError, PeerError, ProposeError,
+        Audit, Changes, ClientRoute as Route, DiskSpace as Room, LEADER_WAIT, Leadership, Member,
+        MemberInfo, MembershipError, Options, Pace, PayloadError, PeerError, ProposeError,
         RaftRuntime, Replica, ReplicaStatus, Role, SnapshotCounts, SpaceOptions, StartError,
         Timing, route, serve_peer,
     };
@@ -40,19 +41,20 @@ pub mod consensus {
 }
 
 pub mod delivery {
+    pub use crate::compat::cluster::{BestEffort, Cluster, Done, start};
     pub use crate::core::delivery::{
-        BestEffort, Changes, Cluster, Connection, ConsumerId, Done, Driver, Handle, Heads,
-        MachinePair as World, Outbox, Outgoing, Output, ProxyStats, Request, SessionId, Stats,
-        Transient, start,
+        Changes, Connection, ConsumerId, Driver, Handle, Heads, Outbox, Outgoing, Output,
+        ProxyStats, Request, SessionId, Stats, Transient,
     };
+    pub use aqueduct_pure::compat::World;
 }
 
 pub mod dispatch {
     pub use crate::core::dispatch::{
-        Action, Attachment, ConsumerKey, Delivery, Departure, Dispatcher, Mode,
-        ProxyView as ProxyFacts, Pull, Settlement, SlotView as SlotFacts, StateView as Facts,
+        Action, Attachment, ConsumerKey, Delivery, Departure, Dispatcher, Mode, Pull, Settlement,
         TurnStats,
     };
+    pub use aqueduct_pure::compat::{Facts, ProxyFacts, SlotFacts};
 }
 
 pub mod env {
@@ -77,10 +79,11 @@ pub mod machine {
         Command, DeadLetter, DeadLetterCounts as LetterCounts, DeadLetterEffect as LetterFate,
         DeadLetterRun as LetterRun, DeliveryAttributes as Mark, EVENT_PREFIX_BYTES,
         ImportBinding as Mooring, Lane, LaneTarget, LiveRun, Loss, Machine, PayloadLocation, Proxy,
-        Publish, PublishRun, Published, ReplayTo, Reply, ReporterId as Speaker, SEQUENCE_BLOCK,
-        Settle, SettlePart, Settled, Slot, SnapshotError as ImageError, Tally, Target, block_holds,
-        events, payload_location, payload_locations,
+        Publish, PublishRun, Published, ReplayTo, ReporterId as Speaker, SEQUENCE_BLOCK, Settle,
+        SettlePart, Settled, Slot, SnapshotError as ImageError, Tally, Target, block_holds, events,
+        payload_location, payload_locations,
     };
+    pub use aqueduct_pure::compat::Reply;
 }
 
 pub mod planted {
@@ -101,10 +104,12 @@ pub mod schedule {
 }
 
 pub mod session {
+    pub use crate::compat::cluster::serve;
+    pub use crate::compat::view::View;
     pub use crate::core::session::{
         ChannelView, Connected, ConsumerLimitView as PlacesView, Effect, End, Options, Pending,
         ProxyView, Refusals, Refused, Session, SessionParams as Terms, SubscriberCount as Audience,
-        SupplierKey as Seat, SupplierLimitView as SeatingView, Suppliers, View, serve,
+        SupplierKey as Seat, SupplierLimitView as SeatingView, Suppliers,
         unknown_member_cluster as unknown_guest,
     };
 }

@@ -69,7 +69,8 @@ impl Interests {
     ) -> Vec<ProxyId> {
         let mut changed = Vec::new();
         for &id in proxies {
-            let (owner, picks) = (Owner::Proxy(id), view.proxy(id).map(|proxy| proxy.picks));
+            let (owner, picks) =
+                (Owner::Proxy(id), view.proxy(id).map(|proxy| proxy.selects_by_type));
             let interest =
                 if picks == Some(true) { view.interest(id) } else { Interest::default() };
             if self.owners.get(&owner).unwrap_or(&Interest::default()) != &interest {

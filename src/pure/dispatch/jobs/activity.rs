@@ -126,7 +126,8 @@ impl Dispatcher {
             since_failure_ms: failures.map(|failures| now.millis_since(failures.latest_at)),
             since_success_ms: now.millis_since(times.succeeded),
             since_work_ms: now.millis_since(times.active.max(self.recent_work.began)),
-            lacks_demand: !definition.rests && !receivers.any(|key| self.consumers.wants(key)),
+            lacks_demand: !definition.is_suspended
+                && !receivers.any(|key| self.consumers.wants(key)),
             ..Facts::default()
         };
         facts.activity.delayed = due.unstarted.min(pending);

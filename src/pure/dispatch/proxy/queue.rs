@@ -641,7 +641,7 @@ impl Queue {
 
     /// Whether delivery is stopped: the proxy is suspended, or waits for a new holder or a claim.
     pub fn is_halted(&self) -> bool {
-        self.definition.rests || self.successor().is_some() || self.awaits_claim()
+        self.definition.is_suspended || self.successor().is_some() || self.awaits_claim()
     }
 
     /// When the next timer is due.

@@ -100,7 +100,7 @@ impl Queue {
 
     /// Whether the proxy wants the event, by its type.
     pub fn wants(&self, index: &EventIndex, slot: &SlotView) -> bool {
-        !self.definition.picks || index.interests.wants(Owner::Proxy(self.id), slot.kind)
+        !self.definition.selects_by_type || index.interests.wants(Owner::Proxy(self.id), slot.kind)
     }
 
     /// Settles returned events that expired or stopped matching the filter while they were in

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::dispatch::{Action, KeyQos, ProxyView, Settlement, SlotView, StateView};
+use crate::dispatch::{Action, FilterView, KeyQos, ProxyView, Settlement, SlotView, StateView};
+use crate::leases::LeaseTable;
 use crate::types::{
-    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OrderKey, Outcome,
-    PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
+    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
+    Outcome, PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp,
+    TypeId,
 };
 
 /// Whether the definition of the proxy says so, and not its consumer.
@@ -97,7 +99,7 @@ impl FakeFacts {
     pub fn subscribe(&mut self, id: ProxyId, interest: Interest) {
         let Some(proxy) = self.proxies.get_mut(&id) else { return };
         proxy.facts.revision += 1;
-        proxy.facts.picks = !interest.is_whole();
+        proxy.facts.selects_by_type = !interest.is_whole();
         proxy.interest = interest;
         self.definitions += 1;
     }
@@ -111,8 +113,8 @@ impl FakeFacts {
             channel: CHANNEL,
             revision: 1,
             service,
-            rests: false,
-            picks: false,
+            is_suspended: false,
+            selects_by_type: false,
             holder: None,
             fencing: 0,
             start_seq: 1,
@@ -241,7 +243,7 @@ impl StateView for FakeFacts {
         self.proxies.keys().copied().collect()
     }
 
-    fn subscribers_rest(&self, _: ChannelId) -> bool {
+    fn are_subscribers_suspended(&self, _: ChannelId) -> bool {
         false
     }
 
@@ -322,5 +324,51 @@ impl StateView for FakeFacts {
 
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {
         self.proxies[&proxy].attempts.get(&seq).copied().unwrap_or(0)
+    }
+
+    // The fake has none of the following state. The tests of `delivery` cover it with a real machine.
+
+    fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
+        None
+    }
+
+    fn on_filter_error(&self, _channel: ChannelId) -> OnFilterError {
+        OnFilterError::default()
+    }
+
+    fn redefined_proxies(&self, _channel: ChannelId, _known: u64) -> Option<Vec<ProxyId>> {
+        None
+    }
+
+    fn attempted(&self, _proxy: ProxyId) -> Vec<Seq> {
+        Vec::new()
+    }
+
+    fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
+        None
+    }
+
+    fn cancellations(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    fn last_events_end(&self, _channel: ChannelId, _from: Seq) -> Seq {
+        0
+    }
+
+    fn seek_end(&self, _proxy: ProxyId) -> Seq {
+        0
+    }
+
+    fn dead_letters_on_demand(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
+    fn is_dead_letter(&self, _proxy: ProxyId, _seq: Seq) -> bool {
+        false
+    }
+
+    fn was_moved(&self, _proxy: ProxyId) -> bool {
+        false
     }
 }

@@ -563,7 +563,7 @@ impl ProxyModel {
         assert!(facts.wants(id, d.seq), "{} is not wanted", d.seq);
         let again = matches!(old.map(|e| e.place), Some(Place::Waiting { .. }));
         assert!(again || has_started(facts, id, d.seq, now), "{} has not started", d.seq);
-        assert!(!proxy.facts.rests, "the proxy is suspended");
+        assert!(!proxy.facts.is_suspended, "the proxy is suspended");
         let out = self.relatives(facts, d.seq).find(|(_, other)| other.is_out);
         let was_out = old.is_some_and(|e| e.is_out || e.was_out);
         assert!(was_out || out.is_none(), "{} goes, and of its key is out {out:?}", d.seq);
@@ -816,7 +816,8 @@ impl Model {
                     let active = self.active(id, known.holder) == Some(*key);
                     let proxy = &self.proxies[&id];
                     let relieved = proxy.silent && proxy.others;
-                    let rests = known.rests || (known.service.exclusive && (!active || relieved));
+                    let rests =
+                        known.is_suspended || (known.service.exclusive && (!active || relieved));
                     let waits = proxy.deliverable(facts, id, now).filter(|_| !rests);
                     assert_eq!(waits, None, "{key:?} wants it: {:?}", self.proxies[&id]);
                 }

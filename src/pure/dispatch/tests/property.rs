@@ -204,7 +204,7 @@ impl World {
         self.model.proxies.get_mut(&id).unwrap().go_by_key(by_key);
         let known = &mut self.facts.proxies.get_mut(&id).unwrap().facts;
         known.revision += 1;
-        known.rests = a.is_multiple_of(8);
+        known.is_suspended = a.is_multiple_of(8);
         known.service.order = [Order::Fifo, Order::Priority, Order::Deadline][b as usize % 3];
         known.service.by_key = by_key;
         known.service.start_time_supported = !a.is_multiple_of(3);

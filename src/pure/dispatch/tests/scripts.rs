@@ -148,7 +148,7 @@ impl Script {
     fn service(&mut self, args: &mut ArgumentConsumer) -> Result<()> {
         let known = &mut self.facts.proxies.get_mut(&PROXY).ok_or("no proxy")?.facts;
         known.revision += 1;
-        known.rests = number(args, "rests", known.rests.into())? > 0;
+        known.is_suspended = number(args, "rests", known.is_suspended.into())? > 0;
         let service = &mut known.service;
         service.order = match args.take_key("order") {
             Some("fifo") => Order::Fifo,

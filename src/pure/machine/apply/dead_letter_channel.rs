@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::settle::Letter;
 use super::step::Answer;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
-use crate::machine::{Channel, Machine, Target};
+use crate::machine::{Channel, Machine, ProtocolLevel, Target};
 use crate::types::{ChannelId, Code, Name, ProxyId, QosSetting, Rejection};
 
 impl Machine {
@@ -66,7 +66,7 @@ impl Machine {
             let Ok(seq) = target.append_replayed((&*slot, kind.borrow()), None, now) else {
                 return true;
             };
-            if let Some(past) = past.take().filter(|_| self.needs_version_15) {
+            if let Some(past) = past.take().filter(|_| self.level >= ProtocolLevel::V15) {
                 target.record_provenance(seq, past);
             }
             false

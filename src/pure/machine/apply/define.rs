@@ -7,7 +7,7 @@ use super::step::Answer;
 use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
-use crate::machine::{Channel, Machine, Proxy, Reply};
+use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply};
 use crate::types::{
     ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection,
     SeqRange, Side, Start, Subscription, limits,
@@ -121,7 +121,7 @@ impl Machine {
             }
         }
         for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
-            if self.needs_version_15 {
+            if self.level >= ProtocolLevel::V15 {
                 host.slots.replay(range);
             } else {
                 host.slots.wait(range);

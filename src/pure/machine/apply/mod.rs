@@ -44,7 +44,7 @@ impl Machine {
     ///
     /// A batch whose first command begins a tenure makes `index` the tenure. Any other batch that
     /// names another tenure than the current one is refused whole.
-    pub fn apply(&mut self, index: u64, batch: &Batch) -> Vec<Reply> {
+    pub fn apply_batch(&mut self, index: u64, batch: &Batch) -> Vec<Reply> {
         self.applied = index;
         self.touched.clear();
         if matches!(batch.commands.first(), Some(Command::BeginTenure { .. })) {
@@ -61,10 +61,8 @@ impl Machine {
             let answer = system::check(command)
                 .and_then(|()| self.check_protection(command))
                 .and_then(|()| self.step(place, command));
-            self.needs_version_15 |= answer.is_ok() && command.begins_version_15();
-            self.extended = self.extended || (answer.is_ok() && command.since() >= 13);
-            if !self.needs_version_14 && answer.is_ok() && command.since() >= 14 {
-                self.begin_version_14();
+            if answer.is_ok() {
+                self.raise_level(command.level());
             }
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
@@ -132,7 +130,7 @@ impl Machine {
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
             Command::Announce(publish) => self.announce(place.payload_key(), publish),
             Command::Transact(transact) => {
-                Ok(Reply::of_transaction(self.transact(place.payload_key(), transact)))
+                Ok(Reply::Transacted(self.transact(place.payload_key(), transact)))
             }
             Command::SkipSequences { lane, epoch, through } => {
                 self.skip_sequences(*lane, *epoch, *through)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::machine::{Channel, Machine, Proxy, Reply, Target};
+use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply, Target};
 use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, QosKey, Side};
 
 impl Machine {
@@ -16,7 +16,7 @@ impl Machine {
 
     /// Handles the changed definition of one proxy of a channel.
     pub(super) fn proxy_changed(&mut self, id: ChannelId, proxy: ProxyId) -> Reply {
-        if !self.needs_version_14 {
+        if self.level < ProtocolLevel::V14 {
             return self.changed(id, Side::Consumer);
         }
         self.revise_proxy(proxy);

@@ -25,7 +25,7 @@ impl Machine {
         let start = latest.and_then(|seq| channel.cancel_if_delayed(seq, self.stamp));
         let forgotten = latest.filter(|seq| channel.forget_last(*seq));
         self.skip_cancelled(id);
-        Ok(Reply::of_cancellation(Cancellation {
+        Ok(Reply::Cancelled(Cancellation {
             cancelled: start.and(latest),
             forgotten,
             deliverable_from: start.filter(|_| !has_early_proxy).unwrap_or(Timestamp(0)),

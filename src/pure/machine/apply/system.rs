@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::machine::rejections::{reserved_name, system_is_read_only};
-use crate::machine::{Channel, Command, Machine, Publish, Reply, Target};
+use crate::machine::{Channel, Command, Machine, ProtocolLevel, Publish, Reply, Target};
 use crate::types::{
     ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting, Rejection,
     SeqRange, SeqRanges, Side,
@@ -39,7 +39,7 @@ impl Machine {
         let id = ChannelId::SYSTEM;
         self.names.entry(Name::system()).or_insert(id);
         let channel = Arc::make_mut(self.channels.entry(id).or_insert_with(new_channel));
-        if self.needs_version_14 {
+        if self.level >= ProtocolLevel::V14 {
             channel.slots.allow_thinning();
         }
         let supply = LaneQos::new(&Qos::default(), &Qos::default(), channel.qos());

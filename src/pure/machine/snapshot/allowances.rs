@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::Machine;
 use crate::machine::proxy::sequences::SeqSet;
+use crate::machine::{Machine, ProtocolLevel};
 use crate::types::ChannelId;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct AllowanceSection {
     /// The snapshot's version does not tell this, because a later section may be in use without it.
-    needs_version_15: bool,
+    has_level_15: bool,
     allowances: BTreeMap<ChannelId, SeqSet>,
 }
 
@@ -24,12 +24,14 @@ impl AllowanceSection {
             sequences.compress();
             allowances.insert(channel.id(), sequences);
         }
-        AllowanceSection { needs_version_15: machine.needs_version_15, allowances }
+        AllowanceSection { has_level_15: machine.level >= ProtocolLevel::V15, allowances }
     }
 
     /// Entries without a channel are dropped, which the hash check then detects.
     pub fn restore(self, machine: &mut Machine) {
-        machine.needs_version_15 = self.needs_version_15;
+        if self.has_level_15 {
+            machine.level = ProtocolLevel::V15;
+        }
         for (id, sequences) in self.allowances {
             if let Some(channel) = machine.channels.get_mut(&id) {
                 Arc::make_mut(channel).slots.allowance.sequences = sequences;

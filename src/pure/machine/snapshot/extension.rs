@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{SnapshotError, put};
-use crate::machine::Machine;
 use crate::machine::proxy::filter::FilterState;
 use crate::machine::proxy::outcomes::OutcomeRecord;
+use crate::machine::{Machine, ProtocolLevel};
 use crate::types::{LaneId, Name, ProxyId, User};
 
 #[derive(Serialize, Deserialize)]
@@ -35,7 +35,7 @@ impl Extension {
     }
 
     pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
-        machine.extended = true;
+        machine.level = ProtocolLevel::V13;
         self.filters.restore(machine);
         self.seeks.restore(machine);
         self.users.restore(machine);

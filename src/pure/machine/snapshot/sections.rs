@@ -11,17 +11,18 @@ use crate::leases::LeaseTable;
 use crate::machine::channel::chunk::Thin;
 use crate::machine::channel::extras::Extras;
 use crate::machine::federation::bridge::BridgeChanges;
-use crate::machine::federation::hop_dedup::HopDedup;
+use crate::machine::federation::hop_dedup::{Dated, HopDedup};
 use crate::machine::federation::members::MemberExtras;
 use crate::machine::{
-    Bridge, Channel, ClusterReportRecord, ImportBinding, KeyRecord, Machine, ReporterId,
+    Bridge, Channel, ClusterReportRecord, ImportBinding, KeyRecord, Machine, ProtocolLevel,
+    ReporterId,
 };
 use crate::types::{ChannelId, ClusterId, Delay, MemberCluster, Name, ProxyId, Seq, Webhook};
 
 /// The section of version 7: state of clusters that have bridges or are their peers.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct BridgeSection {
-    pub crossings: BTreeMap<ChannelId, HopDedup>,
+    crossings: BTreeMap<ChannelId, HopDedup>,
     members: Vec<MemberCluster>,
     bridges: Vec<Bridge>,
     sightings: BTreeMap<ReporterId, ClusterReportRecord>,
@@ -46,13 +47,42 @@ impl BridgeSection {
         machine.member_clusters = members.collect();
         for (id, crossings) in self.crossings {
             let channel = machine.channels.get_mut(&id).filter(|_| crossings.is_sound());
-            let malformed =
-                || SnapshotError::Parse(format!("the dedup records of channel {id} are malformed"));
-            Arc::make_mut(channel.ok_or_else(malformed)?).hop_dedup = crossings;
+            Arc::make_mut(channel.ok_or_else(|| malformed_dedup(id))?).hop_dedup = crossings;
         }
         let bridges = self.bridges.into_iter();
         machine.bridges = bridges.map(|bridge| (bridge.name().clone(), Arc::new(bridge))).collect();
         (machine.cluster_reports, machine.spared) = (self.sightings, self.spared);
+        Ok(())
+    }
+}
+
+fn malformed_dedup(channel: ChannelId) -> SnapshotError {
+    SnapshotError::Parse(format!("the dedup records of channel {channel} are malformed"))
+}
+
+/// The section of version 8: the part of each channel's dedup state that version 7 lacks.
+#[derive(Serialize, Deserialize)]
+pub(super) struct DatedSection(BTreeMap<ChannelId, Dated>);
+
+impl DatedSection {
+    pub fn of(machine: &Machine) -> DatedSection {
+        let channels = machine.channels().filter(|channel| !channel.hop_dedup.dated.is_empty());
+        DatedSection(channels.map(|of| (of.id(), of.hop_dedup.dated.clone())).collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        for (id, dated) in self.0 {
+            let channel = machine.channels.get_mut(&id).ok_or_else(|| malformed_dedup(id))?;
+            let hop_dedup = &mut Arc::make_mut(channel).hop_dedup;
+            hop_dedup.dated = dated;
+            if !hop_dedup.is_sound() {
+                return Err(malformed_dedup(id));
+            }
+        }
         Ok(())
     }
 }
@@ -118,8 +148,30 @@ impl LeaseSection {
 
     /// Entries without a proxy are dropped, which the hash check then detects.
     pub fn restore(mut self, machine: &mut Machine) {
+        machine.level = ProtocolLevel::V14;
         for (id, proxy) in &mut machine.proxies {
             Arc::make_mut(proxy).leases = self.0.remove(id).unwrap_or_default();
+        }
+    }
+}
+
+/// The section of version 14: the learned addresses by bridge.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LearnedSection(BTreeMap<Name, Vec<String>>);
+
+impl LearnedSection {
+    pub fn of(machine: &Machine) -> LearnedSection {
+        let bridges = machine.bridges().filter(|bridge| !bridge.learned_servers.is_empty());
+        LearnedSection(bridges.map(|of| (of.name.clone(), of.learned_servers.clone())).collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn restore(mut self, machine: &mut Machine) {
+        for (name, bridge) in &mut machine.bridges {
+            Arc::make_mut(bridge).learned_servers = self.0.remove(name).unwrap_or_default();
         }
     }
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::batch;
 use super::filters::World;
 use super::stored::sample;
-use crate::machine::{Batch, Channel, Command, Machine, Target};
+use crate::machine::{Batch, Channel, Command, Machine, ProtocolLevel, Target};
 use crate::types::{ChannelId, QosKey, Seq, SeqRange, Start, Tenure, Timestamp};
 
 const CHANNEL: ChannelId = ChannelId(2);
@@ -56,7 +56,7 @@ fn the_stored_entry_and_snapshot_with_an_allowance_are_read() {
     let stored = sample("entry-begin-protocol-15", &entry.encode());
     assert_eq!(Batch::decode(stored.into()), Ok(entry.clone()));
     let mut world = with_history(QosKey::MAX_QUEUE_LENGTH, 5);
-    world.machine.apply(world.machine.applied() + 1, &entry);
+    world.machine.apply_batch(world.machine.applied() + 1, &entry);
     seek(&mut world, Start::Seq(4));
     let stored = sample("machine-version-19", &world.machine.encode());
     world.machine = Machine::decode(&stored).unwrap();
@@ -78,7 +78,7 @@ fn a_proxy_that_is_created_fair_begins_version_15_and_stays_fair_in_a_snapshot()
     };
     world.apply(create).unwrap();
     let restored = Machine::decode(&world.machine.encode()).unwrap();
-    assert!(restored.needs_version_15());
+    assert!(restored.level() >= ProtocolLevel::V15);
     assert!(restored.proxies(CHANNEL).any(|proxy| proxy.fair_by_key));
 }
 

@@ -30,7 +30,7 @@ impl World {
     fn apply(&mut self, command: Command) -> Result<Reply, Code> {
         self.index += 1;
         let batch = batch(self.machine.tenure(), Timestamp(self.index), vec![command]);
-        match self.machine.apply(self.index, &batch).remove(0) {
+        match self.machine.apply_batch(self.index, &batch).remove(0) {
             Reply::Rejected(rejection) => Err(rejection.code),
             reply => Ok(reply),
         }
@@ -487,7 +487,7 @@ fn the_stored_entry_and_snapshot_with_a_changed_bridge_are_read() {
     let entry = batch(world.machine.tenure(), Timestamp(8), commands);
     let stored = super::stored::sample("entry-protocol-15", &entry.encode());
     assert_eq!(crate::machine::Batch::decode(stored.into()).as_ref(), Ok(&entry));
-    assert!(world.machine.apply(8, &entry).iter().all(|reply| *reply == Reply::Done));
+    assert!(world.machine.apply_batch(8, &entry).iter().all(|reply| *reply == Reply::Done));
 
     let stored = super::stored::sample("machine-version-17", &world.machine.encode());
     let machine = Machine::decode(&stored).unwrap();

@@ -240,13 +240,13 @@ fn sample_machine() -> Machine {
         qos: Qos::default(),
         types: Default::default(),
     };
-    machine.apply(4, &batch(Tenure(0), Timestamp(5), vec![begin, proxy, open]));
+    machine.apply_batch(4, &batch(Tenure(0), Timestamp(5), vec![begin, proxy, open]));
     let publishes = (0..3).map(|i| {
         let Command::Publish(mut publish) = publish(4, 1 + 4 * i, &[5, 6, 7, 8]) else { panic!() };
         publish.lane.position = 2;
         Command::Publish(publish)
     });
-    machine.apply(5, &batch(Tenure(4), Timestamp(6), publishes.collect()));
+    machine.apply_batch(5, &batch(Tenure(4), Timestamp(6), publishes.collect()));
     let part = |outcome, first, last| SettlePart {
         outcome,
         sequences: [SeqRange { first, last }].into_iter().collect(),
@@ -256,7 +256,7 @@ fn sample_machine() -> Machine {
     let settle = Command::Settle(Settle { proxy: ProxyId(2), revision: 1, fencing: 0, parts });
     let attempts =
         Command::CountAttempts { proxy: ProxyId(2), sequences: [4, 5].into_iter().collect() };
-    machine.apply(6, &batch(Tenure(4), Timestamp(7), vec![attempts, settle]));
+    machine.apply_batch(6, &batch(Tenure(4), Timestamp(7), vec![attempts, settle]));
     assert_eq!(machine.channels().count(), 2);
     machine
 }
@@ -274,7 +274,7 @@ fn bridged_machine() -> Machine {
     routed.lane.position = 2;
     (routed.count, routed.events) = (3, block.collect());
     let commands = vec![Command::Publish(routed), Command::AddCluster(some_cluster())];
-    machine.apply(7, &batch(Tenure(4), Timestamp(8), commands));
+    machine.apply_batch(7, &batch(Tenure(4), Timestamp(8), commands));
     assert_eq!(machine.channel(ChannelId(1)).unwrap().next_seq(), 16);
     machine
 }
@@ -301,7 +301,7 @@ fn bridged_image_golden_hash() {
 /// The same where clusters have described themselves.
 fn sighted_machine() -> Machine {
     let mut machine = bridged_machine();
-    machine.apply(8, &batch(Tenure(4), Timestamp(9), vec![some_sighting()]));
+    machine.apply_batch(8, &batch(Tenure(4), Timestamp(9), vec![some_sighting()]));
     machine
 }
 
@@ -360,7 +360,7 @@ proptest! {
         }
         if let Ok(batch) = Batch::decode(Bytes::from(bytes)) {
             let mut machine = sample_machine();
-            machine.apply(7, &batch);
+            machine.apply_batch(7, &batch);
             payload_locations(&batch).for_each(drop);
             prop_assert_eq!(machine.check_ledger(), Ok(()));
             prop_assert_eq!(machine.hash(), machine.recompute_hash());

@@ -75,7 +75,7 @@ fn remove() -> Command {
 /// A world at time 9, whose schedule has been due since 1.
 fn world() -> World {
     let mut world = World::new(None);
-    world.machine.apply(4, &batch(Tenure(0), Timestamp(9), vec![set("a", 1, 1)]));
+    world.machine.apply_batch(4, &batch(Tenure(0), Timestamp(9), vec![set("a", 1, 1)]));
     world
 }
 
@@ -164,7 +164,7 @@ fn the_stored_entry_and_snapshot_are_read() {
         Ok(&entry)
     );
     let mut world = world();
-    assert_eq!(world.machine.apply(5, &entry), vec![Reply::Done; 5]);
+    assert_eq!(world.machine.apply_batch(5, &entry), vec![Reply::Done; 5]);
     let stored = sample("machine-version-21", &world.machine.encode());
     assert_eq!(stored[4], 21);
     let machine = Machine::decode(&stored).unwrap();

@@ -70,7 +70,7 @@ impl World {
 
     pub fn apply(&mut self, command: Command) -> Result<Reply, Code> {
         let batch = batch(self.machine.tenure(), Timestamp(0), vec![command]);
-        match self.machine.apply(self.machine.applied() + 1, &batch).remove(0) {
+        match self.machine.apply_batch(self.machine.applied() + 1, &batch).remove(0) {
             Reply::Rejected(rejection) => Err(rejection.code),
             reply => Ok(reply),
         }

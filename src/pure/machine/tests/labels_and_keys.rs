@@ -109,7 +109,7 @@ fn the_stored_entry_and_snapshot_are_read() {
     );
     let mut world = World::new(None);
     world.publish(1);
-    let replies = world.machine.apply(9, &entry());
+    let replies = world.machine.apply_batch(9, &entry());
     assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
     let stored = sample("machine-version-16", &world.machine.encode());
     let machine = Machine::decode(&stored).unwrap();

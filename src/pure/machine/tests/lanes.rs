@@ -103,7 +103,7 @@ fn lanes_left_behind_make_room_for_new_ones() {
     let mut apply = |hours: u64, commands: Vec<Command>| {
         index += 1;
         let batch = Batch { tenure: Tenure(1), stamp: Timestamp(hours * 3_600_000_000), commands };
-        let reply = machine.apply(index, &batch).pop().unwrap();
+        let reply = machine.apply_batch(index, &batch).pop().unwrap();
         (
             matches!(reply, Reply::LaneOpened { .. } | Reply::TenureBegun { .. }),
             machine.lanes().count(),

@@ -67,7 +67,7 @@ fn start(id: u64, destination: Option<&str>, rate: Option<u64>) -> Command {
 /// Makes a step at this time, restarts from a snapshot, and returns the task's count and state.
 fn step(world: &mut World, millis: u64) -> (u64, MoveState) {
     let entry = batch(Tenure(0), Timestamp(0).plus_millis(millis), vec![ADVANCE]);
-    world.machine.apply(world.machine.applied() + 1, &entry);
+    world.machine.apply_batch(world.machine.applied() + 1, &entry);
     world.machine = Machine::decode(&world.machine.encode()).unwrap();
     let task = world.machine.move_tasks_of(FAILED, &name("p")).remove(0);
     (task.moved, task.state)
@@ -153,7 +153,7 @@ fn the_stored_entry_and_snapshot_with_a_move_task_are_read() {
     let stored = sample("entry-move-task", &entry.encode());
     assert_eq!(Batch::decode(stored.into()), Ok(entry.clone()));
     let mut world = with_letters(Command::BeginProtocol15);
-    world.machine.apply(world.machine.applied() + 1, &entry);
+    world.machine.apply_batch(world.machine.applied() + 1, &entry);
     let stored = sample("machine-version-20", &world.machine.encode());
     assert_eq!(stored[4], 20);
     world.machine = Machine::decode(&stored).unwrap();

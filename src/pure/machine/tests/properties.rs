@@ -230,12 +230,13 @@ fn run(entries: &[Entry]) -> Machine {
         } else {
             machine.clone()
         };
-        let replies: Vec<Reply> = machine.apply(index, &batch).into_iter().map(plain).collect();
+        let replies: Vec<Reply> =
+            machine.apply_batch(index, &batch).into_iter().map(plain).collect();
         let expected: Vec<Reply> = model.apply(index, &batch).into_iter().map(plain).collect();
         assert_eq!(replies, expected);
         compare(&machine, &model);
         assert_eq!(twin.hash(), before, "a clone changed with its origin");
-        twin.apply(index, &batch);
+        twin.apply_batch(index, &batch);
         assert_eq!(twin.hash(), machine.hash());
         assert_eq!(twin.touched(), machine.touched());
         if entry.restart {

@@ -18,7 +18,7 @@ fn an_inactive_proxy_expires_only_when_its_protection_has_ended() {
         world.apply(Command::ChangeQos { target: Target::Channel(channel), settings }).unwrap();
         let commands = vec![Command::ExpireProxies { proxies: vec![proxy] }];
         let entry = batch(world.machine.tenure(), Timestamp(0).plus_millis(120_000), commands);
-        world.machine.apply(world.machine.applied() + 1, &entry);
+        world.machine.apply_batch(world.machine.applied() + 1, &entry);
         assert_eq!(world.machine.proxy(proxy).is_some(), protection == 1);
     }
 }

@@ -82,7 +82,7 @@ fn the_stored_entry_and_snapshot_with_thin_chunks_are_read() {
     assert_eq!(Batch::decode(entry.into()), Ok(scattering_entry()));
     let mut world = world();
     world.publish(65);
-    world.machine.apply(9, &scattering_entry());
+    world.machine.apply_batch(9, &scattering_entry());
     let stored = sample("machine-version-15", &world.machine.encode());
     assert_eq!(
         (stored[4], retained(&Machine::decode(&stored).unwrap())),

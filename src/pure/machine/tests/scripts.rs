@@ -370,8 +370,8 @@ impl Runner {
         let tenure = if late { Tenure(0) } else { self.machine.tenure() };
         self.index += 1;
         let batch = batch(tenure, self.stamp, vec![command]);
-        let replies = self.machine.apply(self.index, &batch);
-        assert_eq!(self.follower.apply(self.index, &batch), replies);
+        let replies = self.machine.apply_batch(self.index, &batch);
+        assert_eq!(self.follower.apply_batch(self.index, &batch), replies);
         replies.into_iter().next().unwrap()
     }
 
@@ -983,6 +983,7 @@ fn say(reply: &Reply) -> String {
             if runs.is_empty() { "no letters".into() } else { runs.join("; ") }
         }
         Reply::BridgeDefined { bridge } => format!("bridge {bridge}"),
+        Reply::Transacted(_) | Reply::Cancelled(_) => format!("{reply:?}"),
         Reply::Held { fencing } => format!("token {fencing}"),
         Reply::Expired(proxies) => {
             let names: Vec<_> = proxies.iter().map(|(_, _, name)| name.to_string()).collect();

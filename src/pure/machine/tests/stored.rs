@@ -98,7 +98,7 @@ fn user_commands() -> Vec<Command> {
 pub fn machine() -> Machine {
     let mut world = World::new(None);
     world.publish(8);
-    let replies = world.machine.apply(5, &entry());
+    let replies = world.machine.apply_batch(5, &entry());
     assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
     world.machine
 }
@@ -173,7 +173,7 @@ fn the_stored_entry_and_snapshot_with_webhooks_are_read() {
     let entry = sample("entry-webhooks", &webhook_entry().encode());
     assert_eq!(Batch::decode(entry.into()), Ok(webhook_entry()));
     let mut written = machine();
-    let replies = written.apply(6, &webhook_entry());
+    let replies = written.apply_batch(6, &webhook_entry());
     assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
     let stored = sample("machine-version-11", &written.encode());
     let machine = Machine::decode(&stored).unwrap();
@@ -206,7 +206,7 @@ fn the_stored_entry_and_snapshot_with_hosts_are_read() {
     let entry = sample("entry-hosts", &host_entry().encode());
     assert_eq!(Batch::decode(entry.into()), Ok(host_entry()));
     let mut written = machine();
-    let replies = written.apply(6, &host_entry());
+    let replies = written.apply_batch(6, &host_entry());
     assert!(replies.iter().all(|reply| *reply == Reply::Done), "{replies:?}");
     let stored = sample("machine-version-12", &written.encode());
     let machine = Machine::decode(&stored).unwrap();
@@ -245,7 +245,7 @@ fn the_stored_entry_and_snapshot_with_leases_are_read() {
     let entry = sample("entry-protocol-14", &lease_entry().encode());
     assert_eq!(Batch::decode(entry.into()), Ok(lease_entry()));
     let mut written = machine();
-    let replies = written.apply(6, &lease_entry());
+    let replies = written.apply_batch(6, &lease_entry());
     assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
     let stored = sample("machine-version-13", &written.encode());
     let machine = Machine::decode(&stored).unwrap();

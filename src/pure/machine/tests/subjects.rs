@@ -88,7 +88,7 @@ fn settle_upto(world: &mut World, last: Seq) {
 fn sweep_at(world: &mut World, ms: u64) {
     let commands = vec![Command::TrimHistory { channels: vec![CHANNEL] }];
     let entry = batch(Tenure(0), Timestamp(0).plus_millis(ms), commands);
-    world.machine.apply(world.machine.applied() + 1, &entry);
+    world.machine.apply_batch(world.machine.applied() + 1, &entry);
 }
 
 /// A channel with one proxy, which forgets nothing.
@@ -171,7 +171,7 @@ proptest! {
                     let forgotten = model.kept.remove(&subject);
                     let deliverable_from = Timestamp(0).plus_millis(cancelled.map_or(0, |seq| model.starts[&seq]));
                     let expected = Cancellation { cancelled, forgotten, deliverable_from };
-                    prop_assert_eq!(world.apply(cancel(&subject)).unwrap().cancellation(), Some(expected));
+                    prop_assert_eq!(world.apply(cancel(&subject)), Ok(Reply::Cancelled(expected)));
                 }
                 7 | 8 => {
                     let upto = (model.starts.len() as u64).saturating_sub(number).max(1);

@@ -83,7 +83,7 @@ fn the_stored_entry_and_snapshot_are_read() {
     let mut written = Machine::new();
     let entry = batch(written.tenure(), Timestamp(5), vec![Command::Announce(block(&[1, 2]))]);
     assert_eq!(Batch::decode(sample("entry-system", &entry.encode()).into()), Ok(entry.clone()));
-    written.apply(1, &entry);
+    written.apply_batch(1, &entry);
     let stored = Machine::decode(&sample("machine-system", &written.encode())).unwrap();
     assert_eq!(stored.system_channel().map(|channel| channel.accepted()), Some(2));
 }
@@ -94,7 +94,7 @@ fn payloads_are_found_beside_repeats_and_other_publishes() {
     let commands = vec![Command::Publish(block(&[7, 8])), Command::Announce(block(&[1, 2, 2, 3]))];
     let entry = batch(machine.tenure(), Timestamp(0), commands);
     let entry = Batch::decode(entry.encode()).unwrap();
-    let replies = machine.apply(9, &entry);
+    let replies = machine.apply_batch(9, &entry);
     assert!(matches!(&replies[0], Reply::Rejected(why) if why.code == Code::UnknownLane));
     let slots = machine.system_channel().unwrap().slots_from(2);
     let found = slots.map(|(_, slot)| payload_location(&entry, slot.key().position).unwrap().bytes);

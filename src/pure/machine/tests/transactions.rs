@@ -57,8 +57,11 @@ fn run(world: &mut World, transact: Transact) -> Result<Vec<Seq>, Refusal> {
     idle.apply(Command::Checkpoint).unwrap();
     let commands = vec![Command::Transact(Box::new(transact))];
     let entry = batch(world.machine.tenure(), Timestamp(0), commands);
-    let result =
-        world.machine.apply(world.machine.applied() + 1, &entry).remove(0).into_transaction();
+    let Reply::Transacted(result) =
+        world.machine.apply_batch(world.machine.applied() + 1, &entry).remove(0)
+    else {
+        panic!("a transaction has another reply")
+    };
     let has_effect = result.as_ref().is_ok_and(|committed| !committed.repeated);
     assert_eq!(world.machine.recompute_hash() != idle.machine.hash(), has_effect, "{result:?}");
     assert_eq!(world.machine.check_ledger(), Ok(()));
@@ -223,9 +226,9 @@ fn a_busy_user_loses_only_its_own_oldest_ids_and_all_go_after_an_hour() {
     let known = |machine: &Machine| {
         [id("bob", 0), id("ann", 0), id("ann", 500)].map(|id| machine.repeat_of(&id).is_some())
     };
-    machine.apply(1, &batch(Tenure(0), Timestamp(0).plus_millis(3_599_000), vec![]));
+    machine.apply_batch(1, &batch(Tenure(0), Timestamp(0).plus_millis(3_599_000), vec![]));
     assert_eq!(known(&machine), [true, false, true]);
-    machine.apply(2, &batch(Tenure(0), Timestamp(0).plus_millis(3_660_000), vec![]));
+    machine.apply_batch(2, &batch(Tenure(0), Timestamp(0).plus_millis(3_660_000), vec![]));
     assert!(machine.transaction_ids.is_empty());
 }
 
@@ -239,7 +242,7 @@ fn the_stored_entry_and_snapshot_with_transactions_are_read() {
         Ok(entry.clone())
     );
     let mut written = with_jobs(1).machine;
-    written.apply(5, &entry);
+    written.apply_batch(5, &entry);
     let machine = Machine::decode(&sample("machine-version-23", &written.encode())).unwrap();
     // The events of the refused transaction have positions too.
     let position = machine.channel(JOBS).unwrap().slot(2).unwrap().key().position;

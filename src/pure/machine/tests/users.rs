@@ -34,7 +34,7 @@ fn open(channel: ChannelId, target: LaneTarget, user: Option<&str>, admin: &str)
 /// the hash.
 fn apply_in_place(machine: &mut Machine, command: Command) -> Reply {
     let batch = batch(machine.tenure(), Timestamp(0), vec![command]);
-    machine.apply(machine.applied(), &batch).remove(0)
+    machine.apply_batch(machine.applied(), &batch).remove(0)
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_restored_cluster_has_the_webhooks_of_its_backup() {
 fn debug_output_has_no_credentials() {
     let mut machine = World::new(None).machine;
     let batch = batch(machine.tenure(), Timestamp(0), vec![set(update())]);
-    machine.apply(9, &batch);
+    machine.apply_batch(9, &batch);
     let text = format!("{batch:?} {machine:?}");
     assert!(text.contains("shop.test"), "{text}");
     assert!(["whsec_", "me:pw", "token=t"].iter().all(|hidden| !text.contains(hidden)), "{text}");

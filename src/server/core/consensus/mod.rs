@@ -64,7 +64,6 @@ pub use payload::lookup::PayloadError;
 pub use payload::scrub::Pace;
 pub use peer::serve::{PeerError, serve_peer};
 pub(crate) use peer::versions::needs_version;
-pub use propose::proposer::Done;
 pub use raft::config::{RaftRuntime, Timing};
 pub(crate) use replica::RoundTrip;
 pub use replica::{Options, Replica, start};

@@ -12,7 +12,7 @@ use openraft::{LinearizerOption, LogIdOptionExt, ServerState};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use crate::core::intake::LaneTurns;
-use crate::core::machine::{Command, Machine, Reply};
+use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::core::storage::{Identity, LogStore, Storage, StorageError};
 use crate::support::env::{Watch, WatchSender, watch};
 use crate::support::log::error;
@@ -364,18 +364,18 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Proposes a command on behalf of `source` (fairness is between sources) and waits for its
     /// reply. Dropping the future does not take the command back.
-    pub async fn propose(&self, source: u64, command: Command) -> Result<Reply, ProposeError> {
+    pub async fn execute(&self, source: u64, command: Command) -> Result<Reply, ProposeError> {
         let (tell, told) = oneshot::channel();
         let done = move |result| {
             let _ = tell.send(result);
         };
-        self.submit(source, command, Box::new(done));
+        self.enqueue(source, command, Box::new(done));
         told.await.unwrap_or(Err(ProposeError::TenureLost))
     }
 
-    /// Like [`Replica::propose`], with a callback that must be quick and may run before this
+    /// Like [`Replica::execute`], with a callback that must be quick and may run before this
     /// returns. A command that a member cannot read is rejected, and does not enter the log.
-    pub fn submit(&self, source: u64, command: Command, done: Done) {
+    pub fn enqueue(&self, source: u64, command: Command, done: Done) {
         let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
@@ -436,12 +436,13 @@ impl<E: RaftRuntime> Replica<E> {
     /// not met may be older, unless the log has such commands already.
     pub(crate) fn may_log_version_14(&self) -> bool {
         self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
-            && (self.read(Machine::needs_version_14) || self.has_met_all())
+            && (self.read(Machine::level) >= ProtocolLevel::V14 || self.has_met_all())
     }
 
     /// The same for protocol version 15.
     pub(crate) fn may_log_version_15(&self) -> bool {
-        self.common_version() >= 15 && (self.read(Machine::needs_version_15) || self.has_met_all())
+        self.common_version() >= 15
+            && (self.read(Machine::level) >= ProtocolLevel::V15 || self.has_met_all())
     }
 
     fn has_met_all(&self) -> bool {
@@ -450,7 +451,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
-    /// protocol version `since`. [`Replica::submit`] does this for commands.
+    /// protocol version `since`. [`Replica::enqueue`] does this for commands.
     pub(crate) fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
         let membership = self.membership();
         let members = membership.nodes().map(|(id, _)| NodeId(*id));

@@ -147,10 +147,6 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.read(read)
     }
 
-    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
-        self.read_pair(read)
-    }
-
     fn read_pair<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
         self.cluster.read(|replicated| self.transient.read_pair(replicated, || self.moment(), read))
     }

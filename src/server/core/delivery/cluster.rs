@@ -54,12 +54,6 @@ pub trait Cluster: Clone + Send + Sync + 'static {
 
     /// Like [`Cluster::read`], together with the in-memory machine of best-effort channels.
     fn read_pair<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
-        self.see(read)
-    }
-
-    /// The name of [`Cluster::read_pair`] in release 11c9717, whose programs call and implement it.
-    #[doc(hidden)]
-    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
         self.read(|machine| read(MachinePair::new(machine, None)))
     }
 

@@ -38,7 +38,7 @@ pub enum Output {
     Send { session: SessionId, message: ServerMessage },
     /// Put deliveries into the session's outbox.
     Deliver { session: SessionId, heads: Heads },
-    /// Propose the command in the proxy's name; hand the outcome to [`Driver::completed`] with the
+    /// Propose the command in the proxy's name; hand the outcome to [`Driver::on_outcome`] with the
     /// token.
     Propose { proxy: ProxyId, command: Command, token: u64 },
 }
@@ -252,7 +252,7 @@ impl Driver {
 
     /// Handles the outcome of a proposal. Sessions do not hear of a temporary refusal: the
     /// dispatcher retries, and they get the outcome of the retry.
-    pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
+    pub fn on_outcome(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
         if let Some(parts) = self.joined.remove(&token) {
             return self.complete_parts(parts, &outcome, now);
         }

@@ -15,7 +15,7 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
 
     fn submit(&self, source: u64, command: Command, done: Done) {
         let done = move |outcome: Result<_, ProposeError>| done(outcome.map_err(Rejection::from));
-        Replica::submit(self, source, command, Box::new(done));
+        Replica::enqueue(self, source, command, Box::new(done));
     }
 
     fn common_version(&self) -> u16 {

@@ -277,7 +277,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         let Some(driver) = &mut self.driver else { return };
         let now = self.cluster.now();
         match completion {
-            Completion::Proposal(token, outcome) => driver.completed(token, outcome, now),
+            Completion::Proposal(token, outcome) => driver.on_outcome(token, outcome, now),
             Completion::FilterJob(tenure, result) if tenure == driver.tenure() => {
                 self.cluster.read_pair(|machines| driver.evaluated(&machines, result, now));
             }

@@ -89,7 +89,7 @@ impl FakeCluster {
         let (index, tenure, stamp) = (machines.index, machines.machine.tenure(), self.now());
         machines.keep_payloads(&command, stamp);
         let replies =
-            machines.machine.apply(index, &Batch { tenure, stamp, commands: vec![command] });
+            machines.machine.apply_batch(index, &Batch { tenure, stamp, commands: vec![command] });
         let touched = machines.machine.take_touched();
         machines.dirty.extend(touched);
         drop(machines);

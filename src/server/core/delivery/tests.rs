@@ -130,7 +130,7 @@ impl Rig {
     }
 
     fn end(&mut self, token: u64, outcome: Result<Reply, Rejection>) {
-        self.driver.completed(token, outcome, self.cluster.now());
+        self.driver.on_outcome(token, outcome, self.cluster.now());
     }
 
     /// The one proposal that the next poll makes.

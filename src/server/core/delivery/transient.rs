@@ -211,7 +211,7 @@ impl Memory {
         let (index, tenure) = (self.next_index, self.machine.tenure());
         self.next_index += 1;
         let batch = Batch { tenure, stamp, commands: vec![command] };
-        let reply = self.machine.apply(index, &batch).pop();
+        let reply = self.machine.apply_batch(index, &batch).pop();
         self.trim();
         // There is one reply to each command.
         reply.unwrap_or(Reply::Done)

@@ -166,7 +166,7 @@ impl Session {
         channel: ChannelId,
         view: &impl View,
     ) -> Result<Option<SubscriberPermit>, Rejection> {
-        let limit = view.places(channel);
+        let limit = view.consumer_limit(channel);
         match target {
             AttachTarget::Volatile { resume_after, .. } => {
                 self.subscribers.join(channel, limit.filter(|_| resume_after.is_none())).map(Some)

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!          frames ─► Session::on_message ─► effects: propose, ask delivery, send, close
-//! replicated reply ─► Session::on_reply  ─►   "
+//! replicated reply ─► Session::on_outcome ─►   "
 //!        delivery ─────────────────────────► outbox ─► payloads ─► frames
 //! ```
 //!
@@ -28,12 +28,15 @@ mod authz;
 mod consumers;
 mod expired;
 mod lane;
+mod lazy_view;
 mod leases;
 mod liveness;
+mod machine_view;
 mod member_watch;
 mod moves;
 mod protocol;
 mod publishing;
+mod read_loop;
 mod refusals;
 mod serve;
 mod sources;
@@ -49,10 +52,14 @@ mod writer;
 mod tests;
 
 pub use authz::Caller;
+pub use machine_view::MachineView;
 pub use protocol::{Effect, Pending, Session, SessionParams};
 pub use refusals::{Refusals, Refused, unknown_member_cluster};
 pub use serve::{End, Options, serve, serve_as};
 pub use subscriber_limit::SubscriberCount;
 pub use supplier_limit::SupplierKey;
 pub use suppliers::{Connected, Suppliers};
-pub use view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
+pub use view::{
+    ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
+    check_version,
+};

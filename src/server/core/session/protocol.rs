@@ -85,7 +85,7 @@ pub(super) enum Step {
 /// An action for the session's task. Effects must be carried out in order.
 #[derive(Debug, PartialEq)]
 pub enum Effect {
-    /// Propose the command and hand its reply to [`Session::on_reply`] with `pending`.
+    /// Propose the command and hand its reply to [`Session::on_outcome`] with `pending`.
     Propose { command: Command, pending: Pending },
     /// Send a request to the delivery task.
     Ask(Request),
@@ -216,7 +216,7 @@ impl Session {
     }
 
     /// Handles the outcome of a proposed command.
-    pub fn on_reply(
+    pub fn on_outcome(
         &mut self,
         pending: Pending,
         outcome: Result<Reply, Rejection>,

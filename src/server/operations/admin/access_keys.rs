@@ -17,7 +17,7 @@ impl<N: Net> AdminContext<N> {
         let (id, created) = (key.access_key_id.clone(), self.replica().now());
         let (token, _) = TokenDigest::of_new_user(random_bytes()?);
         let command = Command::AddAccessKey(Box::new(KeyRecord { user, key, token, created }));
-        self.propose(command).await?;
+        self.execute(command).await?;
         self.access_key(&id).map_err(after_change)
     }
 
@@ -48,7 +48,7 @@ impl<N: Net> AdminContext<N> {
         if user.is_some_and(|user| *user != report.user) {
             return Err(unknown_access_key());
         }
-        self.propose(Command::RemoveAccessKey { id }).await.map(|_| report)
+        self.execute(Command::RemoveAccessKey { id }).await.map(|_| report)
     }
 
     fn access_key(&self, id: &str) -> Result<AccessKeyReport, Rejection> {

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 impl<N: Net> AdminContext<N> {
     /// Commits a checkpoint and returns its log index.
     pub async fn checkpoint(&self) -> Result<u64, Rejection> {
-        match self.propose(Command::Checkpoint).await? {
+        match self.execute(Command::Checkpoint).await? {
             Reply::Checkpoint { index, .. } => Ok(index),
             other => Err(unexpected_reply(&other)),
         }

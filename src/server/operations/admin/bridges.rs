@@ -43,7 +43,7 @@ impl<N: Net> AdminContext<N> {
         }
         spec.tag = self.env().random();
         let command = Command::DefineBridge { name: name.clone(), wish: Box::new(spec) };
-        match self.propose(command).await? {
+        match self.execute(command).await? {
             Reply::BridgeDefined { .. } => {}
             other => return Err(unexpected_reply(&other)),
         }
@@ -64,7 +64,7 @@ impl<N: Net> AdminContext<N> {
         }
         let is_removed = |leg: &&Leg| update.removed.contains(&(leg.way, leg.source().clone()));
         let removed: Vec<Leg> = before.spec().legs.iter().filter(is_removed).cloned().collect();
-        self.propose(Command::UpdateBridge { bridge, update: Box::new(update) }).await?;
+        self.execute(Command::UpdateBridge { bridge, update: Box::new(update) }).await?;
         self.bridge_handle().notify_changed();
         let (_, after) = self.defined(name).map_err(after_change)?;
         let mut updated = BridgeUpdated::default();
@@ -164,7 +164,7 @@ impl<N: Net> AdminContext<N> {
                 Command::BindBridge { bridge, bond: None }
             }
         };
-        self.propose(command).await?;
+        self.execute(command).await?;
         self.bridge_handle().notify_changed();
         self.bridge(name).await.map_err(after_change)
     }
@@ -242,12 +242,12 @@ impl<N: Net> AdminContext<N> {
             .read(|machine| machine.check_protection(&Command::DeleteBridge { bridge }))?;
         if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
             // The state machine rejects this while a standby exists, and gives the reason.
-            self.propose(Command::DeleteBridge { bridge }).await?;
+            self.execute(Command::DeleteBridge { bridge }).await?;
         }
-        self.propose(Command::PauseBridge { bridge, paused: true }).await?;
+        self.execute(Command::PauseBridge { bridge, paused: true }).await?;
         self.bridge_handle().notify_changed();
         let left_at_peer = self.remove_proxies_at_peer(&defined, &defined.spec().legs).await;
-        self.propose(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
+        self.execute(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
             let message = format!(
                 "bridge '{name}' was paused, and its removal was not confirmed: {}",
                 rejection.message

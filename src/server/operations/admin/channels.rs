@@ -65,7 +65,7 @@ impl<N: Net> AdminContext<N> {
     /// Removes a channel, and returns its last report.
     pub(super) async fn remove_channel(&self, name: &Name) -> Result<ChannelReport, Rejection> {
         let report = self.channel(name).await?;
-        self.propose(Command::DeleteChannel { channel: report.id }).await?;
+        self.execute(Command::DeleteChannel { channel: report.id }).await?;
         Ok(report)
     }
 
@@ -79,7 +79,7 @@ impl<N: Net> AdminContext<N> {
         let Some(found) = report.proxies.iter().find(|known| known.name == *proxy) else {
             return Err(unknown_proxy(channel, proxy));
         };
-        self.propose(Command::DeleteProxy { proxy: found.id }).await?;
+        self.execute(Command::DeleteProxy { proxy: found.id }).await?;
         self.channel(channel).await.map_err(after_change)
     }
 

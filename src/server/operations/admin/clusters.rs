@@ -108,7 +108,7 @@ impl<N: Net> AdminContext<N> {
                 consume: consume.clone(),
             },
         };
-        self.propose(command).await?;
+        self.execute(command).await?;
         if let ClusterChange::Remove(name) = &change {
             self.reports().forget(name);
         }
@@ -122,7 +122,7 @@ impl<N: Net> AdminContext<N> {
         token: TokenDigest,
         overlap_ms: u64,
     ) -> Result<MemberDetails, Rejection> {
-        self.propose(Command::RotateCluster { name: name.clone(), token, overlap_ms }).await?;
+        self.execute(Command::RotateCluster { name: name.clone(), token, overlap_ms }).await?;
         Ok(self.member_details().members.remove(&name).unwrap_or_default())
     }
 
@@ -132,7 +132,7 @@ impl<N: Net> AdminContext<N> {
         name: Name,
         relay: bool,
     ) -> Result<MemberDetails, Rejection> {
-        self.propose(Command::PermitRelay { name: name.clone(), relay }).await?;
+        self.execute(Command::PermitRelay { name: name.clone(), relay }).await?;
         Ok(self.member_details().members.remove(&name).unwrap_or_default())
     }
 
@@ -170,7 +170,7 @@ impl<N: Net> AdminContext<N> {
             let (name, cluster) = (known.name.clone(), Some(report.cluster));
             if known.cluster != cluster {
                 // The state machine rejects this if the token is bound to another cluster.
-                let bound = self.propose(Command::BindCluster { name, cluster }).await;
+                let bound = self.execute(Command::BindCluster { name, cluster }).await;
                 bound.inspect_err(|why| self.refusals().count(token, why))?;
             }
             report.name = known.name.clone();
@@ -202,7 +202,7 @@ impl<N: Net> AdminContext<N> {
         }
         let report = serde_json::to_vec(report).unwrap_or_default().into();
         let seen = Command::SeeCluster { speaker: reporter.clone(), report };
-        if let Err(error) = self.propose(seen).await {
+        if let Err(error) = self.execute(seen).await {
             // The next report arrives in a few seconds.
             debug!(%error, cluster = %reporter.1, "a cluster report was not replicated");
         }

@@ -349,14 +349,14 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Proposes a command. A rejection by the state machine becomes the error.
-    pub async fn propose(&self, command: Command) -> Result<Reply, Rejection> {
-        match self.replica().propose(SourceId::Admin.into(), command).await? {
+    pub async fn execute(&self, command: Command) -> Result<Reply, Rejection> {
+        match self.replica().execute(SourceId::Admin.into(), command).await? {
             Reply::Rejected(rejection) => Err(rejection),
             reply => Ok(reply),
         }
     }
 
-    /// Like [`Self::propose`], for a command about events, which may be those of a best-effort
+    /// Like [`Self::execute`], for a command about events, which may be those of a best-effort
     /// channel.
     pub(super) async fn submit(&self, command: Command) -> Result<Reply, Rejection> {
         let (tell, told) = oneshot::channel();

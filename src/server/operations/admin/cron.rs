@@ -49,7 +49,7 @@ impl<N: Net> AdminContext<N> {
                 check_size(event.len(), bytes_max)?;
                 cron::set_command(target.channel, name, &spec, now, overdue)
             });
-            self.propose(command.await??).await?;
+            self.execute(command.await??).await?;
         }
         let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
         report.created = old.is_none();
@@ -78,7 +78,7 @@ impl<N: Net> AdminContext<N> {
                 next,
             }
         };
-        self.propose(command).await?;
+        self.execute(command).await?;
         let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
         report.changed = schedule.paused != paused;
         Ok(report)
@@ -90,7 +90,7 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
     ) -> Result<ScheduleReport, Rejection> {
         let (id, schedule) = self.find_schedule(channel, name)?;
-        self.propose(Command::RemoveSchedule { channel: id, name: name.clone() }).await?;
+        self.execute(Command::RemoveSchedule { channel: id, name: name.clone() }).await?;
         let mut report =
             report(channel.clone(), name.clone(), &Schedule { next: None, ..schedule }, None);
         report.changed = true;

@@ -138,7 +138,7 @@ impl<N: Net> AdminContext<N> {
         dead: Name,
         command: Command,
     ) -> Result<DeadLettersDone, Rejection> {
-        let runs = match self.propose(command).await? {
+        let runs = match self.execute(command).await? {
             Reply::Letters(runs) => runs,
             other => return Err(unexpected_reply(&other)),
         };

@@ -30,7 +30,7 @@ impl<N: Net> AdminContext<N> {
         })?;
         let filter = text(&subscription);
         let command = Command::SetFilter { target: of, filter: filter.clone() };
-        Ok(FilterChanged::new(target, old, filter, cut(self.propose(command).await?)?))
+        Ok(FilterChanged::new(target, old, filter, cut(self.execute(command).await?)?))
     }
 
     /// Reports the filters of a channel's admins and proxies.

@@ -128,7 +128,7 @@ impl<N: Net> AdminContext<N> {
     /// On the leader, marks silent hosts as down and forgets those that have been for long.
     pub(crate) async fn review_hosts(&self) -> Result<(), Rejection> {
         for command in self.with_watch(|watch, view| watch.review(view))? {
-            self.propose(command).await?;
+            self.execute(command).await?;
         }
         // This announces the changes, also those whose request was dropped before their commit.
         self.with_watch(|_, _| ())
@@ -147,7 +147,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Call it after [`Self::with_watch`], which notes the facts from before the change.
     async fn propose_for_hosts(&self, command: Command) -> Result<(), Rejection> {
-        self.propose(command).await?;
+        self.execute(command).await?;
         // The tenure may have ended since the commit, and the change is announced all the same.
         if let Some((_, watch)) = &mut *self.host_state().watch.lock() {
             self.with_view(|view| watch.announce_changes(view));

@@ -90,14 +90,14 @@ impl<N: Net> AdminContext<N> {
         let target = || Target::Proxy(id);
         if filter.as_deref() != old.filter() {
             self.check_filter_of(&new.clone().with_filter(filter.as_deref()))?;
-            self.propose(Command::SetFilter { target: target(), filter }).await?;
+            self.execute(Command::SetFilter { target: target(), filter }).await?;
         }
         if new.without_filter() != old.without_filter() {
             let (add, remove) = (new.iter().cloned().collect(), old.iter().cloned().collect());
-            self.propose(Command::Subscribe { target: target(), add, remove }).await?;
+            self.execute(Command::Subscribe { target: target(), add, remove }).await?;
         }
         if !update.qos.is_empty() {
-            self.propose(Command::ChangeQos { target: target(), settings: update.qos }).await?;
+            self.execute(Command::ChangeQos { target: target(), settings: update.qos }).await?;
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl<N: Net> AdminContext<N> {
         let proxy = self
             .replica()
             .read(|machine| find_import(machine, principal, channel, proxy).map(Proxy::id))?;
-        self.propose(Command::DeleteProxy { proxy }).await.map(drop)
+        self.execute(Command::DeleteProxy { proxy }).await.map(drop)
     }
 }
 

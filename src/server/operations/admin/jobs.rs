@@ -49,7 +49,7 @@ impl<N: Net> AdminContext<N> {
             Ok((proxy.id(), delayed.copied().collect::<SeqRanges>()))
         })?;
         if !sequences.is_empty() {
-            self.propose(Command::EndDelays { proxy: id, sequences }).await?;
+            self.execute(Command::EndDelays { proxy: id, sequences }).await?;
         }
         let retried = self.delivery().with_dispatcher(move |dispatcher, state, now| {
             let mut changed = JobsChanged::default();

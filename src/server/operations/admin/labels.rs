@@ -32,7 +32,7 @@ impl<N: Net> AdminContext<N> {
         }
         let channel =
             self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
-        self.propose(Command::ChangeLabels { channel, changes }).await?;
+        self.execute(Command::ChangeLabels { channel, changes }).await?;
         self.labels(name).map_err(after_change)
     }
 }

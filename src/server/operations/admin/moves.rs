@@ -48,7 +48,7 @@ impl<N: Net> AdminContext<N> {
         for destination in &destinations {
             caller.decide(Need::Data(Right::Publish, destination))?;
         }
-        self.propose(Command::StartMove { channel, end, spec: Box::new(spec) }).await.map(drop)
+        self.execute(Command::StartMove { channel, end, spec: Box::new(spec) }).await.map(drop)
     }
 
     pub(crate) fn move_tasks(&self, source: &QueueName) -> Result<Vec<MoveTask>, Rejection> {
@@ -68,7 +68,7 @@ impl<N: Net> AdminContext<N> {
             || self.move_tasks(source).map(|all| all.into_iter().find(|task| task.spec.id == id));
         self.linearize().await?;
         let Some(task) = find()? else { return Ok(None) };
-        self.propose(Command::CancelMove { channel: task.channel, id }).await?;
+        self.execute(Command::CancelMove { channel: task.channel, id }).await?;
         find().map_err(after_change)
     }
 
@@ -86,7 +86,7 @@ impl<N: Net> AdminContext<N> {
 
     async fn advance_move(&self, MoveTask { channel, spec, .. }: MoveTask) {
         // A step that fails stays due, for this leader or the next.
-        let _ = self.propose(Command::AdvanceMove { channel, id: spec.id }).await;
+        let _ = self.execute(Command::AdvanceMove { channel, id: spec.id }).await;
         let source =
             self.replica().read(|machine| machine.channel(channel)?.proxy(&spec.source.proxy));
         if let Some(proxy) = source {

@@ -60,7 +60,7 @@ impl<N: Net> AdminContext<N> {
     pub async fn set_qos(&self, target: &Target, requested: &QosSpec) -> Result<QosSet, Rejection> {
         let settings = self.settings(target.level(), requested, &target.to_string())?;
         let of = self.machine_target(target)?;
-        let cut = cut(self.propose(set_command(of, &settings)).await?)?;
+        let cut = cut(self.execute(set_command(of, &settings)).await?)?;
         Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
     }
 
@@ -73,7 +73,7 @@ impl<N: Net> AdminContext<N> {
         let settings = self.settings(Level::Channel, requested, &format!("channel '{name}'"))?;
         let command =
             Command::CreateChannel { name: name.clone(), qos: QosEntry::collect(settings) };
-        match self.propose(command).await? {
+        match self.execute(command).await? {
             Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
             other => Err(unexpected_reply(&other)),
         }
@@ -102,7 +102,7 @@ impl<N: Net> AdminContext<N> {
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         let (name, qos) = (name.clone(), QosEntry::collect(settings));
         let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
-        let cut = cut(self.propose(command).await?)?;
+        let cut = cut(self.execute(command).await?)?;
         let admin = self.admin(channel, side, &name).map_err(after_change)?;
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
     }
@@ -117,7 +117,7 @@ impl<N: Net> AdminContext<N> {
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         let admin = self.admin(channel, side, name)?;
         let command = Command::DeleteAdmin { channel: id, side, name: name.clone() };
-        let cut = cut(self.propose(command).await?)?;
+        let cut = cut(self.execute(command).await?)?;
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
     }
 
@@ -188,7 +188,7 @@ impl<N: Net> AdminContext<N> {
                 any_secret,
             },
         };
-        match self.propose(command).await? {
+        match self.execute(command).await? {
             Reply::ProxyReady { start_seq, created, .. } => {
                 let proxy = self.proxy_report(channel, &known).await.map_err(after_change)?;
                 Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
@@ -200,7 +200,7 @@ impl<N: Net> AdminContext<N> {
     /// Suspends or resumes an admin, a proxy or a lane.
     pub async fn suspend(&self, target: &Target, suspended: bool) -> Result<Suspension, Rejection> {
         let of = self.machine_target(target)?;
-        let cut = cut(self.propose(Command::Suspend { target: of, suspended }).await?)?;
+        let cut = cut(self.execute(Command::Suspend { target: of, suspended }).await?)?;
         let (channel, level, name) = (target.channel().clone(), target.level(), target.name());
         Ok(Suspension { channel, level, name: name.clone(), suspended, cut })
     }
@@ -213,7 +213,7 @@ impl<N: Net> AdminContext<N> {
         remove: Vec<TypePattern>,
     ) -> Result<Subscribed, Rejection> {
         let of = self.machine_target(target)?;
-        let cut = cut(self.propose(Command::Subscribe { target: of, add, remove }).await?)?;
+        let cut = cut(self.execute(Command::Subscribe { target: of, add, remove }).await?)?;
         let types = self.replica().read(|machine| {
             let found = ResolvedTarget::new(machine, target)?;
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);

@@ -87,7 +87,7 @@ impl<N: Net> AdminContext<N> {
             start.check(channel.name(), channel.next_seq(), now)?;
             Ok((report::proxy(machine, proxy), not_retained(channel, start)))
         })?;
-        match self.propose(Command::Seek { proxy: before.id, start }).await? {
+        match self.execute(Command::Seek { proxy: before.id, start }).await? {
             Reply::ProxyReady { .. } => {}
             other => return Err(unexpected_reply(&other)),
         }

@@ -7,7 +7,7 @@ use super::events::{criteria, position};
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
-use crate::core::machine::{Cancellation, Channel, Command, Machine, SubjectKey};
+use crate::core::machine::{Cancellation, Channel, Command, Machine, Reply, SubjectKey};
 use crate::transport::Net;
 use crate::types::{Code, Name, Payload, Rejection, Seq, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
@@ -87,9 +87,11 @@ impl<N: Net> AdminContext<N> {
         let subject = subject_key(subject)?;
         let channel =
             self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
-        let reply = self.propose(Command::CancelSubject { channel, subject }).await?;
-        let Cancellation { cancelled, forgotten, deliverable_from } =
-            reply.cancellation().ok_or_else(|| unexpected_reply(&reply))?;
+        let reply = self.execute(Command::CancelSubject { channel, subject }).await?;
+        let Reply::Cancelled(Cancellation { cancelled, forgotten, deliverable_from }) = reply
+        else {
+            return Err(unexpected_reply(&reply));
+        };
         let mut result = SubjectCancelled::default();
         result.cancelled = cancelled;
         result.forgotten = forgotten;

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::context::AdminContext;
 use crate::core::access::{Need, Principal};
-use crate::core::machine::{Command, Publish, no_system_channel};
+use crate::core::machine::{Command, ProtocolLevel, Publish, no_system_channel};
 use crate::core::system::limits::{BATCH_MAX, DATA_BYTES_MAX};
 use crate::core::system::{EventParts, Kind};
 use crate::support::log::warn;
@@ -45,15 +45,15 @@ impl<N: Net> AdminContext<N> {
     /// Refuses a joining node that cannot read the log entries of the channel, or those of a later version. It
     /// would get a vote, and fail when it applies the first of them.
     pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
-        let needs_14 = self.replica().read(|machine| machine.needs_version_14());
+        let level = self.replica().read(|machine| machine.level());
         // A node that shares this node's `protocol_version_max` cannot be told from an older build.
         let needs_15 = self.replica().protocol_version() >= PREDECESSORS_SINCE
             && self.replica().read(|machine| machine.has_predecessor());
         let (feature, since) = if version < SYSTEM_SINCE && self.has_system_channel() {
             ("the channel '@system'", SYSTEM_SINCE)
-        } else if version < RECORDED_LEASES_SINCE && needs_14 {
+        } else if version < RECORDED_LEASES_SINCE && level >= ProtocolLevel::V14 {
             ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
-        } else if version < 15 && self.replica().read(|machine| machine.needs_version_15()) {
+        } else if version < 15 && level >= ProtocolLevel::V15 {
             ("new commands in its log", 15)
         } else if version < PREDECESSORS_SINCE && needs_15 {
             ("the state of a restore", PREDECESSORS_SINCE)
@@ -90,7 +90,7 @@ impl<N: Net> AdminContext<N> {
         }
         let first_sequence = published.count + 1;
         published.count += events.len() as u64;
-        self.propose(command(tenure, first_sequence, &events)).await?;
+        self.execute(command(tenure, first_sequence, &events)).await?;
         published.elected = Some(tenure);
         Ok(())
     }

@@ -70,7 +70,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
-        self.propose(command).await?;
+        self.execute(command).await?;
         // A webhook runs only while its owner may consume.
         self.webhook_handle().notify_changed();
         Ok(())

@@ -52,7 +52,7 @@ impl<N: Net> AdminContext<N> {
         let WebhookChange { url, secret, mode, .. } = change;
         self.check_webhook(url.as_ref()).await?;
         let update = Box::new(WebhookUpdate { url, secret, mode, owner: owner(caller) });
-        self.propose(Command::SetWebhook { proxy: self.proxy_id(channel, proxy)?, update }).await?;
+        self.execute(Command::SetWebhook { proxy: self.proxy_id(channel, proxy)?, update }).await?;
         self.webhook_handle().notify_changed();
         let mut report = self.webhook(channel, proxy).await.map_err(after_change)?;
         // The worker may not have seen the change yet, which can be the end of its obstacle.
@@ -72,7 +72,7 @@ impl<N: Net> AdminContext<N> {
         self.linearize().await?;
         let id = self.proxy_id(channel, proxy)?;
         let report = self.webhook(channel, proxy).await?;
-        self.propose(Command::RemoveWebhook { proxy: id }).await?;
+        self.execute(Command::RemoveWebhook { proxy: id }).await?;
         self.webhook_handle().notify_changed();
         Ok(report)
     }

@@ -47,7 +47,7 @@ impl World {
     fn commit(&mut self, commands: Vec<Command>) {
         if !commands.is_empty() {
             let batch = Batch { tenure: self.machine.tenure(), stamp: self.view().stamp, commands };
-            self.machine.apply(self.machine.applied() + 1, &batch);
+            self.machine.apply_batch(self.machine.applied() + 1, &batch);
         }
         self.watch.announce_changes(view(&self.machine, self.start, self.ms));
     }

@@ -180,7 +180,7 @@ impl Replay {
         match unpack(entry) {
             Ok(unpacked) => match unpacked.payload {
                 RaftPayload::Normal(Proposal(bytes)) => match Batch::decode(bytes) {
-                    Ok(batch) => drop(machine.apply(id.index, &batch)),
+                    Ok(batch) => drop(machine.apply_batch(id.index, &batch)),
                     Err(error) => return self.refuse(id, error),
                 },
                 RaftPayload::Membership(membership) => {

@@ -24,7 +24,7 @@ async fn idle_consumer(node: &Node) -> ProxyId {
     let (name, qos, types) = (Name::new("idle").unwrap(), Qos::default(), Default::default());
     let command =
         Command::CreateProxy { channel, name, start: Start::All, admin: None, qos, types };
-    match node.propose(1, command).await.unwrap() {
+    match node.execute(1, command).await.unwrap() {
         Reply::ProxyReady { proxy, .. } => proxy,
         other => panic!("{other:?}"),
     }
@@ -232,11 +232,11 @@ async fn a_filter_and_its_watermark_are_dumped_and_recovered() {
     let proxy = idle_consumer(&leader).await;
     Supplier::open(&leader).await.send(&leader, 8, 100).await.unwrap();
     let set = Command::SetFilter { target: Target::Proxy(proxy), filter: Some("n > 0".into()) };
-    leader.propose(1, set).await.unwrap();
+    leader.execute(1, set).await.unwrap();
     let (filtered, errors) = ([1, 4].into_iter().collect(), [4].into_iter().collect());
     let results =
         FilterResults { proxy, revision: 2, filtered, errors, watermark: 6, ..Default::default() };
-    leader.propose(1, Command::SettleFiltered(results)).await.unwrap();
+    leader.execute(1, Command::SettleFiltered(results)).await.unwrap();
     drop(leader);
     rig.kill(1).await;
 
@@ -295,7 +295,7 @@ async fn users_are_restored_and_recovered_and_no_dump_has_a_digest() {
             takes_over: false,
         },
     ] {
-        assert!(!matches!(leader.propose(1, command).await.unwrap(), Reply::Rejected(_)));
+        assert!(!matches!(leader.execute(1, command).await.unwrap(), Reply::Rejected(_)));
     }
     let user = leader.read(|machine| machine.user(&name()).cloned().unwrap());
     back_up(&leader, &path).await;

@@ -52,7 +52,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         let entry = self.shared.payloads.cache.keep(index, batch);
         let (replies, touched, stamp) = {
             let mut machine = self.shared.write();
-            let replies = machine.apply(index, &entry.batch);
+            let replies = machine.apply_batch(index, &entry.batch);
             (replies, machine.take_touched(), machine.stamp())
         };
         self.clock.observe(stamp);

@@ -48,7 +48,7 @@ async fn the_events_of_a_quiet_channel_beside_a_busy_one_are_not_read_from_the_l
     let (rig, leader) = with_little_memory().await;
     let qos = Qos::from_iter([(QosKey::HISTORY_EVENTS, Some(0))]);
     let create = Command::CreateChannel { name: Name::new("busy").unwrap(), qos };
-    let Ok(Reply::ChannelCreated { channel }) = leader.propose(1, create).await else {
+    let Ok(Reply::ChannelCreated { channel }) = leader.execute(1, create).await else {
         panic!("the channel was not created");
     };
     let mut busy = Supplier::open_on(&leader, channel).await;

@@ -22,7 +22,7 @@ async fn nothing_acknowledged_is_lost_when_leaders_die() {
             .map(|_| {
                 tokio::spawn({
                     let (leader, command) = (leader.clone(), supplier.publish(2, 100));
-                    async move { leader.propose(2, command).await }
+                    async move { leader.execute(2, command).await }
                 })
             })
             .collect();
@@ -99,13 +99,13 @@ async fn a_leader_cut_off_stops_serving_and_says_so() {
     for other in &others {
         rig.net.cut(&host(old.me().0), &host(*other));
     }
-    let lost = old.propose(1, supplier.publish(1, 10)).await.unwrap_err();
+    let lost = old.execute(1, supplier.publish(1, 10)).await.unwrap_err();
     assert!(
         matches!(lost, ProposeError::TenureLost | ProposeError::NotLeader { leader: None }),
         "{lost:?}"
     );
     old.leadership().wait_for(|seen| seen.tenure.is_none()).await;
-    let refused = old.propose(1, Command::Checkpoint).await.unwrap_err();
+    let refused = old.execute(1, Command::Checkpoint).await.unwrap_err();
     assert!(matches!(refused, ProposeError::NotLeader { .. }), "{refused:?}");
     assert!(old.linearize().await.is_err());
     let new = until("another leader", || {
@@ -168,7 +168,7 @@ async fn a_member_that_is_needed_is_not_removed() {
     rig.nodes.remove(&dead.0).unwrap().shutdown().await;
     let refused = tokio::time::timeout(DEADLINE, leader.remove(needed)).await.unwrap();
     assert_eq!(refused, Err(MembershipError::NoMajority { left: 2, answering: 1 }));
-    assert!(leader.propose(1, Command::Checkpoint).await.is_ok(), "the cluster goes on");
+    assert!(leader.execute(1, Command::Checkpoint).await.is_ok(), "the cluster goes on");
     leader.remove(dead).await.unwrap();
     assert_eq!(leader.members().len(), 2);
     rig.stop().await;
@@ -187,7 +187,7 @@ async fn a_single_node_serves_and_cannot_remove_itself() {
     let key = node.read(|m| m.channel(supplier.channel).unwrap().slot(2).unwrap().key());
     assert_eq!(node.cached_payload(key).unwrap().sequence, 2);
     node.shutdown().await;
-    let refused = node.propose(1, Command::Checkpoint).await;
+    let refused = node.execute(1, Command::Checkpoint).await;
     assert_eq!(refused, Err(ProposeError::ShuttingDown));
     assert!(tokio::time::timeout(Duration::from_secs(5), node.stopped()).await.is_ok());
 }

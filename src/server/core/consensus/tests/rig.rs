@@ -186,7 +186,7 @@ impl Rig {
     pub async fn agree(&self) -> u64 {
         let leader = self.leader().await;
         let Reply::Checkpoint { index, hash } =
-            leader.propose(0, Command::Checkpoint).await.unwrap()
+            leader.execute(0, Command::Checkpoint).await.unwrap()
         else {
             panic!("a checkpoint answers with one")
         };
@@ -271,7 +271,7 @@ impl Supplier {
     pub async fn open_on(node: &Node, channel: ChannelId) -> Supplier {
         let opener = Opener { client: 1, attempt: 1 };
         let command = Command::OpenLane { channel, target: LaneTarget::Fresh, opener, admin: None };
-        match node.propose(1, command).await.unwrap() {
+        match node.execute(1, command).await.unwrap() {
             Reply::LaneOpened { lane, epoch, last_sequence: 0, .. } => {
                 Supplier { channel, lane, epoch, attempt: 1, acked: 0 }
             }
@@ -284,7 +284,7 @@ impl Supplier {
         let (name, start) = (Name::new("idle").unwrap(), Start::All);
         let (channel, qos, types) = (self.channel, Qos::default(), Subscription::default());
         let command = Command::CreateProxy { channel, name, start, admin: None, qos, types };
-        node.propose(1, command).await.unwrap();
+        node.execute(1, command).await.unwrap();
     }
 
     /// Takes the lane up again through another leader; whatever it holds is acknowledged.
@@ -293,7 +293,7 @@ impl Supplier {
         self.attempt += 1;
         let opener = Opener { client: 1, attempt: self.attempt };
         let command = Command::OpenLane { channel: self.channel, target, opener, admin: None };
-        match node.propose(1, command).await.unwrap() {
+        match node.execute(1, command).await.unwrap() {
             Reply::LaneOpened { epoch, last_sequence, .. } => {
                 assert!(last_sequence >= self.acked, "acknowledged events are lost");
                 (self.epoch, self.acked) = (epoch, last_sequence);
@@ -321,7 +321,7 @@ impl Supplier {
         count: u32,
         bytes: usize,
     ) -> Result<(), ProposeError> {
-        match node.propose(1, self.publish(count, bytes)).await? {
+        match node.execute(1, self.publish(count, bytes)).await? {
             Reply::Published(Published { refused: None, .. }) => {
                 self.acked += u64::from(count);
                 Ok(())

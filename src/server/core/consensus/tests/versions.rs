@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::machine::{Command, Machine, Reply};
+use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::types::{ChannelId, Code, Name, NodeId, Qos, Start, Subscription};
 
 use super::super::peer::versions::Versions;
@@ -24,7 +24,7 @@ async fn a_command_is_refused_until_every_member_can_read_it() {
     leader.versions().note(NodeId(older), 13);
 
     for command in [set_label(supplier.channel), Command::BeginProtocol14] {
-        let Ok(Reply::Rejected(refusal)) = leader.propose(1, command).await else {
+        let Ok(Reply::Rejected(refusal)) = leader.execute(1, command).await else {
             panic!("a command of version 14 was accepted");
         };
         assert_eq!(refusal.code, Code::VersionMismatch);
@@ -32,13 +32,13 @@ async fn a_command_is_refused_until_every_member_can_read_it() {
         assert!(refusal.message.ends_with(&reason), "{refusal}");
     }
     supplier.send(&leader, 1, 8).await.unwrap();
-    assert!(!leader.read(Machine::needs_version_14));
+    assert!(leader.read(Machine::level) < ProtocolLevel::V14);
 
     leader.versions().note(NodeId(older), 14);
     // An older peer that is no member does not count.
     leader.versions().note(NodeId(9), 12);
-    leader.propose(1, set_label(supplier.channel)).await.unwrap();
-    assert!(leader.read(Machine::needs_version_14));
+    leader.execute(1, set_label(supplier.channel)).await.unwrap();
+    assert!(leader.read(Machine::level) >= ProtocolLevel::V14);
     rig.stop().await;
 }
 
@@ -60,8 +60,8 @@ async fn a_replay_begins_protocol_15_only_when_every_member_speaks_it() {
             qos: Qos::default(),
             types: Subscription::default(),
         };
-        assert!(matches!(leader.propose(1, replay).await, Ok(Reply::ProxyReady { .. })));
-        assert_eq!(leader.read(Machine::needs_version_15), version == 15);
+        assert!(matches!(leader.execute(1, replay).await, Ok(Reply::ProxyReady { .. })));
+        assert_eq!(leader.read(Machine::level) >= ProtocolLevel::V15, version == 15);
     }
     rig.stop().await;
 }

@@ -4,7 +4,7 @@
 use super::Driver;
 use crate::core::delivery::request::SessionId;
 use crate::core::machine::{Reply, Transact, TransactionRefused, TransactionResult};
-use crate::types::{LaneId, ProxyId, Rejection, Seq, SeqRanges};
+use crate::types::{Code, LaneId, ProxyId, Rejection, Seq, SeqRanges};
 
 impl Driver {
     /// Checks that the session may acknowledge these deliveries, and labels the events.
@@ -31,7 +31,14 @@ impl Driver {
         acks: &[(ProxyId, Seq, u64)],
         outcome: Result<Reply, Rejection>,
     ) -> TransactionResult {
-        let committed = outcome?.into_transaction()?;
+        let committed = match outcome? {
+            Reply::Transacted(result) => result?,
+            Reply::Rejected(rejection) => return Err(rejection.into()),
+            other => {
+                let message = format!("the transaction had an unexpected reply: {other:?}");
+                return Err(Rejection::new(Code::BadRequest, message).into());
+            }
+        };
         if !committed.repeated {
             for acks in acks.chunk_by(|a, b| a.0 == b.0) {
                 let mut events = SeqRanges::new();

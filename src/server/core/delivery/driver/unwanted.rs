@@ -59,7 +59,7 @@ impl Driver {
                 Ok(Reply::Rejected(_)) => {
                     self.outputs.push(Output::Propose { proxy, command, token })
                 }
-                _ => self.completed(token, outcome.clone(), now),
+                _ => self.on_outcome(token, outcome.clone(), now),
             }
         }
     }

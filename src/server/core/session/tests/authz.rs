@@ -5,7 +5,7 @@ use super::protocol::{
 };
 use crate::core::delivery::{Cluster, Request};
 use crate::core::machine::{Command, Reply};
-use crate::core::session::{Effect, View};
+use crate::core::session::{Effect, MachineView, View};
 use crate::types::{
     ChannelSet, ClusterId, Code, DedupKey, Event, Lease, MemberCluster, Name, ProxyId, Qos, Route,
     SeqRanges, Tenure, TokenDigest,
@@ -116,7 +116,7 @@ fn only_allowed_channels_are_published_to_and_consumed_from() {
 fn a_member_uses_no_proxies_but_its_own() {
     let mut rig = rig("", "default");
     let proxy = rig.attached(durable(Qos::default()));
-    let place = rig.cluster.read(|machine| View::place_of(machine, proxy));
+    let place = rig.cluster.read(|machine| MachineView(machine).place_of(proxy));
     assert_eq!(place.map(|(_, admin)| admin.to_string()), Some("cluster.eu".into()));
 
     // Another member of the same channel, and clients that are none.

@@ -6,6 +6,7 @@ use crate::core::delivery::Cluster;
 use crate::core::delivery::testing::{FakeCluster, default_channel};
 use crate::core::machine::{Command, Target};
 use crate::core::session::Effect;
+use crate::core::session::MachineView;
 use crate::types::{Code, LaneId, Name, OnFilterError, Qos, Rejection, Side, Start};
 use crate::wire::{Attach, AttachTarget, FILTERS_SINCE, FlowMode, Moved, ServerMessage, Skip};
 
@@ -61,7 +62,9 @@ const BAD: &str = r#"{"n":-7}"#;
 /// Runs the evaluations that are due, and returns their number.
 fn evaluate(rig: &mut Rig) -> usize {
     let mut jobs = 0;
-    while let Some(job) = rig.cluster.read(|machine| rig.session.next_evaluation(machine)) {
+    while let Some(job) =
+        rig.cluster.read(|machine| rig.session.next_evaluation(&MachineView(machine)))
+    {
         rig.session.on_evaluated(job.run());
         jobs += 1;
     }

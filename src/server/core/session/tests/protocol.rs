@@ -6,7 +6,7 @@ use crate::core::delivery::testing::{FakeCluster, block, default_channel};
 use crate::core::delivery::{Cluster, Request, SessionId};
 use crate::core::dispatch::Attachment;
 use crate::core::machine::{Command, Reply};
-use crate::core::session::{Effect, Pending, Session, SessionParams};
+use crate::core::session::{Effect, MachineView, Pending, Session, SessionParams};
 use crate::types::{
     ClusterId, Code, Event, LaneId, Name, Opener, Property, ProxyId, Qos, Rejection, Route,
     SeqRange, SeqRanges, Start, Tenure, limits,
@@ -54,7 +54,7 @@ impl Rig {
     /// Says something; hands back what is to be sent, asked or closed.
     pub fn say(&mut self, message: impl Into<ClientMessage>) -> Vec<Effect> {
         let (session, message) = (&mut self.session, message.into());
-        self.cluster.read(|machine| session.on_message(message, machine));
+        self.cluster.read(|machine| session.on_message(message, &MachineView(machine)));
         self.effects()
     }
 
@@ -80,7 +80,7 @@ impl Rig {
 
     fn answer(&mut self, pending: Pending, outcome: Result<Reply, Rejection>) {
         let session = &mut self.session;
-        self.cluster.read(|machine| session.on_reply(pending, outcome, machine));
+        self.cluster.read(|machine| session.on_outcome(pending, outcome, &MachineView(machine)));
     }
 
     pub fn open_lane(&mut self) -> (LaneId, u32) {

@@ -6,6 +6,7 @@ use super::protocol::{Rig, failed, open, publish, reopen};
 use crate::core::delivery::Cluster;
 use crate::core::machine::{Command, Target};
 use crate::core::session::Effect;
+use crate::core::session::MachineView;
 use crate::types::Name;
 use crate::types::{Code, LaneId, Property, Side, limits};
 use crate::wire::{LaneTarget, Poll, Polled, Serve, ServerMessage};
@@ -16,7 +17,7 @@ impl Rig {
     /// The polls sent when that much time has passed since the start.
     fn polls_at(&mut self, now: Duration) -> Vec<Poll> {
         let session = &mut self.session;
-        self.cluster.read(|machine| session.poll_sources(now, machine));
+        self.cluster.read(|machine| session.poll_sources(now, &MachineView(machine)));
         let poll = |effect| match effect {
             Effect::Send(ServerMessage::Poll(poll)) => poll,
             other => panic!("{other:?}"),
@@ -143,7 +144,7 @@ fn a_source_ends_with_its_lane() {
     rig.say(Serve { request: 5, lane: opened.lane, epoch: opened.epoch });
     rig.cluster.apply(Command::DeleteAdmin { channel, side, name });
     let session = &mut rig.session;
-    rig.cluster.read(|machine| session.poll_sources(2 * MS, machine));
+    rig.cluster.read(|machine| session.poll_sources(2 * MS, &MachineView(machine)));
     assert_eq!(failed(&rig.effects()), Code::UnknownLane);
     assert_eq!(rig.polls_at(10 * MS), []);
 }

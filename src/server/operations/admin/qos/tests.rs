@@ -55,7 +55,7 @@ impl Rig {
         self.index += 1;
         let tenure = self.machine.tenure();
         let batch = Batch { tenure, stamp: Timestamp(self.index), commands: vec![command] };
-        self.machine.apply(self.index, &batch).remove(0)
+        self.machine.apply_batch(self.index, &batch).remove(0)
     }
 
     fn set(&mut self, level: Level, key: impl Into<QosKey>, value: Option<i64>) {

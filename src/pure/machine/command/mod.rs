@@ -1,4 +1,7 @@
-//! The commands of the replicated state machine, and its replies.
+//! The commands of the replicated state machine.
+
+mod arguments;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -6,6 +9,9 @@ use std::slice;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::arguments::{
+    FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target,
+};
 use super::{
     Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
     Unwanted, WebhookUpdate,
@@ -13,9 +19,9 @@ use super::{
 use crate::leases::LeaseTable;
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
-    FilterError, LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, Outcome, PinnedClusters,
-    ProxyId, ProxyUpdate, Qos, QosChange, QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges,
-    Side, Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
+    LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxyUpdate,
+    Qos, QosChange, QosSetting, Rights, Seq, SeqRanges, Side, Start, Subscription, Tenure,
+    Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -29,7 +35,7 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
-/// One request to the machine. Each is answered by one [`Reply`].
+/// One request to the machine. Each is answered by one [`Reply`](super::Reply).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     /// Starts a leader's tenure; the entry's log index becomes the tenure.
@@ -501,305 +507,4 @@ impl Command {
             _ => &mut [],
         }
     }
-
-    /// The protocol version that a node must speak to read it; 0 if every release can. The match has no
-    /// wildcard arm, so that a new command cannot count as an old one.
-    pub(crate) fn since(&self) -> u16 {
-        match self {
-            Command::CreateChannel { qos, .. } => qos.since(),
-            Command::CreateProxy { qos, types, .. } | Command::CreateAdmin { qos, types, .. } => {
-                qos.since().max(types.since())
-            }
-            Command::DefineBridge { wish: spec, .. } => {
-                spec.legs.iter().map(|leg| leg.types.since()).fold(spec.qos.since(), u16::max)
-            }
-            Command::ChangeQos { settings, .. } => {
-                settings.iter().map(|(key, _)| key.since()).fold(13, u16::max)
-            }
-            Command::CreateWebhookProxy { qos, types, .. } => {
-                qos.since().max(types.since()).max(13)
-            }
-            Command::SetDeadLetterChannel { settings, .. } => {
-                settings.iter().map(|(key, _)| key.since()).fold(14, u16::max)
-            }
-            Command::SetFilter { .. }
-            | Command::SettleFiltered(_)
-            | Command::Purge { .. }
-            | Command::Seek { .. }
-            | Command::AddUser { .. }
-            | Command::ChangeUser { .. }
-            | Command::RotateUser { .. }
-            | Command::RemoveUser { .. }
-            | Command::OpenOwnedLane { .. }
-            | Command::Announce(_)
-            | Command::SetWebhook { .. }
-            | Command::SetHost { .. }
-            | Command::SilenceHosts { .. }
-            | Command::DrainHost { .. }
-            | Command::ForgetHost { .. }
-            | Command::ExpireHosts { .. }
-            | Command::ChangeUserWithHosts { .. }
-            | Command::RemoveWebhook { .. } => 13,
-            Command::RecordLeases { .. }
-            | Command::ReplayLettersWithIds { .. }
-            | Command::RecordLearnedServers { .. }
-            | Command::SettleUnwanted(_)
-            | Command::BeginProtocol14
-            | Command::ChangeLabels { .. }
-            | Command::AddAccessKey(_)
-            | Command::RemoveAccessKey { .. } => 14,
-            Command::UpdateBridge { update, .. } => {
-                update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
-            }
-            Command::ConfirmImportUpdate { .. }
-            | Command::CancelSubject { .. }
-            | Command::StartMove { .. }
-            | Command::AdvanceMove { .. }
-            | Command::CancelMove { .. }
-            | Command::BeginProtocol15
-            | Command::EndDelays { .. }
-            | Command::Transact(_)
-            | Command::RotateCluster { .. }
-            | Command::SetSchedule { .. }
-            | Command::PauseSchedule { .. }
-            | Command::ResumeSchedule { .. }
-            | Command::RemoveSchedule { .. }
-            | Command::FireSchedule(_)
-            | Command::PermitRelay { .. } => 15,
-            Command::BeginTenure { .. }
-            | Command::DeleteChannel { .. }
-            | Command::DeleteProxy { .. }
-            | Command::DeleteAdmin { .. }
-            | Command::SetQos { .. }
-            | Command::Suspend { .. }
-            | Command::OpenLane { .. }
-            | Command::ExpireLanes { .. }
-            | Command::Publish(_)
-            | Command::SkipSequences { .. }
-            | Command::Settle(_)
-            | Command::CountAttempts { .. }
-            | Command::Checkpoint
-            | Command::ReplayLetters { .. }
-            | Command::DropLetters { .. }
-            | Command::TrimHistory { .. }
-            | Command::Hold { .. }
-            | Command::Subscribe { .. }
-            | Command::MarkActive { .. }
-            | Command::ExpireProxies { .. }
-            | Command::AddCluster(_)
-            | Command::RemoveCluster { .. }
-            | Command::BindCluster { .. }
-            | Command::DeleteBridge { .. }
-            | Command::PauseBridge { .. }
-            | Command::BindBridge { .. }
-            | Command::SeeCluster { .. }
-            | Command::PermitCluster { .. }
-            | Command::Delay { .. }
-            | Command::OpenSeatedLane { .. }
-            | Command::MoorImport { .. } => 0,
-        }
-    }
-}
-
-/// The results of evaluating the filters of one proxy. They take effect in one step.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct FilterResults {
-    pub proxy: ProxyId,
-    /// The filter revision under which the events were evaluated. Results of another revision than
-    /// the proxy's are ignored.
-    pub revision: u64,
-    /// Events that did not pass.
-    pub filtered: SeqRanges,
-    /// Events that become dead letters because their evaluation failed, each with its reason.
-    pub dead_letters: Vec<(Seq, String)>,
-    /// Events whose evaluation failed. Those below an earlier `evaluated` are not counted again.
-    pub errors: SeqRanges,
-    /// The last of those failures.
-    pub latest_error: Option<FilterError>,
-    /// Every failure below this sequence is in these or in earlier results.
-    pub evaluated: Seq,
-    /// Every event below this sequence is settled now, or has passed.
-    pub watermark: Seq,
-}
-
-/// The proxies that get a replayed dead letter.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ReplayTo {
-    /// Only the proxy that dead-lettered it; the others settle it as `skipped` at once.
-    #[default]
-    Proxy,
-    /// All proxies of the channel it came from.
-    All,
-}
-
-/// The object that a command changes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
-    Channel(ChannelId),
-    Admin(ChannelId, Side, Name),
-    Proxy(ProxyId),
-    Lane(LaneId),
-}
-
-/// Which lane to open.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum LaneTarget {
-    /// A new, nameless lane.
-    Fresh,
-    /// The lane of this name in the channel, created if there is none.
-    Named(Name),
-    /// An existing lane; refused with `unknown_lane` if it expired.
-    Existing(LaneId),
-    /// A lane that the opener already had; refused with `lane_fenced` if another client has it now.
-    Reopened(LaneId),
-}
-
-/// Consecutive events of one lane.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Publish {
-    pub channel: ChannelId,
-    pub lane: LaneId,
-    pub epoch: u32,
-    /// Lane sequence of the first event; lane sequences count from 1.
-    pub first_sequence: u64,
-    /// How many events the block holds.
-    pub count: u32,
-    /// The events: per event `u32` length (little endian), then its bytes. Checked by the session
-    /// before it is proposed, and shared with the frame it came in.
-    pub events: Bytes,
-}
-
-/// Settlements of one proxy. Sequences never offered to the proxy are ignored.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Settle {
-    pub proxy: ProxyId,
-    /// The revision of the proxy under which the policy settlements (`filtered`, `expired`,
-    /// `discarded`) were made. They are ignored if the definition has changed since.
-    pub revision: u64,
-    /// The fencing token under which an exclusive proxy's consumer settled; an outdated one is
-    /// refused. 0 if no consumer settled or the proxy is not exclusive.
-    pub fencing: u64,
-    /// Parts in order; if two name the same sequence the first wins.
-    pub parts: Vec<SettlePart>,
-}
-
-/// Sequences with one outcome.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct SettlePart {
-    pub outcome: Outcome,
-    pub sequences: SeqRanges,
-    /// For `dead_lettered`: why, in words (kept beside the dead letter).
-    pub reason: String,
-}
-
-/// The answer to one command.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Reply {
-    /// Deterministically refused; nothing changed. `tenure_lost` here is definite: the command
-    /// took no effect.
-    Rejected(Rejection),
-    TenureBegun {
-        tenure: Tenure,
-    },
-    ChannelCreated {
-        channel: ChannelId,
-    },
-    ProxyReady {
-        proxy: ProxyId,
-        revision: u64,
-        start_seq: Seq,
-        created: bool,
-    },
-    LaneOpened {
-        lane: LaneId,
-        epoch: u32,
-        /// The epoch since which only this client has opened the lane.
-        held_since: u32,
-        last_sequence: u64,
-    },
-    Published(Published),
-    Settled(Settled),
-    Checkpoint {
-        index: u64,
-        hash: u64,
-    },
-    /// A definition changed. Once the leader has applied entry `index`, the new definition governs
-    /// all events. `next_seq` is the first sequence accepted after the change.
-    Changed {
-        index: u64,
-        next_seq: Seq,
-    },
-    /// Success without a result.
-    Done,
-    /// The result for each dead letter, in the order of the command.
-    Letters(Vec<DeadLetterRun>),
-    /// The current token of an exclusive proxy.
-    Held {
-        fencing: u64,
-    },
-    /// The proxies that were deleted.
-    Expired(Vec<(ProxyId, ChannelId, Name)>),
-    BridgeDefined {
-        bridge: BridgeId,
-    },
-}
-
-/// Consecutive dead letters with the same result.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct DeadLetterRun {
-    /// Their sequences in the dead-letter channel.
-    pub letters: SeqRange,
-    pub fate: DeadLetterEffect,
-}
-
-/// The result of replaying or dropping dead letters.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum DeadLetterEffect {
-    /// They are events of `channel` again, from sequence `first` on.
-    Replayed {
-        channel: ChannelId,
-        first: Seq,
-    },
-    Dropped,
-    /// No such dead letters exist.
-    Unknown,
-    /// The dead letters were left in place.
-    Refused(Rejection),
-}
-
-/// The result of a publish on a known lane and epoch (otherwise the reply is `Rejected`): accepted
-/// runs in lane order, then possibly a refusal of the rest (`channel_full`, `out_of_sequence`).
-/// After a refusal the lane expects the first refused sequence again.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Published {
-    pub runs: Vec<PublishRun>,
-    pub refused: Option<Rejection>,
-}
-
-/// Consecutive lane sequences that lie consecutively in the channel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PublishRun {
-    pub first_sequence: u64,
-    pub count: u32,
-    /// Channel sequence of the first event; 0 if it was accepted but its sequence is no longer
-    /// known.
-    pub first_seq: Seq,
-    /// Accepted by an earlier command; this is its original place.
-    pub duplicate: bool,
-}
-
-/// The result of a settlement.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Settled {
-    /// Events this command settled, of any outcome.
-    pub settled: u64,
-    /// Sequences that were already settled, perhaps by an earlier part of this command. Their
-    /// outcome is known while an earlier event is unsettled.
-    pub already: Vec<(SeqRange, Option<Outcome>)>,
-    /// Events whose policy settlement was ignored because the definition changed; they are still
-    /// pending.
-    pub stale: u64,
-    /// Where dead letters went: the dead-letter channel and their sequences there.
-    pub dead_letters: Option<(ChannelId, SeqRange)>,
 }

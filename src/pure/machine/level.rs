@@ -1,15 +1,45 @@
-//! When older commands get the effects of protocol version 15.
+//! The protocol level: which rules the log has begun to follow.
 //!
 //! Replicas of two builds would differ if an older command simply changed its effect. So it does only
 //! after a command that the older build cannot read.
 
+use std::sync::Arc;
+
 use super::{Channel, Command, FilterResults, Machine, Settle};
 use crate::types::{Outcome, Start};
 
+/// With fewer proxies in a channel, revising all of them costs far less than the commit.
+const MANY_PROXIES: usize = 64;
+
+/// The newest protocol version whose rules the machine follows. It never falls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProtocolLevel {
+    /// Every release can follow the log.
+    V12,
+    /// Snapshots have the state of version 13. No command changes its effect.
+    V13,
+    /// Chunks drop the slots that nobody waits for, and each proxy's revision rises by itself.
+    V14,
+    /// Replayed history takes no room from suppliers, and dead letters keep their provenance. The state
+    /// hash includes this level, and none of the lower ones.
+    V15,
+}
+
 impl Command {
-    /// Whether [`Machine::needs_version_15`] holds once it has succeeded. A new QoS property counts,
+    /// The level that the machine has at least, once it has not rejected this command. A refused
+    /// transaction counts, as it does on the nodes of release 0.3.0.
+    pub(super) fn level(&self) -> ProtocolLevel {
+        match self.since() {
+            ..13 => ProtocolLevel::V12,
+            13 => ProtocolLevel::V13,
+            15.. if self.begins_version_15() => ProtocolLevel::V15,
+            _ => ProtocolLevel::V14,
+        }
+    }
+
+    /// Whether it begins [`ProtocolLevel::V15`]. A new QoS property counts,
     /// because a snapshot with it must have a version that older builds refuse.
-    pub(super) fn begins_version_15(&self) -> bool {
+    fn begins_version_15(&self) -> bool {
         match self {
             Command::BeginProtocol15 => true,
             Command::CreateChannel { .. }
@@ -26,7 +56,7 @@ impl Command {
         }
     }
 
-    /// Whether its effect can depend on [`Machine::needs_version_15`].
+    /// Whether its effect can depend on [`ProtocolLevel::V15`].
     pub(crate) fn changes_with_version_15(&self) -> bool {
         match self {
             Command::CreateProxy { start, .. }
@@ -42,9 +72,30 @@ impl Command {
 }
 
 impl Machine {
-    /// Whether older commands have the effects of protocol version 15.
-    pub(crate) fn needs_version_15(&self) -> bool {
-        self.needs_version_15
+    /// The level that the log has reached.
+    pub fn level(&self) -> ProtocolLevel {
+        self.level
+    }
+
+    pub(super) fn raise_level(&mut self, level: ProtocolLevel) {
+        if self.level < ProtocolLevel::V14 && level >= ProtocolLevel::V14 {
+            self.allow_thinning();
+        }
+        self.level = self.level.max(level);
+    }
+
+    pub(super) fn allow_thinning(&mut self) {
+        for channel in self.channels.values_mut() {
+            Arc::make_mut(channel).slots.allow_thinning();
+        }
+    }
+
+    /// Whether `BeginProtocol14` would save work: a channel has many proxies, or scattered events.
+    pub fn gains_from_version_14(&self) -> bool {
+        let gains = |channel: &Channel| {
+            channel.proxies.len() >= MANY_PROXIES || channel.slots.is_scattered()
+        };
+        self.level < ProtocolLevel::V14 && self.channels().any(gains)
     }
 
     /// Whether `BeginProtocol15` should precede a command that changes with that version.
@@ -60,11 +111,11 @@ impl Machine {
             Command::Settle(Settle { proxy, .. })
             | Command::SettleFiltered(FilterResults { proxy, .. }) => {
                 let target = self.proxy(*proxy).and_then(|proxy| proxy.qos().dead_letter_channel());
-                return !self.needs_version_15 && target.is_some();
+                return self.level < ProtocolLevel::V15 && target.is_some();
             }
             _ => None,
         };
         let has_no_events = |channel: &Channel| channel.retained().events == 0;
-        !self.needs_version_15 && !channel.is_some_and(has_no_events)
+        self.level < ProtocolLevel::V15 && !channel.is_some_and(has_no_events)
     }
 }

@@ -1,0 +1,158 @@
+//! The versions of a snapshot. Each adds one section to the version before it.
+//!
+//! A snapshot has the lowest version that holds its state, so that older builds can read it until a newer
+//! feature is used. New state gets a row at the end, and a sample in `tests/samples`.
+
+use std::sync::Arc;
+
+use super::allowances::AllowanceSection;
+use super::extension::Extension;
+use super::moves::MoveSection;
+use super::sections::{
+    BridgeSection, DatedSection, LabelSection, LearnedSection, LeaseSection, PredecessorSection,
+    RetrySection, ThinSection, UpdateSection, WebhookSection,
+};
+use super::subjects::SubjectSection;
+use super::{SnapshotError, put, take};
+use crate::machine::{Channel, Machine, ProtocolLevel};
+
+/// The version without any section.
+pub(super) const PLAIN: u8 = 5;
+pub(super) const NEWEST: u8 = SECTIONS[SECTIONS.len() - 1].version;
+
+pub(super) struct Section {
+    /// The first version that has this section.
+    pub version: u8,
+    pub is_needed: fn(&Machine) -> bool,
+    pub write: fn(&Machine, &mut Vec<u8>),
+    pub read: fn(&mut Machine, &mut &[u8]) -> Result<(), SnapshotError>,
+}
+
+/// The sections that a snapshot of this version has, in their order.
+pub(super) fn sections_of(version: u8) -> impl Iterator<Item = &'static Section> {
+    SECTIONS.iter().take_while(move |section| section.version <= version)
+}
+
+pub(super) const SECTIONS: &[Section] = &[
+    // Bridges, member clusters, their reports, and the dedup state of hops.
+    Section {
+        version: 7,
+        is_needed: |machine| BridgeSection::of(machine).is_some(),
+        write: |machine, out| put(out, &BridgeSection::of(machine).unwrap_or_default()),
+        read: |machine, rest| take::<BridgeSection>(rest)?.restore(machine),
+    },
+    // Protocol 11: the histories of senders, and the dedup state of origins.
+    Section {
+        version: 8,
+        is_needed: |machine| {
+            !DatedSection::of(machine).is_empty() && BridgeSection::of(machine).is_some()
+        },
+        write: |machine, out| put(out, &DatedSection::of(machine)),
+        read: |machine, rest| take::<DatedSection>(rest)?.restore(machine),
+    },
+    // Protocol 12: delays and import bindings.
+    Section {
+        version: 9,
+        is_needed: |machine| RetrySection::of(machine).is_some(),
+        write: |machine, out| put(out, &RetrySection::of(machine).unwrap_or_default()),
+        read: |machine, rest| take(rest).map(|read: RetrySection| read.restore(machine)),
+    },
+    // Protocol 13: filters, seeks, outcomes and users.
+    Section {
+        version: 10,
+        is_needed: |machine| machine.level >= ProtocolLevel::V13,
+        write: |machine, out| put(out, &Extension::of(machine)),
+        read: |machine, rest| take::<Extension>(rest)?.restore(machine),
+    },
+    // Webhooks.
+    Section {
+        version: 11,
+        is_needed: |machine| !machine.webhooks.is_empty(),
+        write: |machine, out| put(out, &WebhookSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: WebhookSection| read.restore(machine)),
+    },
+    // Hosts. From here on, the rights of users may name hosts.
+    Section {
+        version: 12,
+        is_needed: Machine::uses_hosts,
+        write: |machine, out| put(out, &*machine.hosts),
+        read: |machine, rest| take(rest).map(|read| machine.hosts = Arc::new(read)),
+    },
+    // Protocol 14: lease records.
+    Section {
+        version: 13,
+        is_needed: |machine| machine.level >= ProtocolLevel::V14,
+        write: |machine, out| put(out, &LeaseSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: LeaseSection| read.restore(machine)),
+    },
+    // The addresses that bridges have learned.
+    Section {
+        version: 14,
+        is_needed: |machine| !LearnedSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &LearnedSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: LearnedSection| read.restore(machine)),
+    },
+    // The shapes of thin chunks.
+    Section {
+        version: 15,
+        is_needed: |machine| !ThinSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &ThinSection::of(machine)),
+        read: |machine, rest| take::<ThinSection>(rest)?.restore(machine),
+    },
+    // Labels, what is left of start delays, and access keys.
+    Section {
+        version: 16,
+        is_needed: |machine| !LabelSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &LabelSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: LabelSection| read.restore(machine)),
+    },
+    // Protocol 15: changes of bridges, and more about member clusters.
+    Section {
+        version: 17,
+        is_needed: |machine| !UpdateSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &UpdateSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: UpdateSection| read.restore(machine)),
+    },
+    // The clusters that accepted the events of a restored channel.
+    Section {
+        version: 18,
+        is_needed: Machine::has_predecessor,
+        write: |machine, out| put(out, &PredecessorSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: PredecessorSection| read.restore(machine)),
+    },
+    // Whether the level is 15, and the allowances of replays.
+    Section {
+        version: 19,
+        is_needed: |machine| machine.level >= ProtocolLevel::V15,
+        write: |machine, out| put(out, &AllowanceSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: AllowanceSection| read.restore(machine)),
+    },
+    // Provenances and move tasks.
+    Section {
+        version: 20,
+        is_needed: MoveSection::is_needed,
+        write: |machine, out| put(out, &MoveSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: MoveSection| read.restore(machine)),
+    },
+    // Schedules.
+    Section {
+        version: 21,
+        is_needed: Machine::has_schedules,
+        write: |machine, out| put(out, &*machine.schedules),
+        read: |machine, rest| take(rest).map(|read| machine.schedules = Arc::new(read)),
+    },
+    // The latest events of subjects, and cancelled events.
+    Section {
+        version: 22,
+        is_needed: |machine| machine.channels().any(Channel::has_subjects),
+        write: |machine, out| put(out, &SubjectSection::of(machine)),
+        read: |machine, rest| take::<SubjectSection>(rest)?.restore(machine),
+    },
+    // The answers to recent transactions.
+    Section {
+        version: 23,
+        is_needed: |machine| !machine.transaction_ids.is_empty(),
+        write: |machine, out| put(out, &machine.transaction_ids),
+        read: |machine, rest| take(rest).map(|read| machine.transaction_ids = read),
+    },
+];

@@ -1,0 +1,129 @@
+//! Answers a session's queries from a running node.
+
+use std::sync::Arc;
+
+use super::machine_view::MachineView;
+use super::view::{
+    ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
+};
+use crate::core::access::Principal;
+use crate::core::delivery::{Cluster, Handle};
+use crate::types::{
+    ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq, Timestamp,
+    TokenDigest,
+};
+use crate::wire::OpenLane;
+
+/// A [`View`] that locks the machine only when queried; most messages do not need it.
+pub(super) struct LazyView<'a, C> {
+    pub cluster: &'a C,
+    pub delivery: &'a Handle,
+}
+
+impl<C: Cluster> View for LazyView<'_, C> {
+    fn channel(&self, name: &Name) -> Option<ChannelView> {
+        self.cluster.read(|machine| MachineView(machine).channel(name))
+    }
+
+    fn first_seq(&self, channel: ChannelId) -> Seq {
+        self.cluster.read_pair(|machines| MachineView(machines.of(channel)).first_seq(channel))
+    }
+
+    fn next_seq(&self, channel: ChannelId) -> Seq {
+        self.cluster.read_pair(|machines| MachineView(machines.of(channel)).next_seq(channel))
+    }
+
+    fn now(&self) -> Timestamp {
+        self.cluster.now()
+    }
+
+    fn wall(&self) -> Timestamp {
+        self.cluster.wall()
+    }
+
+    fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {
+        self.cluster
+            .read_pair(|machines| MachineView(machines.of(channel)).retained_from(channel, from))
+    }
+
+    fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {
+        self.cluster
+            .read_pair(|machines| MachineView(machines.of(channel)).retained_since(channel, ms))
+    }
+
+    fn proxy(&self, channel: ChannelId, name: &Name) -> Option<ProxyView> {
+        self.cluster.read(|machine| MachineView(machine).proxy(channel, name))
+    }
+
+    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String> {
+        self.cluster.read(|machine| MachineView(machine).proxy_filter(channel, name))
+    }
+
+    fn place_of(&self, proxy: ProxyId) -> Option<(Name, Name)> {
+        self.cluster.read(|machine| MachineView(machine).place_of(proxy))
+    }
+
+    fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
+        let now = self.cluster.now();
+        self.cluster.read(|machine| machine.member_by_token(token, now).cloned())
+    }
+
+    fn may_relay(&self, member: &Name) -> bool {
+        self.cluster.read(|machine| MachineView(machine).may_relay(member))
+    }
+
+    fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        let now = self.cluster.now();
+        self.cluster.read(|machine| Principal::of_token(machine, token, now))
+    }
+
+    fn channel_name(&self, channel: ChannelId) -> Option<Name> {
+        self.cluster.read(|machine| MachineView(machine).channel_name(channel))
+    }
+
+    fn proxy_name(&self, proxy: ProxyId) -> Option<Name> {
+        self.cluster.read(|machine| MachineView(machine).proxy_name(proxy))
+    }
+
+    fn consumer_limit(&self, channel: ChannelId) -> Option<ConsumerLimitView> {
+        self.cluster.read(|machine| MachineView(machine).consumer_limit(channel))
+    }
+
+    fn supplier_limit(&self, open: &OpenLane) -> Option<SupplierLimitView> {
+        self.cluster.read(|machine| MachineView(machine).supplier_limit(open))
+    }
+
+    fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
+        let supply =
+            self.cluster.read_pair(|machines| MachineView(machines.of_lane(lane)).supply(lane))?;
+        if self.cluster.is_congested() {
+            return Err(Rejection::new(Code::Overloaded, "the proposal queue is congested"));
+        }
+        Ok(supply)
+    }
+
+    fn common_version(&self) -> u16 {
+        self.cluster.common_version()
+    }
+
+    fn has_interest(&self, channel: ChannelId) -> bool {
+        self.delivery.has_subscribers(channel)
+            || self.cluster.read(|machine| MachineView(machine).has_interest(channel))
+    }
+
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        self.cluster.check_version(since, feature)
+    }
+
+    fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
+        self.cluster.read(|machine| MachineView(machine).first_proxy_id(channel, name))
+    }
+
+    fn moved_to(&self, former: ProxyId) -> Option<ProxyId> {
+        self.cluster.read(|machine| MachineView(machine).moved_to(former))
+    }
+
+    fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView> {
+        self.cluster.read_pair(|machines| MachineView(machines.of_lane(lane)).supplier_filter(lane))
+    }
+}

@@ -1,0 +1,301 @@
+//! Feeds a [`Session`] with frames and replies, and carries out its effects.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, OptionFuture};
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+
+use super::End;
+use super::lazy_view::LazyView;
+use super::liveness::Liveness;
+use super::protocol::{Effect, Pending, Session, Step};
+use super::supplier_filter::Failure;
+use super::transactions::{self, Admitted};
+use crate::core::access::Principal;
+use crate::core::delivery::{Cluster, Handle, Outbox};
+use crate::core::intake::SourceId;
+use crate::core::machine::Reply;
+use crate::support::env::{Runtime, Watch};
+use crate::transport::{Frame, FrameError, FrameReader};
+use crate::types::{Code, Rejection, Tenure, limits};
+use crate::wire::{ClientMessage, Pong, Transact};
+
+/// Frames taken from the read buffer before their effects are carried out.
+const BURST_FRAMES: usize = 64;
+
+/// The half of a session that reads client frames and the replies to its proposals.
+pub(super) struct ReadLoop<R, C, E> {
+    session: Session,
+    reader: FrameReader<R>,
+    outbox: Outbox,
+    cluster: C,
+    delivery: Handle,
+    env: E,
+    replies_in: mpsc::UnboundedSender<Answer>,
+    /// Bounded by what the session has in flight.
+    replies: mpsc::UnboundedReceiver<Answer>,
+    liveness: Liveness,
+}
+
+type Answer = (Pending, Result<Reply, Rejection>);
+
+impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
+    pub fn new(
+        session: Session,
+        reader: FrameReader<R>,
+        outbox: Outbox,
+        cluster: C,
+        delivery: Handle,
+        env: E,
+    ) -> Self {
+        let (replies_in, replies) = mpsc::unbounded_channel();
+        let liveness = Liveness::new(session.params.version);
+        ReadLoop { session, reader, outbox, cluster, delivery, env, replies_in, replies, liveness }
+    }
+
+    /// Whether the client itself is known to have ended the connection, and not its relay.
+    pub fn has_hung_up(&self) -> bool {
+        self.session.has_hung_up
+    }
+
+    /// Runs until the session, the tenure or the node ends.
+    pub async fn run(&mut self, tenure: Tenure, mut shutdown: Watch<bool>) -> End {
+        let cluster = self.cluster.clone();
+        let mut stopping = pin!(shutdown.wait_for(|stop| *stop));
+        let mut tenure_over = pin!(cluster.tenure_after(Some(tenure)));
+        // The client may have had acks confirmed by a newer leader. A deposed leader that has not
+        // noticed yet would deliver those events again.
+        let confirmed = tokio::select! { biased;
+            _ = &mut tenure_over => Err(cluster.not_serving()),
+            confirmed = cluster.confirm() => confirmed,
+        };
+        if let Err(rejection) = confirmed {
+            return End::Closed(rejection);
+        }
+        let caller = self.session.caller.clone();
+        let closed = OptionFuture::from(caller.as_ref().map(|caller| caller.registration.closed()));
+        let mut closed = pin!(closed.fuse());
+        let mut evaluation = None;
+        loop {
+            let poll_pause = self.poll_sources();
+            evaluation = evaluation.or_else(|| self.start_evaluation());
+            self.tell_members(false);
+            if let Some(end) = self.carry_out().await {
+                self.tell_members(true);
+                return end;
+            }
+            let may_read = self.may_read();
+            if !may_read {
+                self.liveness.heard();
+            }
+            let check_pause =
+                self.session.is_bridge.then(|| self.liveness.pause(self.env.monotonic()));
+            let pause = poll_pause.into_iter().chain(check_pause).min();
+            tokio::select! { biased;
+                stop = &mut stopping => {
+                    // A dropped sender also means shutdown.
+                    let _ = stop;
+                    self.session.close(shutting_down());
+                }
+                _ = &mut tenure_over => self.session.close(self.cluster.not_serving()),
+                Some(reason) = &mut closed => self.session.close(reason),
+                reply = self.replies.recv() => self.handle_replies(reply),
+                Some(result) = OptionFuture::from(evaluation.as_mut()) => {
+                    evaluation = None;
+                    match result {
+                        Some(failure) => self.session.on_evaluated(failure),
+                        None => self.session.close(evaluation_aborted()),
+                    }
+                }
+                frame = self.reader.read_some(), if may_read => match frame {
+                    Ok(Some(Some(frame))) => {
+                        self.liveness.heard();
+                        self.handle_frames(frame);
+                    }
+                    Ok(Some(None)) => if self.liveness.receives(self.env.monotonic()) {
+                        self.outbox.send(Pong::RECEIVING);
+                    },
+                    Ok(None) | Err(FrameError::Io(_)) => return End::PeerGone,
+                    Err(FrameError::Truncated { .. }) => {
+                        // A relay's `Hangup` is lost in the frame that its client did not finish.
+                        self.session.has_hung_up = true;
+                        return End::PeerGone;
+                    }
+                    Err(error) => self.session.close(bad_frame(&error)),
+                },
+                () = self.outbox.emptied(), if !may_read => {}
+                () = self.env.sleep(pause.unwrap_or_default()), if pause.is_some() => {
+                    if self.must_yield().await {
+                        return End::Stalled;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether the client is a bridge that has fallen silent while another waits for its proxies. Its
+    /// leader hangs, or a balancer keeps a dead connection open. A copy of its cluster takes nothing
+    /// this way from a bridge that works.
+    async fn must_yield(&mut self) -> bool {
+        if !self.session.is_bridge || !self.liveness.is_silent(self.env.monotonic()) {
+            return false;
+        }
+        let stats = self.delivery.proxy_stats(self.session.proxies.of_bridges()).await;
+        stats.iter().any(|proxy| !proxy.standby.is_empty())
+    }
+
+    fn tell_members(&mut self, ends: bool) {
+        if let Some(watch) = &mut self.session.member_watch
+            && let Some(news) = watch.news(&self.cluster, self.env.monotonic(), ends)
+        {
+            self.outbox.send(news);
+        }
+    }
+
+    /// Starts to evaluate the next publish that must pass a filter, if there is one.
+    fn start_evaluation(&mut self) -> Option<BoxFuture<'static, Option<Option<Failure>>>> {
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+        let job = self.session.next_evaluation(&view)?;
+        let env = self.env.clone();
+        Some(async move { env.blocking(|| job.run()).await }.boxed())
+    }
+
+    /// Polls the sources that are due, and returns the time until the next one is.
+    fn poll_sources(&mut self) -> Option<Duration> {
+        self.session.next_poll()?;
+        let now = self.env.monotonic();
+        if self.may_read() {
+            let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+            self.session.poll_sources(now, &view);
+        }
+        let retry = Duration::from_millis(limits::POLL_RETRY_MS);
+        let pause = |at: Duration| if at > now { at - now } else { retry };
+        self.session.next_poll().map(pause)
+    }
+
+    /// Whether the session's limits allow reading more from the client.
+    fn may_read(&self) -> bool {
+        self.session.publish_bytes() < limits::SESSION_PUBLISH_BYTES_MAX
+            && self.session.requests() < limits::SESSION_FRAMES_MAX / 2
+            && !self.outbox.is_crowded()
+    }
+
+    fn handle_replies(&mut self, first: Option<Answer>) {
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+        let mut next = first;
+        while let Some((pending, outcome)) = next {
+            self.session.on_outcome(pending, outcome, &view);
+            next = self.replies.try_recv().ok();
+        }
+    }
+
+    /// Handles a frame, and the frames already buffered behind it.
+    fn handle_frames(&mut self, first: Frame) {
+        for consumer in self.outbox.take_closed() {
+            self.session.on_consumer_closed(consumer);
+        }
+        self.handle_frame(first);
+        for _ in 1..BURST_FRAMES {
+            if !self.may_read() {
+                return;
+            }
+            match self.reader.buffered() {
+                Ok(Some(frame)) => self.handle_frame(frame),
+                Ok(None) => return,
+                Err(error) => return self.session.close(bad_frame(&error)),
+            }
+        }
+    }
+
+    fn handle_frame(&mut self, frame: Frame) {
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+        match ClientMessage::decode(frame.kind, frame.body) {
+            Ok(message) => self.session.on_message(message, &view),
+            Err(error) => self.session.close(error.into()),
+        }
+    }
+
+    /// Answers a transaction, or passes it to delivery. The session reads nothing while a supplier filter
+    /// is evaluated for it, which keeps transactions in order.
+    async fn transact(&mut self, message: &Transact, principal: &Principal) {
+        self.outbox.expect_confirmation();
+        let params = self.session.params;
+        let admitted = transactions::validate(message, params).and_then(|events| {
+            self.cluster.read(|machine| {
+                transactions::admit(machine, principal, message, events, params.home)
+            })
+        });
+        let (transact, filters) = match admitted {
+            Ok(Admitted::New(transact, filters)) => (transact, filters),
+            Ok(Admitted::Repeat(first)) => {
+                return self.outbox.answer_transaction(message.request, Ok(first));
+            }
+            Err(refused) => return self.outbox.answer_transaction(message.request, Err(refused)),
+        };
+        if !filters.is_empty() {
+            let checked = self.env.blocking(|| filters.check()).await;
+            if let Err(refused) = checked.unwrap_or_else(|| Err(evaluation_aborted().into())) {
+                return self.outbox.answer_transaction(message.request, Err(refused));
+            }
+        }
+        if !transact.publishes.is_empty() {
+            self.session.suppliers.publish();
+        }
+        self.delivery.transact(self.session.id(), message.request, transact).await;
+    }
+
+    async fn carry_out(&mut self) -> Option<End> {
+        for step in self.session.take_steps() {
+            let effect = match step {
+                Step::Effect(effect) => effect,
+                Step::Transact(message, principal) => {
+                    self.transact(&message, &principal).await;
+                    continue;
+                }
+                Step::Ask(request) => {
+                    if request.is_confirmed() {
+                        self.outbox.expect_confirmation();
+                    }
+                    self.delivery.ask_about_leases(self.session.id(), request).await;
+                    continue;
+                }
+            };
+            match effect {
+                Effect::Propose { command, pending } => {
+                    let replies = self.replies_in.clone();
+                    let done = move |outcome| {
+                        // The session may have ended meanwhile.
+                        let _ = replies.send((pending, outcome));
+                    };
+                    let source = SourceId::Session(self.session.id().0).into();
+                    self.cluster.submit(source, command, Box::new(done));
+                }
+                Effect::Ask(request) => {
+                    if request.is_confirmed() {
+                        self.outbox.expect_confirmation();
+                    }
+                    self.delivery.ask(request).await;
+                }
+                Effect::Send(message) => self.outbox.send(message),
+                Effect::Close(reason) => return Some(End::Closed(reason)),
+            }
+        }
+        self.outbox.overflowed().then_some(End::Stalled)
+    }
+}
+
+fn shutting_down() -> Rejection {
+    Rejection::new(Code::ShuttingDown, "the node is stopping").hint("use another node")
+}
+
+fn evaluation_aborted() -> Rejection {
+    Rejection::new(Code::Overloaded, "the evaluation of a supplier admin's filter was aborted")
+        .hint("connect again and resend")
+}
+
+fn bad_frame(error: &FrameError) -> Rejection {
+    Rejection::new(Code::BadRequest, error.to_string())
+}
