@@ -5,29 +5,24 @@
 //! check settings ─► lock and open the directory ─► bind ─► found or join a cluster ─► serve ─► stop
 //! ```
 
+mod run;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::committed::CommittedFile;
+use self::run::Run;
 use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
-use super::formation::{Admission, find_cluster, second_cluster};
-use super::health::Health;
+use super::formation::{Admission, second_cluster};
 use super::ready::Announcement;
-use super::serving::RunningNode;
-use super::{copy, disk_full, http, known_peers, quarantine};
-use crate::core::consensus::Member;
+use super::{copy, disk_full};
 use crate::core::storage::{self, Identity, Opened, Owner, StorageError};
-use crate::support::env::{BusyPoll, Runtime};
-use crate::support::log::{error, info, warn};
-use crate::transport::Listener;
-use crate::types::NodeId;
+use crate::support::env::BusyPoll;
+use crate::support::log::{error, info};
 
-/// How long the last run waits for its remaining tasks to release the data directory.
-const RELEASE_MAX: Duration = Duration::from_secs(10);
 /// Pause before the restart after damage. Reopening may not find the damage, and the restarts must
 /// not spin then.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(1);
@@ -57,6 +52,26 @@ fn busy_poll(polling: Polling) -> Option<BusyPoll> {
         Polling::Auto => Some(BusyPoll::default()),
         Polling::Always => Some(BusyPoll::always()),
         Polling::Never => None,
+    }
+}
+
+/// What a run finds in its data directory.
+enum Directory {
+    Empty,
+    Opened(Box<Opened>),
+    /// It is marked as a copy of another node's, for this reason.
+    Copy(String),
+    /// It is marked as that of a second cluster's founder, for this reason.
+    SecondCluster(String),
+}
+
+impl Directory {
+    fn identity(&self) -> Option<Identity> {
+        let Directory::Opened(opened) = self else { return None };
+        match &**opened {
+            Opened::Healthy(storage) => Some(storage.identity),
+            Opened::Quarantined { identity, .. } => *identity,
+        }
     }
 }
 
@@ -94,136 +109,50 @@ impl Supervisor {
         &mut self,
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        let config = self.context.settings.config.clone();
-        let prepared = self.context.env.blocking(move || {
-            storage::finish_clearing(&config.data_dir)?;
-            Ok((second_cluster::stored(&config)?, copy::mark::stored(&config.data_dir)?))
-        });
-        let (second_cluster, known_copy) = prepared.await.unwrap_or(Err(StorageError::Closed))?;
-        let stays_out = second_cluster.is_some() || known_copy.is_some();
-        let existing = if stays_out { None } else { self.reopen().await? };
-        let identity = existing.as_ref().and_then(|opened| match opened {
-            Opened::Healthy(storage) => Some(storage.identity),
-            Opened::Quarantined { identity, .. } => *identity,
-        });
-        if let Some(identity) = identity.map(|stored| self.context.presented(stored))
+        let directory = self.inspect_directory().await?;
+        if let Some(identity) = directory.identity().map(|stored| self.context.presented(stored))
             && let Some(evidence) = copy::check_advertised(&self.context, identity).await
         {
             return copy::mark::store(&self.context, &evidence).await;
         }
-        let (listeners, http) = self.context.bind().await?;
-        let unassigned = listeners.member(&self.context.settings.config, NodeId(0));
-        let http_addr = Listener::local_addr(&http);
-        let health = Health::starting(self.context.ports.clone());
-        health.set_http_addr(http.local_addr().ok());
-        // Dropping the set aborts its tasks on every return path.
-        let mut background = JoinSet::new();
-        background.spawn(http::serve(http, self.context.ports.clone(), Arc::new(health.clone())));
-
-        if let Some(reason) = known_copy {
-            health.set_unavailable(format!("quarantined: {reason}"));
-            return copy::mark::serve(&self.context, reason, listeners, http_addr, announce).await;
-        }
-        if let Some(reason) = second_cluster {
-            health.set_unavailable(format!("quarantined: {reason}"));
-            quarantine::serve(&self.context, &reason, None, listeners, &http_addr, announce)
-                .await?;
-            return Ok(RunOutcome::Stopped);
-        }
-        let (opened, seed_peers) = match existing {
-            Some(opened) => (opened, Vec::new()),
-            None => {
+        let run = Run::bind(&mut self.context).await?;
+        match directory {
+            Directory::Copy(reason) => run.serve_as_copy(&self.context, reason, announce).await,
+            Directory::SecondCluster(reason) => {
+                run.serve_as_second_cluster(&self.context, &reason, announce).await
+            }
+            Directory::Opened(opened) => {
+                run.serve(&self.context, *opened, Vec::new(), announce).await
+            }
+            Directory::Empty => {
                 let mut stopping = self.context.stopping.clone();
                 let found = tokio::select! { biased;
                     _ = stopping.wait_for(|stop| *stop) => return Ok(RunOutcome::Stopped),
-                    found = find_cluster(&self.context, &unassigned, &listeners, &health) => found?,
+                    found = run.find_cluster(&self.context) => found?,
                 };
                 let Some(Admission { owner, seed_peers }) = found else {
                     return Ok(RunOutcome::Restart);
                 };
-                (self.open(Some(owner)).await?, seed_peers)
+                let opened = self.open(Some(owner)).await?;
+                run.serve(&self.context, opened, seed_peers, announce).await
             }
-        };
-        let storage = match opened {
-            Opened::Healthy(storage) => storage,
-            Opened::Quarantined { reason, identity, lock } => {
-                health.set_unavailable(format!("quarantined: {reason}"));
-                let identity = identity.map(|stored| self.context.presented(stored));
-                let ended = quarantine::serve(
-                    &self.context,
-                    &reason,
-                    identity,
-                    listeners,
-                    &http_addr,
-                    announce,
-                );
-                let ended = match (ended.await?, identity) {
-                    (quarantine::End::Copy(evidence), _) => {
-                        copy::mark::store(&self.context, &evidence).await?
-                    }
-                    (quarantine::End::Removed(members), Some(identity)) => {
-                        quarantine::clear_data_dir(&self.context, identity.node, members, announce)
-                            .await?;
-                        RunOutcome::Restart
-                    }
-                    _ => RunOutcome::Stopped,
-                };
-                background.shutdown().await;
-                drop(lock);
-                return Ok(ended);
-            }
-        };
-        let member = Member { id: storage.identity.node, ..unassigned };
-        let (disk, released) = (storage.disk.clone(), storage.released.clone());
-        let committed = CommittedFile {
-            disk: disk.clone(),
-            cluster: storage.identity.cluster,
-            env: self.context.env.clone(),
-        };
-        let key_entries = committed.read().await;
-        let ended = async {
-            let serving =
-                RunningNode::start(&self.context, storage, member, seed_peers, health).await?;
-            serving.replica().restore_key_entries(&key_entries);
-            if let Some(ended) = serving.rule_out_copy(&self.context, &listeners).await.transpose()
-            {
-                serving.replica().shutdown().await;
-                return ended;
-            }
-            background.spawn(known_peers::save_periodically(
-                serving.replica(),
-                disk,
-                self.context.env.clone(),
-            ));
-            background.spawn(serving.run_system());
-            background.spawn(serving.run_bridges(&self.context));
-            background.spawn(serving.run_webhooks(&self.context));
-            background.spawn(serving.run_handover(&self.context));
-            background.spawn(serving.run_hosts(&self.context));
-            background.spawn(serving.run_last_hour());
-            background.spawn(serving.run_move_tasks());
-            background.spawn(serving.run_clock_watch());
-            background.spawn(serving.run_comparison(&self.context));
-            background.spawn(serving.run_api(&self.context));
-            background.spawn(serving.follow_access(&self.context));
-            let saving = committed.save_until_stopped(serving.replica());
-            tokio::join!(serving.run(&self.context, listeners, http_addr, announce), saving).0
-        };
-        let ended = Box::pin(ended).await;
-        background.shutdown().await;
-        let restarts =
-            |error: &NodeError| matches!(error, NodeError::Damaged(_)) || error.full().is_some();
-        if ended.as_ref().is_err_and(restarts) {
-            // A restart follows. Wait without a time limit, because the next run must not overlap
-            // with disk work that this one started.
-            tokio::select! { biased;
-                () = released.wait() => {}
-                _ = self.context.stopping.wait_for(|stop| *stop) => {}
-            }
-        } else if tokio::time::timeout(RELEASE_MAX, released.wait()).await.is_err() {
-            warn!("the node has stopped, but some of its tasks still hold the data directory");
         }
-        ended
+    }
+
+    /// Opens the data directory, unless a mark in it keeps the node out of its cluster.
+    async fn inspect_directory(&self) -> Result<Directory, NodeError> {
+        let config = self.context.settings.config.clone();
+        let marks = self.context.env.blocking(move || {
+            storage::finish_clearing(&config.data_dir)?;
+            Ok((second_cluster::stored(&config)?, copy::mark::stored(&config.data_dir)?))
+        });
+        Ok(match marks.await.unwrap_or(Err(StorageError::Closed))? {
+            (_, Some(reason)) => Directory::Copy(reason),
+            (Some(reason), None) => Directory::SecondCluster(reason),
+            (None, None) => {
+                self.reopen().await?.map(Box::new).map_or(Directory::Empty, Directory::Opened)
+            }
+        })
     }
 
     /// Opens the data directory if it already belongs to a node; `None` if it does not.

@@ -1,4 +1,8 @@
-//! [`Replica`], the handle to this node's Raft replica, and the startup of its background tasks.
+//! [`Replica`], the handle to this node's Raft replica.
+
+mod options;
+mod start;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,102 +17,42 @@ use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use crate::core::intake::LaneTurns;
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
-use crate::core::storage::{Identity, LogStore, Storage, StorageError};
-use crate::support::env::{Watch, WatchSender, watch};
+use crate::core::storage::{LogStore, Storage, StorageError};
+use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Net;
 use crate::types::{
     ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
 };
-use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
-use aqueduct_client::unstable::debug_without_token;
 
 use super::changes::Changes;
-use super::disk::monitor::{DiskMonitor, SpaceOptions};
 use super::disk::space::DiskSpace;
-use super::election::failure_detector::{DetectorTask, FailureDetector};
-use super::election::leadership::{Handover, LeadershipMonitor};
-use super::election::log_regression::Confirmed;
+use super::election::failure_detector::FailureDetector;
+use super::election::leadership::Handover;
 use super::election::participation::LeaderContact;
 use super::election::preparation::Preparation;
 use super::election::timeouts::{Timeouts, Times};
-use super::election::timer::ElectionTimer;
 use super::error::{ProposeError, StartError};
 use super::member::{Leadership, Member, ReplicaStatus, Role};
-use super::payload::lookup::{PayloadError, Payloads};
-use super::payload::repair::Repairer;
-use super::payload::scrub::{Pace, Scrubber};
+use super::payload::lookup::PayloadError;
 use super::peer::addresses::Addresses;
-use super::peer::dial::{ASK_ROUND_TRIPS, Dialer, PeerIdentity};
+use super::peer::dial::ASK_ROUND_TRIPS;
 use super::peer::link::Link;
 use super::peer::links::Links;
-use super::peer::network::Peers;
 use super::peer::rpc::Request;
 use super::peer::token::SharedToken;
 use super::peer::versions::Versions;
 use super::propose::clock::LogClock;
-use super::propose::clock_sync::ClockSync;
 use super::propose::proposer::{Done, Proposer};
-use super::raft::config::{RaftRuntime, Timing};
-use super::raft::instance::{Raft, RaftWriter};
+use super::raft::config::RaftRuntime;
+use super::raft::instance::Raft;
 use super::raft::log_activity::LogActivity;
-use super::raft::log_store::RaftLog;
-use super::raft::state_machine::StateMachine;
 use super::shared_state::{Audit, SharedState};
-use super::snapshot::policy::SnapshotScheduler;
 use super::snapshot::receive::Inbox;
-use super::snapshot::send::SnapshotSender;
 use super::timings::TimingsRecorder;
 
-/// The settings of a replica.
-#[derive(Clone)]
-pub struct Options {
-    /// This node's id and addresses. The id must match the data directory.
-    pub member: Member,
-    /// The cluster token; empty if the cluster has none.
-    pub token: String,
-    pub timing: Timing,
-    /// Bytes of entries applied after which the next snapshot is built.
-    pub snapshot_log_bytes: u64,
-    /// Capacity of the payload cache in bytes.
-    pub payload_cache_bytes: usize,
-    /// The scrub's rate and interval.
-    pub scrub: Pace,
-    /// How much disk space to keep free.
-    pub space: SpaceOptions,
-    /// Rate limit for sending a snapshot.
-    pub snapshot_bytes_per_s: u64,
-}
-
-debug_without_token!(Options {
-    member,
-    timing,
-    snapshot_log_bytes,
-    payload_cache_bytes,
-    scrub,
-    space,
-    snapshot_bytes_per_s
-});
-
-impl Options {
-    /// The default options for `member`.
-    pub fn new(member: Member) -> Options {
-        Options {
-            member,
-            token: String::new(),
-            timing: Timing::default(),
-            snapshot_log_bytes: 64 << 20,
-            payload_cache_bytes: 64 << 20,
-            scrub: Pace {
-                bytes_per_s: limits::SCRUB_BYTES_PER_S,
-                pause: Duration::from_millis(limits::SCRUB_PAUSE_MS),
-            },
-            space: SpaceOptions { floor: 0, ballast: 0, reserve: limits::ROOM_TO_OPEN_BYTES },
-            snapshot_bytes_per_s: limits::SNAPSHOT_BYTES_PER_S,
-        }
-    }
-}
+pub use options::Options;
+pub use start::start;
 
 /// This node's Raft replica: proposes commands, reads the machine and changes the membership. Cheap
 /// to clone.
@@ -155,175 +99,6 @@ impl<E: RaftRuntime> Clone for Replica<E> {
     fn clone(&self) -> Self {
         Replica(self.0.clone())
     }
-}
-
-/// Starts the replica from its storage. A node with an empty disk waits for a configuration, from
-/// [`Replica::bootstrap`] or from a leader that adds it.
-///
-/// It speaks no protocol version above `version_max`, or above the nearest one that this build has.
-pub async fn start<N: Net, E: RaftRuntime>(
-    options: Options,
-    storage: Storage,
-    net: N,
-    env: E,
-    version_max: u16,
-) -> Result<Replica<E>, StartError> {
-    let Options { member, token, timing, .. } = options;
-    let Identity { cluster, node, incarnation } = storage.identity;
-    if member.id != node {
-        return Err(StartError::Config(format!("the disk is that of node {node}, not {member}")));
-    }
-    let (log, store) = (storage.log.clone(), storage.events.clone());
-    let config = timing.raft_config().map_err(StartError::Config)?;
-    let bytes_per_s = options.snapshot_bytes_per_s.max(1);
-    let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
-    let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
-    let clock = LogClock::new(env.clone());
-    let token = SharedToken::from(token.as_str());
-    let identity = PeerIdentity { node, cluster, token: token.clone(), incarnation };
-    let addresses = Addresses::default();
-    let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
-    let timeouts = Timeouts::new(timing, env.clone());
-    let dialer = Dialer {
-        identity,
-        addresses: addresses.clone(),
-        versions: versions.clone(),
-        timeouts: timeouts.clone(),
-        net,
-    };
-    let links = Links::new(dialer.clone(), env.clone());
-    let log_activity = LogActivity::new(timeouts.clone());
-    let (detector, alarms) = FailureDetector::new();
-    let raft = Raft::new(
-        member.id.0,
-        config,
-        Peers {
-            links: links.clone(),
-            timeouts: timeouts.clone(),
-            log_activity: log_activity.clone(),
-            confirmed: Confirmed::default(),
-            sender: SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
-            env: env.clone(),
-        },
-        RaftLog::new(log, env.clone()).reporting_to(log_activity.clone()),
-        StateMachine::new(shared.clone(), clock.clone(), env.clone()),
-    );
-    let (registers, pace) = (storage.registers(), options.scrub);
-    let scrubber = Scrubber { shared: shared.clone(), registers, pace, env: env.clone() };
-    if planted(Bug::ScrubBeforeStart) {
-        let _ = scrubber.files().await;
-    }
-    let raft = raft.await.map_err(|e| match shared.failure().filter(StorageError::is_full) {
-        Some(full) => StartError::Full(full),
-        None => StartError::Storage(e.to_string()),
-    })?;
-    let writer = RaftWriter(raft.clone(), timeouts.clone());
-    let proposer = Proposer::start(writer, shared.clone(), clock.clone(), env.clone());
-    let (publisher, leadership) = watch(Leadership {
-        me: member.id,
-        leader: None,
-        term: 0,
-        tenure: None,
-        handed_over: false,
-        removed: false,
-    });
-    let handover = Handover::default();
-    let (stop, stopped) = watch(false);
-    let ((space, space_seen), (write_block, write_block_seen)) =
-        (watch(DiskSpace::default()), watch(None));
-    let disk = storage.disk.clone();
-    let replica = Replica(Arc::new(Inner {
-        cluster,
-        member,
-        raft: raft.clone(),
-        shared: shared.clone(),
-        addresses: addresses.clone(),
-        versions,
-        token,
-        detector: detector.clone(),
-        proposer: proposer.clone(),
-        clock: clock.clone(),
-        leadership,
-        space: space_seen,
-        write_block: write_block_seen,
-        stop,
-        stopped,
-        changing: Arc::default(),
-        inbox: Inbox::default(),
-        handover: handover.clone(),
-        preparation: Preparation::default(),
-        contact: LeaderContact::default(),
-        timings: TimingsRecorder::default(),
-        links: links.clone(),
-        timeouts: timeouts.clone(),
-        log_activity: log_activity.clone(),
-        storage: parking_lot::Mutex::new(Some(storage)),
-        env: env.clone(),
-    }));
-    let me = replica.me();
-    let detector_task = DetectorTask::new(
-        raft.clone(),
-        detector.clone(),
-        dialer.clone(),
-        links.clone(),
-        env.clone(),
-    );
-    let repairer = Repairer {
-        raft: raft.clone(),
-        shared: shared.clone(),
-        dialer: dialer.clone(),
-        env: env.clone(),
-    };
-    let clock_sync = ClockSync { raft: raft.clone(), links, timeouts: timeouts.clone(), clock };
-    let disk_monitor = DiskMonitor {
-        raft: raft.clone(),
-        shared: shared.clone(),
-        dialer,
-        disk,
-        options: options.space,
-        space,
-        write_block,
-        preparation: replica.preparation().clone(),
-        env: env.clone(),
-    };
-    let compaction = SnapshotScheduler {
-        raft: raft.clone(),
-        shared: shared.clone(),
-        waste_max: options.snapshot_log_bytes,
-        env: env.clone(),
-    };
-    let leadership_monitor = LeadershipMonitor {
-        me,
-        raft,
-        proposer,
-        clock_sync,
-        publisher,
-        addresses,
-        detector,
-        handover,
-        contact: replica.contact().clone(),
-        log_activity,
-        timeouts,
-        env,
-    };
-    replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
-    replica.run_until_stopped(detector_task.run(alarms));
-    replica.run_until_stopped(compaction.run());
-    replica.run_until_stopped(super::catch_up::run(shared, replica.env().clone()));
-    replica.run_until_stopped(repairer.run());
-    replica.run_until_stopped(disk_monitor.run());
-    replica.run_until_stopped(scrubber.run());
-    let (ending, mut failed) = (replica.clone(), replica.log().has_failed());
-    replica.run_until_stopped(async move {
-        failed.wait_for(|failed| *failed).await;
-        ending.stop_now();
-    });
-    let ending = replica.clone();
-    replica.env().spawn(async move {
-        leadership_monitor.run().await;
-        ending.stop_now();
-    });
-    Ok(replica)
 }
 
 impl<E: RaftRuntime> Replica<E> {
@@ -640,16 +415,6 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.proposer.stop();
         self.0.shared.changes.close();
         self.0.stop.set(true);
-    }
-
-    fn run_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut stopped = self.0.stopped.clone();
-        self.0.env.spawn(async move {
-            tokio::select! { biased;
-                _ = stopped.wait_for(|stopped| *stopped) => {}
-                () = task => {}
-            }
-        });
     }
 
     pub(super) fn raft(&self) -> &Raft<E> {

@@ -1,0 +1,192 @@
+//! One run of a node after its ports are bound: as a member of its cluster, or in quarantine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::core::storage::{Identity, Opened, Released, Storage};
+use crate::node::committed::CommittedFile;
+use crate::node::context::{NodeContext, RunOutcome};
+use crate::node::error::NodeError;
+use crate::node::formation::{Admission, find_cluster};
+use crate::node::health::Health;
+use crate::node::ready::Announcement;
+use crate::node::serving::RunningNode;
+use crate::node::sockets::Sockets;
+use crate::node::{copy, http, known_peers, quarantine};
+use crate::support::log::warn;
+use crate::transport::{Listener, Network};
+use crate::types::NodeId;
+
+/// How long the last run waits for its remaining tasks to release the data directory.
+const RELEASE_MAX: Duration = Duration::from_secs(10);
+
+/// The ports of a run. The HTTP port answers health checks from the start.
+pub struct Run {
+    listeners: Sockets,
+    http_addr: String,
+    health: Health<Network>,
+    /// Dropping the set aborts its tasks on every return path.
+    background: JoinSet<()>,
+}
+
+impl Run {
+    pub async fn bind(context: &mut NodeContext) -> Result<Run, NodeError> {
+        let (listeners, http) = context.bind().await?;
+        let http_addr = Listener::local_addr(&http);
+        let health = Health::starting(context.ports.clone());
+        health.set_http_addr(http.local_addr().ok());
+        let mut background = JoinSet::new();
+        background.spawn(http::serve(http, context.ports.clone(), Arc::new(health.clone())));
+        Ok(Run { listeners, http_addr, health, background })
+    }
+
+    /// Founds or joins a cluster for an empty data directory. `None` asks for a restart.
+    pub async fn find_cluster(
+        &self,
+        context: &NodeContext,
+    ) -> Result<Option<Admission>, NodeError> {
+        let unassigned = self.listeners.member(&context.settings.config, NodeId(0));
+        find_cluster(context, &unassigned, &self.listeners, &self.health).await
+    }
+
+    /// Refuses all requests, because the node is a copy of another.
+    pub async fn serve_as_copy(
+        self,
+        context: &NodeContext,
+        reason: String,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        self.report_quarantine(&reason);
+        copy::mark::serve(context, reason, self.listeners, self.http_addr, announce).await
+    }
+
+    /// Refuses all requests, because the node has founded a second cluster.
+    pub async fn serve_as_second_cluster(
+        self,
+        context: &NodeContext,
+        reason: &str,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        self.report_quarantine(reason);
+        quarantine::serve(context, reason, None, self.listeners, &self.http_addr, announce).await?;
+        Ok(RunOutcome::Stopped)
+    }
+
+    /// Serves from an open data directory, and then releases it.
+    pub async fn serve(
+        self,
+        context: &NodeContext,
+        opened: Opened,
+        seed_peers: Vec<String>,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        match opened {
+            Opened::Healthy(storage) => {
+                let released = storage.released.clone();
+                let ended = self.serve_as_member(context, storage, seed_peers, announce).await;
+                wait_for_release(context, released, ended.as_ref().err()).await;
+                ended
+            }
+            Opened::Quarantined { reason, identity, lock } => {
+                let ended = self.serve_as_damaged(context, &reason, identity, announce).await;
+                drop(lock);
+                ended
+            }
+        }
+    }
+
+    async fn serve_as_damaged(
+        mut self,
+        context: &NodeContext,
+        reason: &str,
+        identity: Option<Identity>,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        self.report_quarantine(reason);
+        let identity = identity.map(|stored| context.presented(stored));
+        let ended =
+            quarantine::serve(context, reason, identity, self.listeners, &self.http_addr, announce);
+        let ended = match (ended.await?, identity) {
+            (quarantine::End::Copy(evidence), _) => copy::mark::store(context, &evidence).await?,
+            (quarantine::End::Removed(members), Some(identity)) => {
+                quarantine::clear_data_dir(context, identity.node, members, announce).await?;
+                RunOutcome::Restart
+            }
+            _ => RunOutcome::Stopped,
+        };
+        self.background.shutdown().await;
+        Ok(ended)
+    }
+
+    async fn serve_as_member(
+        self,
+        context: &NodeContext,
+        storage: Storage,
+        seed_peers: Vec<String>,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        let Run { listeners, http_addr, health, mut background } = self;
+        let member = listeners.member(&context.settings.config, storage.identity.node);
+        let disk = storage.disk.clone();
+        let committed = CommittedFile {
+            disk: disk.clone(),
+            cluster: storage.identity.cluster,
+            env: context.env.clone(),
+        };
+        let key_entries = committed.read().await;
+        let ended = async {
+            let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
+            node.replica().restore_key_entries(&key_entries);
+            if let Some(ended) = node.rule_out_copy(context, &listeners).await.transpose() {
+                node.replica().shutdown().await;
+                return ended;
+            }
+            background.spawn(known_peers::save_periodically(
+                node.replica(),
+                disk,
+                context.env.clone(),
+            ));
+            spawn_components(&node, context, &mut background);
+            let saving = committed.save_until_stopped(node.replica());
+            tokio::join!(node.run(context, listeners, http_addr, announce), saving).0
+        };
+        let ended = Box::pin(ended).await;
+        background.shutdown().await;
+        ended
+    }
+
+    fn report_quarantine(&self, reason: &str) {
+        self.health.set_unavailable(format!("quarantined: {reason}"));
+    }
+}
+
+fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinSet<()>) {
+    tasks.spawn(node.run_system());
+    tasks.spawn(node.run_bridges(context));
+    tasks.spawn(node.run_webhooks(context));
+    tasks.spawn(node.run_handover(context));
+    tasks.spawn(node.run_hosts(context));
+    tasks.spawn(node.run_last_hour());
+    tasks.spawn(node.run_move_tasks());
+    tasks.spawn(node.run_clock_watch());
+    tasks.spawn(node.run_comparison(context));
+    tasks.spawn(node.run_api(context));
+    tasks.spawn(node.follow_access(context));
+}
+
+/// Waits until no task of the run holds the data directory.
+async fn wait_for_release(context: &NodeContext, released: Released, error: Option<&NodeError>) {
+    if error.is_some_and(|error| matches!(error, NodeError::Damaged(_)) || error.full().is_some()) {
+        // A restart follows. Wait without a time limit, because the next run must not overlap
+        // with disk work that this one started.
+        let mut stopping = context.stopping.clone();
+        tokio::select! { biased;
+            () = released.wait() => {}
+            _ = stopping.wait_for(|stop| *stop) => {}
+        }
+    } else if tokio::time::timeout(RELEASE_MAX, released.wait()).await.is_err() {
+        warn!("the node has stopped, but some of its tasks still hold the data directory");
+    }
+}
