@@ -1,14 +1,14 @@
 //! Imports point only downwards (docs/ARCHITECTURE.md, "Code map"). This test reads the sources of the
-//! server and of the client package; a new module must be given its layer here.
+//! crates with several modules; a new module must be given its layer here.
 
 use std::path::{Path, PathBuf};
 
 /// Bottom first. A module may use modules of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["planted", "runtime", "console"],
+    &["planted", "log", "runtime", "console"],
     &["types"],
     &[
-        "schedule",
+        "fairness",
         "env",
         "filter",
         "system",
@@ -19,17 +19,16 @@ const LAYERS: &[&[&str]] = &[
         "trace_context",
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
-    &["consensus", "client", "access", "tls", "cron"],
+    &["consensus", "client", "access", "tls", "cron", "machine_pair"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],
     &["admin"],
     &["node"],
-    &["cli"],
 ];
 
-/// Sources that only declare or re-export modules, or belong to the program and not the library.
-const NOT_MODULES: &[&str] = &["lib", "main", "heap", "compat", "unstable", "mod"];
+/// Sources that only declare or re-export modules, or are no part of a library.
+const NOT_MODULES: &[&str] = &["lib", "build", "compat", "unstable", "mod"];
 
 /// Folders that only group modules, bottom first.
 const FOLDERS: &[&str] = &["support", "core", "adapters", "operations"];
@@ -79,10 +78,10 @@ fn grouped_imports_are_seen() {
     assert_eq!(named_after("crate", text), ["a", "b", "d"]);
 }
 
-/// Each source of a module in both packages: its path in the repository, its module, and its text.
+/// Each source of a module: its path in the repository, its module, and its text.
 fn module_sources() -> Vec<(String, String, String)> {
     let mut found = Vec::new();
-    for root in ["src", "client/src"].map(|root| repository().join(root)) {
+    for root in ["src/server", "src/pure", "client/src"].map(|root| repository().join(root)) {
         let files = sources(&root);
         assert!(files.len() > 20, "only {} sources in {}", files.len(), root.display());
         for file in files {
@@ -112,7 +111,7 @@ fn imports_point_downwards() {
             faults.push(format!("{path}: '{module}' uses '{used}'"));
         }
         let rank = |folder: &str| FOLDERS.iter().position(|known| *known == folder);
-        let Some(folder) = path.strip_prefix("src/").and_then(|p| rank(p.split('/').next()?))
+        let Some(folder) = path.strip_prefix("src/server/").and_then(|p| rank(p.split('/').next()?))
         else {
             continue;
         };
@@ -123,35 +122,53 @@ fn imports_point_downwards() {
     assert!(faults.is_empty(), "imports that do not point downwards:\n{}", faults.join("\n"));
 }
 
-/// The crate root has the modules of release 11c9717 under their old paths, for other programs only.
+/// The released names and shapes are for other programs only.
 #[test]
 fn the_product_imports_no_old_path() {
-    let paths = std::fs::read_to_string(repository().join("src/compat/paths.rs")).unwrap();
-    let old = paths.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(" {"));
-    let old: Vec<_> = old.chain(["compat", "unstable"]).collect();
-    assert!(old.contains(&"machine"));
-    for (path, _, text) in module_sources() {
-        let used = named_after("crate", &text).into_iter().find(|used| old.contains(&&**used));
-        assert_eq!(used, None, "{path}");
-        let imports = |line: &&str| line.contains("compat::") && !line.starts_with("pub use");
-        assert_eq!(text.lines().find(imports), None, "{path}");
+    let files = ["src", "client/src", "types/src"].map(|root| sources(&repository().join(root)));
+    for file in files.concat() {
+        let path = file.strip_prefix(repository()).unwrap().display().to_string();
+        if path.contains("compat") {
+            continue;
+        }
+        let imports = |line: &&str| {
+            let old = ["compat::", "released::", "crate::unstable"];
+            old.iter().any(|name| line.contains(name)) && !line.starts_with("pub use")
+        };
+        assert_eq!(std::fs::read_to_string(&file).unwrap().lines().find(imports), None, "{path}");
     }
 }
 
 #[test]
-fn pure_modules_arm_the_bans() {
-    for module in [
-        "client/src/types",
-        "src/core/schedule",
-        "src/core/filter",
-        "src/core/machine",
-        "src/core/dispatch",
-        "src/core/intake",
-    ] {
-        let head = std::fs::read_to_string(repository().join(module).join("mod.rs")).unwrap();
+fn pure_crates_arm_the_bans() {
+    for root in ["types/src/lib.rs", "src/pure/lib.rs"] {
+        let head = std::fs::read_to_string(repository().join(root)).unwrap();
         assert!(
             head.contains("#![deny(clippy::disallowed_types, clippy::disallowed_methods)]"),
-            "{module}/mod.rs must deny what clippy.toml bans: no clock, randomness, hash order, I/O"
+            "{root} must deny what clippy.toml bans: no clock, randomness, hash order, I/O"
         );
+    }
+}
+
+#[test]
+fn the_pure_core_and_its_tests_depend_on_no_runtime_raft_or_database() {
+    let tree = std::process::Command::new(env!("CARGO"))
+        .args(["tree", "--frozen", "--package", "aqueduct-pure", "--prefix", "none"])
+        .output()
+        .unwrap();
+    let names = String::from_utf8_lossy(&tree.stdout);
+    assert!(names.contains("serde"), "{}", String::from_utf8_lossy(&tree.stderr));
+    for banned in ["tokio", "openraft", "sled"] {
+        assert_eq!(names.lines().find(|name| name.starts_with(banned)), None);
+    }
+}
+
+/// The macros of `tracing` would log under the name of an internal crate, which no log filter has.
+#[test]
+fn the_server_logs_with_its_own_macros() {
+    for (path, module, text) in module_sources() {
+        if path.starts_with("src/server/") && module != "log" {
+            assert_eq!(named_after("tracing", &text), [""; 0], "{path}: use crate::support::log");
+        }
     }
 }

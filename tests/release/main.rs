@@ -8,6 +8,7 @@
 // A released name may become deprecated, but it may not go.
 #![allow(deprecated)]
 
+mod adapters;
 mod api;
 mod node;
 mod program;

@@ -54,3 +54,25 @@ macro_rules! trace {
 
 // A macro that is defined as `warn` cannot be re-exported, because an attribute has that name.
 pub(crate) use {debug, error, event, info, trace, warning as warn};
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, pipe};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_programs_own_filter_selects_by_the_public_path() {
+        let (mut reader, writer) = pipe().unwrap();
+        let subscriber = tracing_subscriber::fmt()
+            .with_env_filter("aqueduct::support::log=info")
+            .with_ansi(false)
+            .with_writer(Arc::new(writer));
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            info!(count = 1, "shown");
+            debug!("left out");
+        });
+        let mut logged = String::new();
+        reader.read_to_string(&mut logged).unwrap();
+        assert!(logged.ends_with(" aqueduct::support::log::tests: shown count=1\n"), "{logged}");
+    }
+}
