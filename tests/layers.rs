@@ -111,7 +111,8 @@ fn imports_point_downwards() {
             faults.push(format!("{path}: '{module}' uses '{used}'"));
         }
         let rank = |folder: &str| FOLDERS.iter().position(|known| *known == folder);
-        let Some(folder) = path.strip_prefix("src/server/").and_then(|p| rank(p.split('/').next()?))
+        let Some(folder) =
+            path.strip_prefix("src/server/").and_then(|p| rank(p.split('/').next()?))
         else {
             continue;
         };

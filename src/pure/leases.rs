@@ -9,7 +9,7 @@ use crate::types::{ConsumerIdentity, Lease, Seq, SeqRange, Timestamp};
 
 /// What a later leader must know about the latest delivery of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct LeaseRecord {
+pub struct LeaseRecord {
     pub lease: Lease,
     /// The attempts that have failed.
     pub failed: u32,
@@ -19,7 +19,7 @@ pub(crate) struct LeaseRecord {
 
 /// The consumer that has an event, and the terms of its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Holder {
+pub struct Holder {
     /// The consumer, or the id of its pull: see `dispatch/proxy/repeats.rs`.
     pub identity: ConsumerIdentity,
     /// The lease belongs to a token, and needs no claim.
@@ -42,26 +42,26 @@ pub struct LeaseTable {
 }
 
 impl LeaseTable {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
-    pub(crate) fn run_count(&self) -> usize {
+    pub fn run_count(&self) -> usize {
         self.runs.len()
     }
 
     /// The runs, ascending.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (SeqRange, &LeaseRecord)> {
+    pub fn iter(&self) -> impl Iterator<Item = (SeqRange, &LeaseRecord)> {
         self.runs.iter().map(|(&first, (last, record))| (SeqRange { first, last: *last }, record))
     }
 
-    pub(crate) fn get(&self, seq: Seq) -> Option<&LeaseRecord> {
+    pub fn get(&self, seq: Seq) -> Option<&LeaseRecord> {
         let (_, (last, record)) = self.runs.range(..=seq).next_back()?;
         (seq <= *last).then_some(record)
     }
 
     /// Gives these events a record, in place of the ones that they have.
-    pub(crate) fn set(&mut self, range: SeqRange, record: LeaseRecord) {
+    pub fn set(&mut self, range: SeqRange, record: LeaseRecord) {
         if range.is_empty() {
             return;
         }
@@ -82,7 +82,7 @@ impl LeaseTable {
     }
 
     /// Removes the records of these events.
-    pub(crate) fn remove(&mut self, range: SeqRange) {
+    pub fn remove(&mut self, range: SeqRange) {
         while !range.is_empty()
             && let Some((&first, &(last, record))) = self.runs.range(..=range.last).next_back()
             && last >= range.first

@@ -75,7 +75,7 @@ pub mod session {
 pub mod storage {
     pub use crate::core::storage::{
         BALLAST, Ballast, FileInfo, Identity, LogStore, Opened, Options, Owner, StorageError,
-        WriterMode, is_in_use, open_on, peek,
+        WriterMode, open_on, peek,
     };
 }
 

@@ -6,7 +6,9 @@ use std::future::pending;
 use std::sync::{Arc, Mutex, mpsc};
 
 use aqueduct::delivery::{BestEffort, Changes, Cluster, Done, World};
-use aqueduct::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Facts, Mode, ProxyFacts, SlotFacts};
+use aqueduct::dispatch::{
+    Action, Attachment, ConsumerKey, Dispatcher, Facts, Mode, ProxyFacts, SlotFacts,
+};
 use aqueduct::machine::{Batch, Command, LaneTarget, Machine, Publish, Reply, Target};
 use aqueduct::session::{self, ChannelView, Effect, PlacesView, SeatingView, Session, Terms, View};
 use aqueduct::types::*;
@@ -17,7 +19,9 @@ use aqueduct::wire::{self, ClientMessage, OpenLane, ServerMessage};
 struct OneMachine(Arc<Mutex<Machine>>);
 
 impl Changes for OneMachine {
-    async fn next(&mut self) -> Option<BTreeSet<ChannelId>> { None }
+    async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
+        None
+    }
 }
 
 impl Cluster for OneMachine {
@@ -31,18 +35,42 @@ impl Cluster for OneMachine {
         drop(machine);
         done(Ok(reply));
     }
-    fn is_congested(&self) -> bool { false }
-    fn common_version(&self) -> u16 { 12 }
-    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T { read(&self.0.lock().unwrap()) }
-    fn now(&self) -> Timestamp { Timestamp(1) }
-    fn tenure(&self) -> Option<Tenure> { Some(Tenure(0)) }
-    fn was_handed_over(&self) -> bool { false }
-    async fn tenure_after(&self, _: Option<Tenure>) -> Option<Tenure> { pending().await }
-    async fn confirm(&self) -> Result<(), Rejection> { Ok(()) }
-    fn not_serving(&self) -> Rejection { Rejection::new(Code::NoLeader, "stopped") }
-    fn changes(&self) -> OneMachine { self.clone() }
-    fn cached_payload(&self, _: PayloadKey) -> Option<Payload> { None }
-    async fn payloads(&self, _: Vec<PayloadKey>) -> Vec<Result<Payload, String>> { Vec::new() }
+    fn is_congested(&self) -> bool {
+        false
+    }
+    fn common_version(&self) -> u16 {
+        12
+    }
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(&self.0.lock().unwrap())
+    }
+    fn now(&self) -> Timestamp {
+        Timestamp(1)
+    }
+    fn tenure(&self) -> Option<Tenure> {
+        Some(Tenure(0))
+    }
+    fn was_handed_over(&self) -> bool {
+        false
+    }
+    async fn tenure_after(&self, _: Option<Tenure>) -> Option<Tenure> {
+        pending().await
+    }
+    async fn confirm(&self) -> Result<(), Rejection> {
+        Ok(())
+    }
+    fn not_serving(&self) -> Rejection {
+        Rejection::new(Code::NoLeader, "stopped")
+    }
+    fn changes(&self) -> OneMachine {
+        self.clone()
+    }
+    fn cached_payload(&self, _: PayloadKey) -> Option<Payload> {
+        None
+    }
+    async fn payloads(&self, _: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
+        Vec::new()
+    }
 }
 
 /// A program's own view, with only the methods that the release required.
@@ -113,10 +141,11 @@ fn delivered(world: World<'_>, proxy: ProxyId) -> Vec<Seq> {
     let consumer = (ConsumerKey(1), ConsumerIdentity::default());
     let mode = Mode::Push { events: 10, bytes: 1000 };
     dispatcher.attach(&Own(&world), consumer, Attachment::Durable(proxy), mode).unwrap();
-    let events = dispatcher.poll(&Own(&world), Timestamp(1)).into_iter().flat_map(|action| match action {
-        Action::Deliver { events, .. } => events,
-        _ => Vec::new(),
-    });
+    let events =
+        dispatcher.poll(&Own(&world), Timestamp(1)).into_iter().flat_map(|action| match action {
+            Action::Deliver { events, .. } => events,
+            _ => Vec::new(),
+        });
     events.map(|event| event.seq).collect()
 }
 
@@ -126,7 +155,14 @@ fn a_dispatcher_follows_a_programs_own_cluster_and_facts() {
     let name = Name::new("jobs").unwrap();
     let create = Command::CreateChannel { name: name.clone(), qos: Qos::default() };
     let Reply::ChannelCreated { channel } = submit(&cluster, create) else { panic!() };
-    let create = Command::CreateProxy { channel, name, start: Start::New, admin: None, qos: Qos::default(), types: Subscription::default() };
+    let create = Command::CreateProxy {
+        channel,
+        name,
+        start: Start::New,
+        admin: None,
+        qos: Qos::default(),
+        types: Subscription::default(),
+    };
     let Reply::ProxyReady { proxy, created: true, .. } = submit(&cluster, create) else { panic!() };
     let opener = Opener { client: 1, attempt: 1 };
     let open = Command::OpenLane { channel, target: LaneTarget::Fresh, opener, admin: None };
@@ -134,7 +170,10 @@ fn a_dispatcher_follows_a_programs_own_cluster_and_facts() {
     let event = Event::default().encode().unwrap();
     let length = (event.as_bytes().len() as u32).to_le_bytes();
     let events = [&length[..], event.as_bytes()].concat().into();
-    submit(&cluster, Command::Publish(Publish { channel, lane, epoch, first_sequence: 1, count: 1, events }));
+    submit(
+        &cluster,
+        Command::Publish(Publish { channel, lane, epoch, first_sequence: 1, count: 1, events }),
+    );
     assert_eq!(cluster.see(|world| delivered(world, proxy)), [1]);
 
     submit(&cluster, Command::Suspend { target: Target::Proxy(proxy), suspended: true });
@@ -145,12 +184,21 @@ fn a_dispatcher_follows_a_programs_own_cluster_and_facts() {
 fn a_session_opens_a_lane_with_a_programs_own_view() {
     let cluster = OneMachine::default();
     let terms = Terms { version: 12, home: ClusterId(1), event_bytes_max: 1000, member: None };
-    let mut session = Session::new(aqueduct::delivery::SessionId(1), Tenure(0), terms, Default::default());
-    let open = OpenLane { request: 7, channel: Name::default_channel(), target: wire::LaneTarget::Fresh, opener: Opener { client: 1, attempt: 1 }, admin: None };
+    let mut session =
+        Session::new(aqueduct::delivery::SessionId(1), Tenure(0), terms, Default::default());
+    let open = OpenLane {
+        request: 7,
+        channel: Name::default_channel(),
+        target: wire::LaneTarget::Fresh,
+        opener: Opener { client: 1, attempt: 1 },
+        admin: None,
+    };
     cluster.read(|machine| session.on_message(ClientMessage::OpenLane(open), &Own(machine)));
     let Some(Effect::Propose { command, pending }) = session.take_effects().pop() else { panic!() };
     let reply = submit(&cluster, command);
     cluster.read(|machine| session.on_reply(pending, Ok(reply), &Own(machine)));
-    let Some(Effect::Send(ServerMessage::LaneOpened(opened))) = session.take_effects().pop() else { panic!() };
+    let Some(Effect::Send(ServerMessage::LaneOpened(opened))) = session.take_effects().pop() else {
+        panic!()
+    };
     assert_eq!(opened.request, 7);
 }

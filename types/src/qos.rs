@@ -210,7 +210,6 @@ impl Qos {
     }
 
     /// Removes the properties that a build of protocol `version` does not know.
-    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     #[doc(hidden)]
     pub fn retain_known(&mut self, version: u16) {
         self.numbers.retain(|key, _| key.since() <= version);

@@ -251,7 +251,7 @@ impl State {
             // These two are encrypted if the client has a CA.
             None => 2,
             Some(Scheme::Rpc) => 1,
-            Some(Scheme::Tcp) => 0,
+            Some(_) => 0,
         };
         self.learned.clear();
         let (Some(on_loopback), Some((scheme, model))) =

@@ -8,7 +8,7 @@ use serde::Serialize;
 use self::show::show;
 use super::admins::subscribed;
 use super::dropping::{self, Change};
-use super::filter::report::own_filters;
+use super::filter::report::{filter_lines, own_filters, proxy_fields};
 use super::qos::brief;
 use super::{repair, webhook};
 use crate::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
@@ -95,10 +95,10 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
     let filters = filters_of_proxy(&admin_client, &flags.of.channel, &spec.name).await.ok();
-    let added = filters.map(|filters| FilterFields::of_proxy(&filters, &spec.name));
+    let added = filters.map(|filters| proxy_fields(&filters, &spec.name));
     output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
         let head = webhook::report::created(&report.value);
-        format!("{head}\n{}", added.as_ref().map(FilterFields::filter_lines).unwrap_or_default())
+        format!("{head}\n{}", added.as_ref().map(filter_lines).unwrap_or_default())
     });
     super::qos::warn_of(&admin_client, &target, &settings).await;
     Ok(Exit::Ok)
@@ -193,7 +193,7 @@ async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let shared = ProxyLine::Shared { durable: false, why: SHARED, name: None, clients };
     let durable = |proxy: &ProxyReport| {
         let (why, state) = (own(proxy), state(&report, proxy));
-        let filters = FilterFields::of_proxy(&filters, &proxy.name);
+        let filters = proxy_fields(&filters, &proxy.name);
         let webhook = webhook::report::find(&webhooks, &proxy.name).cloned().map(Box::new);
         let (backlog, proxy) =
             (backlogs.backlogs.get(&proxy.name).copied(), Box::new(proxy.clone()));

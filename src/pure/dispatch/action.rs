@@ -16,7 +16,7 @@ impl ConsumerKey {
 
 /// The user of a consumer, numbered by the driver; a number is not reused within a tenure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct UserKey(pub u32);
+pub struct UserKey(pub u32);
 
 impl UserKey {
     /// The user of consumers for which none was set.

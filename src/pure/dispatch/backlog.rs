@@ -10,7 +10,7 @@ const STARTED_MAX: usize = 1024;
 impl Dispatcher {
     /// The number of a proxy's pending events that wait for no start time, and since when the oldest
     /// of them has been due.
-    pub(crate) fn due(
+    pub fn due(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -44,7 +44,7 @@ impl Dispatcher {
 
     /// The numbers of a proxy's leased and delayed events. `recorded` has the events with a delay in the
     /// replicated state, of which a new leader may not have seen any yet.
-    pub(crate) fn leased_and_delayed(
+    pub fn leased_and_delayed(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,

@@ -98,7 +98,7 @@ impl Dispatcher {
         Dispatcher { handed_over: true, ..Dispatcher::new(tenure) }
     }
 
-    pub(crate) fn tenure(&self) -> Tenure {
+    pub fn tenure(&self) -> Tenure {
         self.tenure
     }
 
@@ -210,7 +210,7 @@ impl Dispatcher {
     }
 
     /// Ends the leases of a consumer that has claimed events and never attached.
-    pub(crate) fn abandon_claim(&mut self, proxy: ProxyId, key: ConsumerKey, departure: Departure) {
+    pub fn abandon_claim(&mut self, proxy: ProxyId, key: ConsumerKey, departure: Departure) {
         self.report(proxy, |queue| queue.leave(key, departure));
     }
 
@@ -260,7 +260,7 @@ impl Dispatcher {
 
     /// Reports that the holder of an exclusive proxy ran inside a leader, and so has ended with it
     /// unless it is attached.
-    pub(crate) fn expect_no_return(&mut self, proxy: ProxyId) {
+    pub fn expect_no_return(&mut self, proxy: ProxyId) {
         self.report(proxy, |queue| queue.holder_state.expect_no_return());
     }
 
@@ -347,7 +347,7 @@ impl Dispatcher {
     }
 
     /// Like [`Dispatcher::nack`], with the consumer's reasons.
-    pub(crate) fn nack_with(
+    pub fn nack_with(
         &mut self,
         proxy: ProxyId,
         from: Option<ConsumerKey>,
@@ -362,7 +362,7 @@ impl Dispatcher {
 
     /// Like [`Dispatcher::nack`] without a delay. If the proxy has no `redelivery_delay`, `delay_ms` gives
     /// one for each event's number of failures.
-    pub(crate) fn back_off(
+    pub fn back_off(
         &mut self,
         proxy: ProxyId,
         from: Option<ConsumerKey>,
@@ -398,7 +398,7 @@ impl Dispatcher {
     }
 
     /// [`Dispatcher::former`] for all the consumers of a session at once.
-    pub(crate) fn former_of_all(&self, proxy: ProxyId, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
+    pub fn former_of_all(&self, proxy: ProxyId, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
         self.queues.get(&proxy).map(|queue| queue.former(own)).unwrap_or_default()
     }
 
@@ -454,12 +454,12 @@ impl Dispatcher {
     }
 
     /// Reports that a transaction has acknowledged events. Until then their leases went on.
-    pub(crate) fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges) {
+    pub fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges) {
         self.report(proxy, |queue| queue.transacted(events));
     }
 
     /// Reports that an administrator settled events of a proxy, so that they leave its window.
-    pub(crate) fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
+    pub fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
         self.report(proxy, |queue| queue.forget_purged(view));
     }
 
@@ -609,7 +609,7 @@ impl Dispatcher {
     }
 
     /// How many consumers are attached to a durable proxy.
-    pub(crate) fn clients(&self, proxy: ProxyId) -> u64 {
+    pub fn clients(&self, proxy: ProxyId) -> u64 {
         self.queues.get(&proxy).map_or(0, |queue| queue.attached.len() as u64)
     }
 

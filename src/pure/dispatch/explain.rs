@@ -130,7 +130,7 @@ impl<C> Explanation<C> {
 
 impl Dispatcher {
     /// Explains a proxy and one of its events. `None` if there is no such proxy.
-    pub(crate) fn explain(
+    pub fn explain(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,

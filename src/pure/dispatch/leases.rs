@@ -10,7 +10,7 @@ use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq, Timestamp};
 
 /// What a poll has found for the driver to do, ahead of its actions.
 #[derive(Debug, Default)]
-pub(crate) struct LeaseActions {
+pub struct LeaseActions {
     /// Records to propose. Report each with [`Dispatcher::recorded`].
     pub proposals: Vec<(ProxyId, LeaseTable)>,
     /// The consumers whose deliveries of this poll wait for [`Dispatcher::latest_batch`].
@@ -19,7 +19,7 @@ pub(crate) struct LeaseActions {
 
 impl Dispatcher {
     /// Takes over the leases that earlier leaders have recorded. Call it once, before any other input.
-    pub(crate) fn inherit(&mut self, view: &impl StateView, now: Timestamp) {
+    pub fn inherit(&mut self, view: &impl StateView, now: Timestamp) {
         self.recent_work.began = now;
         for proxy in view.channels().into_iter().flat_map(|channel| view.proxies(channel)) {
             let has_records = view.leases(proxy).is_some_and(|records| !records.is_empty());
@@ -34,12 +34,12 @@ impl Dispatcher {
     }
 
     /// Whether records are written.
-    pub(crate) fn is_recording(&self) -> bool {
+    pub fn is_recording(&self) -> bool {
         self.is_recording
     }
 
     /// Starts or stops writing records.
-    pub(crate) fn set_recording(&mut self, view: &impl StateView, is_on: bool, now: Timestamp) {
+    pub fn set_recording(&mut self, view: &impl StateView, is_on: bool, now: Timestamp) {
         if std::mem::replace(&mut self.is_recording, is_on) != is_on {
             for (proxy, queue) in &mut self.queues {
                 queue.records.switch(is_on && view.leases(*proxy).is_some(), now);
@@ -49,17 +49,17 @@ impl Dispatcher {
     }
 
     /// Lets the leases of an attached consumer outlive this leader.
-    pub(crate) fn protect(&mut self, proxy: ProxyId, consumer: ConsumerKey, by: Protected) {
+    pub fn protect(&mut self, proxy: ProxyId, consumer: ConsumerKey, by: Protected) {
         self.report(proxy, |queue| queue.records.protected.insert(consumer, by));
     }
 
     /// Sets the terms of the pull that a consumer has just made.
-    pub(crate) fn set_terms(&mut self, consumer: ConsumerKey, terms: Terms) {
+    pub fn set_terms(&mut self, consumer: ConsumerKey, terms: Terms) {
         self.consumers.set_terms(consumer, terms);
     }
 
     /// Handles the claim of a consumer that is about to attach as `consumer`.
-    pub(crate) fn claim(
+    pub fn claim(
         &mut self,
         view: &impl StateView,
         (proxy, consumer): (ProxyId, ConsumerKey),
@@ -73,7 +73,7 @@ impl Dispatcher {
     }
 
     /// Takes a token of an earlier tenure as a claim.
-    pub(crate) fn claim_by_token(
+    pub fn claim_by_token(
         &mut self,
         view: &impl StateView,
         (proxy, seq): (ProxyId, Seq),
@@ -89,7 +89,7 @@ impl Dispatcher {
     }
 
     /// Renews the lease that a token names, which [`Dispatcher::check_out`] has passed.
-    pub(crate) fn touch_by_token(
+    pub fn touch_by_token(
         &mut self,
         (proxy, seq): (ProxyId, Seq),
         length_ms: Option<u32>,
@@ -100,12 +100,7 @@ impl Dispatcher {
 
     /// Detaches a consumer whose connection ended through no fault of its own, and keeps its events for
     /// its claim. Returns false, and does nothing, if it is not protected.
-    pub(crate) fn await_claim(
-        &mut self,
-        proxy: ProxyId,
-        consumer: ConsumerKey,
-        now: Timestamp,
-    ) -> bool {
+    pub fn await_claim(&mut self, proxy: ProxyId, consumer: ConsumerKey, now: Timestamp) -> bool {
         let is_kept = self.report(proxy, |queue| queue.await_claim(consumer, now)) == Some(true);
         if is_kept {
             self.consumers.remove(consumer);
@@ -114,43 +109,39 @@ impl Dispatcher {
     }
 
     /// The attached consumers of a proxy that have this identity.
-    pub(crate) fn attached_as(
-        &self,
-        proxy: ProxyId,
-        identity: ConsumerIdentity,
-    ) -> Vec<ConsumerKey> {
+    pub fn attached_as(&self, proxy: ProxyId, identity: ConsumerIdentity) -> Vec<ConsumerKey> {
         let attached = self.queues.get(&proxy).into_iter().flat_map(|queue| &queue.attached);
         attached.filter(|(_, id)| **id == identity).map(|(key, _)| *key).collect()
     }
 
     /// Whether this consumer's pushed events wait for its claim, so that no other may return them.
-    pub(crate) fn is_awaited(&self, proxy: ProxyId, consumer: ConsumerKey) -> bool {
+    pub fn is_awaited(&self, proxy: ProxyId, consumer: ConsumerKey) -> bool {
         self.queues.get(&proxy).is_some_and(|queue| queue.records.awaited.contains(&consumer))
     }
 
     /// Takes the lease actions of the last poll.
-    pub(crate) fn take_lease_actions(&mut self) -> LeaseActions {
+    pub fn take_lease_actions(&mut self) -> LeaseActions {
         std::mem::take(&mut self.lease_actions)
     }
 
     /// Reports the result of a proposal of records.
-    pub(crate) fn recorded(&mut self, proxy: ProxyId, is_applied: bool, now: Timestamp) {
+    pub fn recorded(&mut self, proxy: ProxyId, is_applied: bool, now: Timestamp) {
         self.report(proxy, |queue| queue.records.answered(is_applied, now));
     }
 
     /// The batch of records that covers all changes of a proxy so far, unless it is committed.
-    pub(crate) fn latest_batch(&self, proxy: ProxyId) -> Option<u64> {
+    pub fn latest_batch(&self, proxy: ProxyId) -> Option<u64> {
         let batch = self.queues.get(&proxy)?.records.latest_batch();
         (!self.is_committed(proxy, batch)).then_some(batch)
     }
 
     /// Whether a batch of records is committed, or will never be.
-    pub(crate) fn is_committed(&self, proxy: ProxyId, batch: u64) -> bool {
+    pub fn is_committed(&self, proxy: ProxyId, batch: u64) -> bool {
         self.queues.get(&proxy).is_none_or(|queue| queue.records.is_committed(batch))
     }
 
     /// Records every protected lease. Returns the batches to wait for.
-    pub(crate) fn record_all(&mut self) -> Vec<(ProxyId, u64)> {
+    pub fn record_all(&mut self) -> Vec<(ProxyId, u64)> {
         let mut batches = Vec::new();
         for (proxy, queue) in &mut self.queues {
             queue.record_leases(|_| true);
@@ -161,19 +152,19 @@ impl Dispatcher {
     }
 
     /// Stops or resumes the deliveries to a consumer.
-    pub(crate) fn set_paused(&mut self, consumer: ConsumerKey, is_paused: bool) {
+    pub fn set_paused(&mut self, consumer: ConsumerKey, is_paused: bool) {
         self.consumers.set_paused(consumer, is_paused);
         self.wake(consumer);
     }
 
     /// Whether a consumer of this proxy has events in flight.
-    pub(crate) fn has_events(&self, proxy: ProxyId, consumer: ConsumerKey) -> bool {
+    pub fn has_events(&self, proxy: ProxyId, consumer: ConsumerKey) -> bool {
         let mut window = self.queues.get(&proxy).into_iter().flat_map(|queue| queue.window.iter());
         window.any(|entry| entry.state.is_at(consumer))
     }
 
     /// Whether settlements other than `filtered` wait to be proposed.
-    pub(crate) fn has_unproposed(&self) -> bool {
+    pub fn has_unproposed(&self) -> bool {
         self.queues.values().any(|queue| !queue.unproposed.only_filters())
     }
 }

@@ -80,14 +80,14 @@ mod workers;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use action::UserKey;
+pub use action::UserKey;
 pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
 pub use channel::run_queue::TurnStats;
 pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport};
 pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
-pub(crate) use flow::demand::Terms;
-pub(crate) use proxy::failures::{Failure, Reasons};
-pub(crate) use proxy::{claims::Claim, records::Protected, repeats::Repeat};
+pub use flow::demand::Terms;
+pub use proxy::failures::{Failure, Reasons};
+pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};
 pub use view::{FilterView, KeyQos, ProxyView, SlotView, StateView};
-pub(crate) use workers::WorkerKey;
+pub use workers::WorkerKey;

@@ -13,7 +13,7 @@ const FORGET_AT: usize = 4096;
 
 /// Stands for a worker's name; a number is not reused within a tenure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WorkerKey(u64);
+pub struct WorkerKey(u64);
 
 impl WorkerKey {
     /// The worker of a delivery in an earlier tenure, until it renews its lease.
@@ -32,14 +32,14 @@ pub(super) struct Workers {
 
 impl Dispatcher {
     /// Names the worker that a consumer's later deliveries go to.
-    pub(crate) fn set_worker(&mut self, consumer: ConsumerKey, name: &str) {
+    pub fn set_worker(&mut self, consumer: ConsumerKey, name: &str) {
         let worker = self.worker_key(name);
         self.consumers.set_worker(consumer, worker);
     }
 
     /// Names the holder of those of `events` whose leases were inherited without a name. With `from`,
     /// events at other consumers are left alone.
-    pub(crate) fn learn_worker(
+    pub fn learn_worker(
         &mut self,
         proxy: ProxyId,
         from: Option<ConsumerKey>,

@@ -105,7 +105,7 @@ impl fmt::Display for Mismatch {
 
 impl Filter {
     /// Says why an event does not pass; `None` if it does.
-    pub(crate) fn explain(&self, subject: &Subject) -> Option<Mismatch> {
+    pub fn explain(&self, subject: &Subject) -> Option<Mismatch> {
         let (part, error) = match Evaluator::new(subject).value(&self.root) {
             Ok(Scalar::Bool(true)) => return None,
             Ok(_) => {

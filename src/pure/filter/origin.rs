@@ -21,7 +21,7 @@ impl Origin {
     }
 
     /// Like [`Origin::new`]. Each of the `predecessors` accepted the events up to its sequence.
-    pub(crate) fn restored(
+    pub fn restored(
         cluster: ClusterId,
         channel: &Name,
         id: ChannelId,
@@ -35,7 +35,7 @@ impl Origin {
     }
 
     /// Takes the predecessors that a consumer was told of.
-    pub(crate) fn set_predecessors(&mut self, predecessors: &[(Seq, ClusterId)]) {
+    pub fn set_predecessors(&mut self, predecessors: &[(Seq, ClusterId)]) {
         let path = &self.path;
         let sources = predecessors
             .iter()
@@ -45,14 +45,14 @@ impl Origin {
 
     /// The default `source` of the event `seq`. With the sequence as `id` it is unique for all time,
     /// because a re-created channel and a restored cluster get new ids.
-    pub(crate) fn source(&self, seq: Seq) -> &str {
+    pub fn source(&self, seq: Seq) -> &str {
         let former = self.former.iter().find(|(last, _)| (1..=*last).contains(&seq));
         former.map_or(self.source.as_str(), |(_, source)| source.as_str())
     }
 
     /// The event `seq` as it is delivered. If it is a replay of the event `first`, it gets the `id` and
     /// `source` that it had then by default, unless it has no room for them.
-    pub(crate) fn delivered(&self, event: EventBytes, seq: Seq, first: Option<Seq>) -> EventBytes {
+    pub fn delivered(&self, event: EventBytes, seq: Seq, first: Option<Seq>) -> EventBytes {
         match first {
             Some(first) if self.source(first) == self.source(seq) => {
                 self.with_defaults(event, first, &["id"])
@@ -63,7 +63,7 @@ impl Origin {
     }
 
     /// Writes into the event `seq` its default `id` and `source`, so that it keeps them in any channel.
-    pub(crate) fn identified_everywhere(&self, event: EventBytes, seq: Seq) -> EventBytes {
+    pub fn identified_everywhere(&self, event: EventBytes, seq: Seq) -> EventBytes {
         self.with_defaults(event, seq, &["source", "id"])
     }
 

@@ -322,7 +322,7 @@ impl<T> Intake<T> {
     }
 
     /// The scheduler statistics of a lane.
-    pub(crate) fn lane_turns(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
+    pub fn lane_turns(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
         let policy_queue = self.policy_queues.get(&Some(channel));
         let since = policy_queue
             .and_then(|policy_queue| policy_queue.order.since(Submitter::Lane(channel, lane)));

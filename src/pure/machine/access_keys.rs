@@ -12,11 +12,11 @@ use crate::types::{AccessKey, Name, Timestamp, TokenDigest, User};
 /// An access key as the cluster stores it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
-    pub(crate) user: Name,
-    pub(crate) key: AccessKey,
+    pub user: Name,
+    pub key: AccessKey,
     /// The token with which a node acts for a request that the key has signed. No client learns it.
-    pub(crate) token: String,
-    pub(crate) created: Timestamp,
+    pub token: String,
+    pub created: Timestamp,
 }
 
 impl fmt::Debug for KeyRecord {
@@ -49,17 +49,17 @@ impl AccessKeys {
 
 impl Machine {
     /// The access key of this id.
-    pub(crate) fn access_key(&self, id: &str) -> Option<&Arc<KeyRecord>> {
+    pub fn access_key(&self, id: &str) -> Option<&Arc<KeyRecord>> {
         self.access_keys.by_id.get(id)
     }
 
     /// All access keys, by id.
-    pub(crate) fn access_keys(&self) -> impl Iterator<Item = &KeyRecord> {
+    pub fn access_keys(&self) -> impl Iterator<Item = &KeyRecord> {
         self.access_keys.by_id.values().map(|record| &**record)
     }
 
     /// The user of the access key whose token has this digest.
-    pub(crate) fn user_by_key_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
+    pub fn user_by_key_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
         self.user(self.access_keys.by_token.get(token)?)
     }
 }

@@ -98,14 +98,14 @@ impl Machine {
     }
 
     /// All schedules with their channels and names.
-    pub(crate) fn schedules(&self) -> impl Iterator<Item = (&Channel, &Name, &Schedule)> {
+    pub fn schedules(&self) -> impl Iterator<Item = (&Channel, &Name, &Schedule)> {
         let all = self.schedules.iter();
         all.filter_map(|((channel, name), schedule)| {
             Some((self.channel(*channel)?, name, schedule))
         })
     }
 
-    pub(crate) fn has_schedules(&self) -> bool {
+    pub fn has_schedules(&self) -> bool {
         !self.schedules.is_empty()
     }
 
@@ -119,7 +119,7 @@ impl Machine {
     }
 }
 
-pub(crate) fn unknown_schedule(name: &Name) -> Rejection {
+pub fn unknown_schedule(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("the channel has no schedule '{name}'"))
         .hint("`aqueduct cron ls` lists the schedules")
 }

@@ -37,7 +37,7 @@ impl Host {
     }
 
     /// Since when it has been down for lack of reports.
-    pub(crate) fn silent_since(&self) -> Option<Timestamp> {
+    pub fn silent_since(&self) -> Option<Timestamp> {
         match self.health {
             HostHealth::Silent(since) => Some(since),
             _ => None,
@@ -63,7 +63,7 @@ impl Machine {
     }
 
     /// Refuses a host that neither exists nor can be added.
-    pub(crate) fn admit_host(&self, name: &Name) -> Result<(), Rejection> {
+    pub fn admit_host(&self, name: &Name) -> Result<(), Rejection> {
         if is_host_of_node(name) {
             let message = format!("the name '{name}' is reserved for a node of the cluster");
             return Err(Rejection::new(Code::BadRequest, message)
@@ -79,7 +79,7 @@ impl Machine {
 
     /// The host to forget so that `name` can be added to a full list: the one that has been silent
     /// longest, and a drained one only if there is no other.
-    pub(crate) fn host_in_the_way(&self, name: &Name) -> Option<&Name> {
+    pub fn host_in_the_way(&self, name: &Name) -> Option<&Name> {
         if self.hosts.len() < HOSTS_MAX || self.host(name).is_some() || is_host_of_node(name) {
             return None;
         }
@@ -95,7 +95,7 @@ impl Machine {
 }
 
 /// The rejection for a name that no agent has reported.
-pub(crate) fn unknown_host(name: &Name) -> Rejection {
+pub fn unknown_host(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("there is no host '{name}' with an agent")).hint(
         "`aqueduct hosts ls` lists the hosts; nodes are in no pool, and cannot be drained or forgotten",
     )

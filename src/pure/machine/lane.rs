@@ -121,7 +121,7 @@ impl Lane {
     }
 
     /// The user who made it or last took it over. `None` for a lane of root or a member cluster.
-    pub(crate) fn owner(&self) -> Option<&Name> {
+    pub fn owner(&self) -> Option<&Name> {
         self.owner.as_ref()
     }
 

@@ -57,7 +57,7 @@ impl Command {
     }
 
     /// Whether its effect can depend on [`ProtocolLevel::V15`].
-    pub(crate) fn changes_with_version_15(&self) -> bool {
+    pub fn changes_with_version_15(&self) -> bool {
         match self {
             Command::CreateProxy { start, .. }
             | Command::CreateWebhookProxy { start, .. }
@@ -99,7 +99,7 @@ impl Machine {
     }
 
     /// Whether `BeginProtocol15` should precede a command that changes with that version.
-    pub(crate) fn gains_from_version_15(&self, command: &Command) -> bool {
+    pub fn gains_from_version_15(&self, command: &Command) -> bool {
         let channel = match command {
             Command::CreateProxy { channel, .. } | Command::CreateWebhookProxy { channel, .. } => {
                 self.channel(*channel)

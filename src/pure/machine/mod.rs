@@ -100,31 +100,31 @@ pub use command::{
     Batch, BindImport, Command, FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart,
     Target,
 };
-pub(crate) use cron::unknown_schedule;
+pub use cron::unknown_schedule;
 pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
 pub use federation::bridge::Bridge;
-pub(crate) use federation::bridge::is_of_bridge;
-pub(crate) use federation::has_passed;
+pub use federation::bridge::is_of_bridge;
+pub use federation::has_passed;
 pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
-pub(crate) use hosts::unknown_host;
+pub use hosts::unknown_host;
 pub use hosts::{Host, HostHealth};
 pub use lane::Lane;
 pub use level::ProtocolLevel;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
-pub(crate) use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
-pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
+pub use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
+pub use rejections::{no_system_channel, reserved_name, system_is_read_only};
 pub use reply::{
     Cancellation, DeadLetterEffect, DeadLetterRun, PublishRun, Published, Reply, Settled,
 };
 pub use snapshot::SnapshotError;
 pub use state::Machine;
-pub(crate) use transaction::{
+pub use transaction::{
     Transact, TransactionCommitted, TransactionId, TransactionRefused, TransactionResult,
 };
 pub use transient::SEQUENCE_BLOCK;
-pub(crate) use unwanted::Unwanted;
+pub use unwanted::Unwanted;
 pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
 pub use webhooks::{WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate};

@@ -9,7 +9,7 @@ pub(super) fn unknown_channel() -> Rejection {
 }
 
 /// The rejection for a name that no channel has.
-pub(crate) fn no_such_channel(name: &Name) -> Rejection {
+pub fn no_such_channel(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
         .hint("list them with `aqueduct channel ls`")
 }
@@ -35,7 +35,7 @@ pub(super) fn unknown_lane() -> Rejection {
         .hint("open a new lane; whether events not yet answered were accepted is unknown")
 }
 
-pub(crate) fn unknown_user(name: &Name) -> Rejection {
+pub fn unknown_user(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("there is no user '{name}'")).hint(
         "look at `aqueduct user ls`; `root` is the nodes' client token, and cannot be changed here",
     )
@@ -55,33 +55,33 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
 }
 
 /// The rejection of an attempt to supply `@system`.
-pub(crate) fn system_is_read_only() -> Rejection {
+pub fn system_is_read_only() -> Rejection {
     Rejection::new(Code::NotAllowed, "only the cluster itself publishes to channel '@system'")
         .hint("use an ordinary channel")
 }
 
 /// The rejection of `@system` as the name of anything new.
-pub(crate) fn reserved_name() -> Rejection {
+pub fn reserved_name() -> Rejection {
     Rejection::new(Code::NotAllowed, "the name '@system' is reserved for the cluster's own channel")
         .hint("choose a name of letters, digits, '.', '_' or '-'")
 }
 
 /// The rejection of `@system` in a cluster that does not have it yet.
-pub(crate) fn no_system_channel() -> Rejection {
+pub fn no_system_channel() -> Rejection {
     Rejection::new(Code::UnknownChannel, "there is no channel '@system' yet").hint(
         "the cluster creates it when every member is up and speaks protocol version 13: upgrade all \
          nodes, and remove `protocol_version_max` from their settings",
     )
 }
 
-pub(crate) fn no_webhook(proxy: &Name) -> Rejection {
+pub fn no_webhook(proxy: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("proxy '{proxy}' has no webhook"))
         .hint("`aqueduct webhook set` with `--url` gives it one")
 }
 
 /// The rejection for an access key that does not exist. It does not quote the id, which may be a secret
 /// that was given by mistake.
-pub(crate) fn unknown_access_key() -> Rejection {
+pub fn unknown_access_key() -> Rejection {
     Rejection::new(Code::BadRequest, "there is no such access key")
         .hint("`aqueduct user key ls` lists the keys with their users")
 }

@@ -20,7 +20,7 @@ impl Machine {
     /// Moves the ids of all present and future proxies by an offset derived from the id of the new
     /// cluster, which is random. The proxies of bridges keep theirs: they have no tokens, and the
     /// other cluster would take another id for a lost proxy.
-    pub(crate) fn renumber_proxies(&mut self, cluster: ClusterId) {
+    pub fn renumber_proxies(&mut self, cluster: ClusterId) {
         let offset = OFFSET_MIN + cluster.0 % OFFSET_SPREAD;
         let of_bridges = self.proxies.values().filter(|proxy| is_of_bridge(proxy.name()));
         let kept: BTreeSet<ProxyId> = of_bridges.map(|proxy| proxy.id()).collect();

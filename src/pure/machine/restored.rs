@@ -13,17 +13,17 @@ use crate::types::{ClusterId, ProxyId, Rejection, Seq};
 
 impl Channel {
     /// The earlier clusters, oldest first, each after the last sequence that it accepted.
-    pub(crate) fn predecessors(&self) -> &[(Seq, ClusterId)] {
+    pub fn predecessors(&self) -> &[(Seq, ClusterId)] {
         &self.predecessors
     }
 
     /// The earlier cluster that accepted the event `seq`; `None` if this cluster did.
-    pub(crate) fn predecessor(&self, seq: Seq) -> Option<ClusterId> {
+    pub fn predecessor(&self, seq: Seq) -> Option<ClusterId> {
         self.predecessors.iter().find(|(last, _)| seq <= *last).map(|(_, cluster)| *cluster)
     }
 
     /// The defaults of its events' CloudEvents attributes. `cluster` is this cluster.
-    pub(crate) fn event_origin(&self, cluster: ClusterId) -> Origin {
+    pub fn event_origin(&self, cluster: ClusterId) -> Origin {
         Origin::restored(cluster, self.name(), self.id(), &self.predecessors)
     }
 
@@ -37,7 +37,7 @@ impl Channel {
 
 impl Machine {
     /// Records that `cluster` accepted all events so far, except those of its own predecessors.
-    pub(crate) fn record_predecessor(&mut self, cluster: ClusterId) {
+    pub fn record_predecessor(&mut self, cluster: ClusterId) {
         for channel in self.channels.values_mut() {
             let last = channel.next_seq().saturating_sub(1);
             if last > 0 && channel.predecessor(last).is_none() {
@@ -47,12 +47,12 @@ impl Machine {
     }
 
     /// Whether an earlier cluster accepted events of a channel that still exists.
-    pub(crate) fn has_predecessor(&self) -> bool {
+    pub fn has_predecessor(&self) -> bool {
         self.channels().any(|channel| !channel.predecessors.is_empty())
     }
 
     /// Pauses the webhooks, schedules and bridges of the new cluster `cluster`, whose original still runs.
-    pub(crate) fn make_copy(&mut self, cluster: ClusterId) -> Result<(), Rejection> {
+    pub fn make_copy(&mut self, cluster: ClusterId) -> Result<(), Rejection> {
         let webhooks: Vec<ProxyId> = self.webhooks.keys().copied().collect();
         for proxy in webhooks {
             self.suspend(&Target::Proxy(proxy), true)?;

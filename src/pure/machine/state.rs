@@ -10,7 +10,7 @@ use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unk
 use super::state_hash::{self, HashKind};
 use super::transaction_ids::TransactionIds;
 use super::users::Users;
-use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, Proxy, ReporterId};
+use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, ProtocolLevel, Proxy, ReporterId};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, MoveTask, Name, ProxyId, Qos, Rejection,
     Seq, SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
@@ -133,7 +133,7 @@ impl Machine {
     }
 
     /// The channel of this name. Refused unless it exists and has `keep_last`.
-    pub(crate) fn channel_with_last_events(&self, name: &Name) -> Result<&Channel, Rejection> {
+    pub fn channel_with_last_events(&self, name: &Name) -> Result<&Channel, Rejection> {
         let channel = self.channel_by_name(name).ok_or_else(|| no_such_channel(name))?;
         if channel.keeps_last() { Ok(channel) } else { Err(keeps_no_last_events(name)) }
     }
@@ -149,7 +149,7 @@ impl Machine {
     }
 
     /// The proxy that had this id before a seek, as far as this node remembers.
-    pub(crate) fn moved_proxy(&self, former: ProxyId) -> Option<&Proxy> {
+    pub fn moved_proxy(&self, former: ProxyId) -> Option<&Proxy> {
         self.proxies.range(former..).map(|(_, proxy)| &**proxy).find(|proxy| proxy.had_id(former))
     }
 
@@ -195,7 +195,7 @@ impl Machine {
     }
 
     /// The filter of a lane's supplier admin, which the lane's events must pass.
-    pub(crate) fn supplier_filter(&self, lane: LaneId) -> Option<&str> {
+    pub fn supplier_filter(&self, lane: LaneId) -> Option<&str> {
         let lane = self.lane(lane)?;
         self.channel(lane.channel())?.admins.written(Side::Supplier, lane.admin())?.types.filter()
     }
@@ -211,14 +211,12 @@ impl Machine {
     }
 
     /// The latest stored report of each cluster.
-    pub(crate) fn cluster_reports(
-        &self,
-    ) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
+    pub fn cluster_reports(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
         self.cluster_reports.iter()
     }
 
     /// The latest stored report of one cluster.
-    pub(crate) fn cluster_report(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
+    pub fn cluster_report(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
         self.cluster_reports.get(reporter)
     }
 
@@ -233,18 +231,18 @@ impl Machine {
     }
 
     /// The user of this name.
-    pub(crate) fn user(&self, name: &Name) -> Option<&Arc<User>> {
+    pub fn user(&self, name: &Name) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
     /// All users, by name.
-    pub(crate) fn users(&self) -> impl Iterator<Item = &Arc<User>> {
+    pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.iter()
     }
 
     /// The user whose current or previous token has this digest. [`User::has_token`] tells whether
     /// a previous token still works.
-    pub(crate) fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
+    pub fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
         self.users.by_token(token)
     }
 

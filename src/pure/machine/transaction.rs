@@ -44,11 +44,11 @@ pub struct TransactionRefused {
 pub type TransactionResult = Result<TransactionCommitted, TransactionRefused>;
 
 impl TransactionRefused {
-    pub(crate) fn of_ack(index: usize, rejection: Rejection) -> TransactionRefused {
+    pub fn of_ack(index: usize, rejection: Rejection) -> TransactionRefused {
         TransactionRefused { at: Some(TransactionItem::Ack(index as u32)), rejection }
     }
 
-    pub(crate) fn of_event(index: usize, rejection: Rejection) -> TransactionRefused {
+    pub fn of_event(index: usize, rejection: Rejection) -> TransactionRefused {
         TransactionRefused { at: Some(TransactionItem::Publish(index as u32)), rejection }
     }
 }

@@ -78,7 +78,7 @@ impl Generations {
 
 impl Machine {
     /// The answer for a transaction whose id is that of a committed one.
-    pub(crate) fn repeat_of(&self, id: &TransactionId) -> Option<TransactionResult> {
+    pub fn repeat_of(&self, id: &TransactionId) -> Option<TransactionResult> {
         let generations = self.transaction_ids.0.get(&id.user)?;
         let answer = generations.0.values().find_map(|of| of.answers.get(&id.number))?;
         if answer.digest != id.digest {

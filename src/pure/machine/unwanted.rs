@@ -21,7 +21,7 @@ pub struct Unwanted {
 
 impl Unwanted {
     /// `proxies` are the ids, each with its revision.
-    pub(crate) fn new(
+    pub fn new(
         channel: ChannelId,
         mut proxies: Vec<(ProxyId, u64)>,
         sequences: SeqRanges,

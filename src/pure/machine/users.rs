@@ -17,7 +17,6 @@ pub const TOKEN_OVERLAP_MS_MAX: u64 = 30 * 24 * 3_600_000;
 
 /// A change to a user's [`Rights`]. `None` leaves a part unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RightsChange {
     pub publish: Option<ChannelSet>,
     pub consume: Option<ChannelSet>,

@@ -15,7 +15,6 @@ pub const WEBHOOK_REDELIVERY_DELAY: &str = "250/1000/2000/5000/15000/60000/30000
 
 /// A change to the webhook of a proxy. `None` leaves a part unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WebhookUpdate {
     pub url: Option<WebhookUrl>,
     pub secret: Option<WebhookSecret>,
@@ -26,17 +25,17 @@ pub struct WebhookUpdate {
 
 impl Machine {
     /// All webhooks with their proxies, by proxy id.
-    pub(crate) fn webhooks(&self) -> impl Iterator<Item = (&Proxy, &Arc<Webhook>)> {
+    pub fn webhooks(&self) -> impl Iterator<Item = (&Proxy, &Arc<Webhook>)> {
         self.webhooks.iter().filter_map(|(id, webhook)| Some((self.proxy(*id)?, webhook)))
     }
 
     /// The webhook of a proxy, if it has one.
-    pub(crate) fn webhook(&self, proxy: ProxyId) -> Option<&Arc<Webhook>> {
+    pub fn webhook(&self, proxy: ProxyId) -> Option<&Arc<Webhook>> {
         self.webhooks.get(&proxy)
     }
 
     /// Whether the owner of a proxy's webhook exists and may consume from the proxy's channel.
-    pub(crate) fn may_run_webhook(&self, proxy: &Proxy, webhook: &Webhook) -> bool {
+    pub fn may_run_webhook(&self, proxy: &Proxy, webhook: &Webhook) -> bool {
         let owner = self.user(&webhook.owner).zip(self.channel(proxy.channel()));
         webhook.is_of_root()
             || owner

@@ -12,4 +12,4 @@ pub mod session;
 pub mod storage;
 pub mod system;
 
-pub use aqueduct_pure::{dispatch, fairness, filter, intake, leases, machine};
+pub use aqueduct_pure::{dispatch, fairness, filter, intake, machine};

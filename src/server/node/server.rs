@@ -50,12 +50,14 @@ impl Server {
     }
 
     /// Catches SIGHUP before there is a server, whose creation may wait for files and names.
-    pub(crate) fn catch_hangups() -> Hangups {
+    #[doc(hidden)]
+    pub fn catch_hangups() -> Hangups {
         Hangups::catch()
     }
 
     /// [`Server::run`], which also handles the SIGHUPs that came before.
-    pub(crate) async fn run_with(
+    #[doc(hidden)]
+    pub async fn run_with(
         self,
         hangups: Hangups,
         reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,

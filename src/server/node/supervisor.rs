@@ -20,7 +20,7 @@ use super::formation::{Admission, second_cluster};
 use super::ready::Announcement;
 use super::{copy, disk_full};
 use crate::core::storage::{self, Identity, Opened, Owner, StorageError};
-use crate::support::env::BusyPoll;
+use crate::support::env::{BusyPoll, Runtime};
 use crate::support::log::{error, info};
 
 /// Pause before the restart after damage. Reopening may not find the damage, and the restarts must

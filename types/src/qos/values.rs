@@ -54,7 +54,6 @@ pub enum QosSource {
 
 impl QosSource {
     /// The source of a value that is set at `level`. Reports do not cover single events.
-    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     #[doc(hidden)]
     pub fn of(level: Level) -> QosSource {
         match level {
@@ -154,4 +153,25 @@ pub struct QosValues {
     pub qos: Qos,
     /// All properties that can be set at this level.
     pub properties: Vec<PropertyValues>,
+}
+
+impl QosValues {
+    #[doc(hidden)]
+    pub fn new(
+        channel: Name,
+        level: Level,
+        qos: Qos,
+        properties: Vec<PropertyValues>,
+    ) -> QosValues {
+        QosValues {
+            channel,
+            level,
+            admin: None,
+            proxy: None,
+            lane: None,
+            best_effort: false,
+            qos,
+            properties,
+        }
+    }
 }

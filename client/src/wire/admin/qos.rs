@@ -143,9 +143,9 @@ impl QosFault {
 
     fn new(error: &SettingError, property: &str, value: &str) -> QosFault {
         let allowed = match error {
-            SettingError::BadProperty(_) => "what `qos properties` lists".into(),
             SettingError::BadValue { key, .. } => key.definition().domain.to_string(),
             SettingError::Unavailable { key, .. } => levels(*key),
+            _ => "what `qos properties` lists".into(),
         };
         QosFault {
             code: error.code().into(),
@@ -207,18 +207,17 @@ impl PropertyReport {
 
 impl From<PropertyReport> for PropertyValues {
     fn from(report: PropertyReport) -> PropertyValues {
-        PropertyValues {
-            property: report.property.into(),
-            own: report.own,
-            inherited: report.inherited,
-            inherited_from: report.inherited_from,
-            default: report.default,
-            effective: report.effective,
-            effective_from: report.effective_from,
-            allowed: report.allowed,
-            unit: report.unit,
-            meaning: report.meaning,
-        }
+        let mut values = PropertyValues::new(report.property.into(), &[]);
+        values.own = report.own;
+        values.inherited = report.inherited;
+        values.inherited_from = report.inherited_from;
+        values.default = report.default;
+        values.effective = report.effective;
+        values.effective_from = report.effective_from;
+        values.allowed = report.allowed;
+        values.unit = report.unit;
+        values.meaning = report.meaning;
+        values
     }
 }
 
@@ -252,7 +251,12 @@ impl QosReport {
         let added = QosKey::at(level).filter(|key| key.property().is_none());
         let added = added.map(|key| PropertyValues::new(key, &levels));
         let properties = properties.into_iter().map(Into::into).chain(added).collect();
-        QosValues { channel, level, admin, proxy, lane, best_effort, qos, properties }
+        let mut values = QosValues::new(channel, level, qos, properties);
+        values.admin = admin;
+        values.proxy = proxy;
+        values.lane = lane;
+        values.best_effort = best_effort;
+        values
     }
 }
 

@@ -17,34 +17,32 @@ pub fn own_filters<'a>(filters: &'a ChannelFilters, of: &[ProxyReport]) -> Vec<O
     of.iter().map(|proxy| filters.proxy(&proxy.name)?.filter.as_deref()).collect()
 }
 
-impl FilterFields {
-    /// The fields for the proxy `name`.
-    pub fn of_proxy(filters: &ChannelFilters, name: &Name) -> FilterFields {
-        filters.proxy(name).map(FilterFields::of).unwrap_or_default()
-    }
+/// The fields for the proxy `name`.
+pub fn proxy_fields(filters: &ChannelFilters, name: &Name) -> FilterFields {
+    filters.proxy(name).map(FilterFields::of).unwrap_or_default()
+}
 
-    /// A line for each filter that applies, with its line end.
-    pub fn filter_lines(&self) -> String {
-        let line = |(filter, whose): (&Option<String>, &str)| {
-            filter.as_ref().map(|filter| format!("filter     {}{whose}\n", escape(filter)))
-        };
-        let filters = [(&self.filter, ""), (&self.admin_filter, " (of its admin)")];
-        filters.into_iter().filter_map(line).collect()
-    }
+/// A line for each filter that applies, with its line end.
+pub fn filter_lines(fields: &FilterFields) -> String {
+    let line = |(filter, whose): (&Option<String>, &str)| {
+        filter.as_ref().map(|filter| format!("filter     {}{whose}\n", escape(filter)))
+    };
+    let filters = [(&fields.filter, ""), (&fields.admin_filter, " (of its admin)")];
+    filters.into_iter().filter_map(line).collect()
+}
 
-    /// The line about errors, with its line end; empty without filters and errors.
-    pub fn error_line(&self) -> String {
-        if self.filter.is_none() && self.admin_filter.is_none() && self.filter_errors == 0 {
-            return String::new();
-        }
-        let latest = self.last_filter_error.as_ref();
-        format!(
-            "errors     {} (on_filter_error={}){}\n",
-            output::count(self.filter_errors),
-            on_error_word(self.on_filter_error),
-            latest.map_or(String::new(), |error| format!("; the latest at {}", error_text(error)))
-        )
+/// The line about errors, with its line end; empty without filters and errors.
+pub fn error_line(fields: &FilterFields) -> String {
+    if fields.filter.is_none() && fields.admin_filter.is_none() && fields.filter_errors == 0 {
+        return String::new();
     }
+    let latest = fields.last_filter_error.as_ref();
+    format!(
+        "errors     {} (on_filter_error={}){}\n",
+        output::count(fields.filter_errors),
+        on_error_word(fields.on_filter_error),
+        latest.map_or(String::new(), |error| format!("; the latest at {}", error_text(error)))
+    )
 }
 
 /// The value of the QoS property `on_filter_error`.

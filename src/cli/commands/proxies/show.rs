@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::{duration_text, state, target};
 use crate::args::{Common, ProxyName};
+use crate::commands::filter::report::{error_line, filter_lines, proxy_fields};
 use crate::commands::qos::values;
 use crate::commands::webhook::report as webhooks;
 use crate::server::reports::{FilterFields, backlogs_of, filters_of};
@@ -46,7 +47,7 @@ pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
     let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
     let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let filters = FilterFields::of_proxy(&filters_of(&admin_client, &of.channel).await?, &of.name);
+    let filters = proxy_fields(&filters_of(&admin_client, &of.channel).await?, &of.name);
     let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
     let webhook = webhooks::find(&of_channel, &of.name).cloned();
     let backlog =
@@ -122,8 +123,8 @@ fn detail_text(shown: &ProxyDetail) -> String {
                 output::escape(&shown.admin_types.to_string())
             ),
         },
-        shown.filters.filter_lines(),
-        shown.filters.error_line(),
+        filter_lines(&shown.filters),
+        error_line(&shown.filters),
         shown.webhook.as_ref().map(webhooks::lines).unwrap_or_default(),
         count(proxy.offered),
         count(proxy.acked),

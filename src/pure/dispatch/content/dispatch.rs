@@ -15,7 +15,7 @@ use crate::types::{ChannelId, FilterErrors, ProxyId, Rejection, Seq, Timestamp, 
 
 /// The filter work of all channels.
 #[derive(Debug, Default)]
-pub(crate) struct FilterWork {
+pub struct FilterWork {
     /// For each kind of job, the channels that may have one.
     waiting: [RoundRobin<ChannelId>; 2],
     /// For each kind of job, how many are running.
@@ -89,17 +89,12 @@ impl FilterWork {
 
 impl Dispatcher {
     /// Takes the filter actions of the last poll. Carry them out before its other actions.
-    pub(crate) fn take_filter_actions(&mut self) -> Vec<FilterAction> {
+    pub fn take_filter_actions(&mut self) -> Vec<FilterAction> {
         std::mem::take(&mut self.filter_work.actions)
     }
 
     /// Takes in the result of a job.
-    pub(crate) fn evaluated(
-        &mut self,
-        view: &impl StateView,
-        result: FilterJobResult,
-        now: Timestamp,
-    ) {
+    pub fn evaluated(&mut self, view: &impl StateView, result: FilterJobResult, now: Timestamp) {
         let (channel, running) = (result.channel, &mut self.filter_work.running);
         running[result.kind as usize] = running[result.kind as usize].saturating_sub(1);
         let Some(index) = self.indexes.get_mut(&channel) else { return };
@@ -108,13 +103,7 @@ impl Dispatcher {
     }
 
     /// Notes the outcome of a [`FilterAction::Report`] of this filter revision.
-    pub(crate) fn reported(
-        &mut self,
-        proxy: ProxyId,
-        revision: u64,
-        applied: bool,
-        now: Timestamp,
-    ) {
+    pub fn reported(&mut self, proxy: ProxyId, revision: u64, applied: bool, now: Timestamp) {
         let filter = self.queues.get_mut(&proxy).and_then(|queue| queue.filter.as_mut());
         if let Some(filter) = filter.filter(|filter| filter.revision == revision) {
             filter.reported(applied, now);
@@ -123,14 +112,14 @@ impl Dispatcher {
     }
 
     /// The filter errors of plain subscribers in this tenure, for the channels that had any.
-    pub(crate) fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+    pub fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
         let all = self.indexes.iter().map(|(id, index)| (*id, &index.filters.subscriber_errors));
         all.filter(|(_, errors)| errors.count > 0).map(|(id, e)| (id, e.clone())).collect()
     }
 
     /// Like [`Dispatcher::pull`]. With a filter, the request does not end empty before the events
     /// accepted so far are evaluated, for up to [`limits::FILTER_PULL_WAIT_MS`].
-    pub(crate) fn pull_evaluated(
+    pub fn pull_evaluated(
         &mut self,
         view: &impl StateView,
         consumer: ConsumerKey,

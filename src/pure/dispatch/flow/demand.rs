@@ -12,14 +12,14 @@ fn bytes(amount: u64) -> i64 {
 
 /// Push credit, or pull requests in order.
 #[derive(Debug)]
-pub(crate) enum Demand {
+pub enum Demand {
     Push { events: u32, bytes: i64 },
     Pull(VecDeque<OpenPull>),
 }
 
 /// What a pull asks of the leases of its events.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Terms {
+pub struct Terms {
     /// Their length in milliseconds, instead of the proxy's `ack_wait`.
     pub length_ms: Option<u32>,
     /// The events are sent only after their records are committed.
@@ -34,7 +34,7 @@ pub(crate) struct Terms {
 
 /// A pull request under way.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct OpenPull {
+pub struct OpenPull {
     pub pull: Pull,
     pub delivered: u32,
     pub terms: Terms,
@@ -148,7 +148,7 @@ impl Demand {
 
 /// Why a pull request is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RequestError {
+pub enum RequestError {
     /// The consumer is a push consumer.
     Pushed,
     /// It has too many requests waiting.

@@ -19,7 +19,7 @@ const CACHE_MS: u64 = 10_000;
 
 /// What the proxies did lately. It outlasts their queues, which end when they are idle.
 #[derive(Debug, Default)]
-pub(crate) struct RecentWork {
+pub struct RecentWork {
     /// The start of the tenure. Nothing is known of the time before.
     pub began: Timestamp,
     times: BTreeMap<ProxyId, WorkTimes>,
@@ -107,7 +107,7 @@ impl Facts {
 
 impl Dispatcher {
     /// The condition of a proxy and the totals of its jobs. `None` if there is no such proxy.
-    pub(crate) fn activity(
+    pub fn activity(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,

@@ -9,7 +9,7 @@ use crate::types::{Code, JobState, ProxyId, Rejection, Seq, SeqRange, Timestamp}
 impl Dispatcher {
     /// Ends a job's lease or its wait for a retry, without counting a failure. The caller ends the
     /// delay in the replicated state.
-    pub(crate) fn retry_job(
+    pub fn retry_job(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -48,7 +48,7 @@ impl Dispatcher {
     }
 
     /// Makes a pending event a dead letter, whoever has it. Its state and last error follow `reason`.
-    pub(crate) fn give_up_job(
+    pub fn give_up_job(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -84,7 +84,7 @@ impl Dispatcher {
     }
 
     /// Whether the settlement of an event waits for its commit.
-    pub(crate) fn is_settling(&self, proxy: ProxyId, seq: Seq) -> bool {
+    pub fn is_settling(&self, proxy: ProxyId, seq: Seq) -> bool {
         self.queues.get(&proxy).is_some_and(|queue| queue.settling.contains(seq))
     }
 

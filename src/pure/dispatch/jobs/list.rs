@@ -9,7 +9,7 @@ const SKIPS_MAX: usize = 4096;
 
 impl Dispatcher {
     /// One page of a proxy's jobs. `None` if there is no such proxy.
-    pub(crate) fn jobs(
+    pub fn jobs(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -64,7 +64,7 @@ impl Dispatcher {
     }
 
     /// One job. `None` if the event is settled, or only waits for its first delivery.
-    pub(crate) fn job(
+    pub fn job(
         &self,
         view: &impl StateView,
         proxy: ProxyId,

@@ -33,7 +33,7 @@ impl ConsumerKey {
 
 /// What a consumer says that it holds.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub struct Claim {
     pub by: Protected,
     pub user: UserKey,
     pub fencing: u64,

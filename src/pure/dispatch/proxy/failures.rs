@@ -23,11 +23,11 @@ const SHORT_REASON_BYTES: usize = 64;
 const FORGET_AT: usize = 64;
 
 /// The reasons that a consumer gives for its nacks, by event.
-pub(crate) type Reasons = BTreeMap<Seq, String>;
+pub type Reasons = BTreeMap<Seq, String>;
 
 /// Why an attempt has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The consumer's own text.
     Reported(Arc<str>),
     /// A nack without a reason, or a lease that was given the length 0.
@@ -62,7 +62,7 @@ impl fmt::Display for Failure {
 
 /// The failed attempts of a proxy in this tenure.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FailedAttempts {
+pub struct FailedAttempts {
     pub count: u64,
     pub latest_at: Timestamp,
     pub latest: Failure,
@@ -78,7 +78,7 @@ struct History {
 
 /// The failures of a proxy's events. Settled events are removed in bulk, so an ack costs nothing here.
 #[derive(Debug, Default)]
-pub(crate) struct Failures {
+pub struct Failures {
     events: BTreeMap<Seq, History>,
     /// The size of `events` after its last cleanup.
     kept: usize,
@@ -100,7 +100,7 @@ impl Failures {
 
 /// The failed attempts of all proxies. They outlast the state of an idle proxy.
 #[derive(Debug, Default)]
-pub(crate) struct FailureCounts {
+pub struct FailureCounts {
     proxies: BTreeMap<ProxyId, FailedAttempts>,
     /// The size of `proxies` after deleted ones were last removed.
     kept: usize,
@@ -166,7 +166,7 @@ impl Queue {
 
 impl Dispatcher {
     /// Why the last attempt at a pending event has failed, if that was in this tenure.
-    pub(crate) fn last_failure(&self, proxy: ProxyId, seq: Seq) -> Option<&Failure> {
+    pub fn last_failure(&self, proxy: ProxyId, seq: Seq) -> Option<&Failure> {
         self.queues.get(&proxy)?.failures.last(seq)
     }
 
@@ -175,13 +175,13 @@ impl Dispatcher {
         self.failure_counts.proxies.get(&proxy)
     }
 
-    pub(crate) fn is_suspect(&self, proxy: ProxyId, seq: Seq) -> bool {
+    pub fn is_suspect(&self, proxy: ProxyId, seq: Seq) -> bool {
         let Some(queue) = self.queues.get(&proxy) else { return false };
         queue.window.get(seq).is_some_and(|entry| queue.is_suspect(seq, entry.failed))
     }
 
     /// The first suspect among these deliveries.
-    pub(crate) fn find_suspect(&self, proxy: ProxyId, events: &[Delivery]) -> Option<Delivery> {
+    pub fn find_suspect(&self, proxy: ProxyId, events: &[Delivery]) -> Option<Delivery> {
         events.iter().find(|event| event.delivery > 1 && self.is_suspect(proxy, event.seq)).copied()
     }
 }

@@ -17,7 +17,7 @@ impl Dispatcher {
     }
 
     /// Refuses a lease if a record shows that an earlier leader delivered the event again.
-    pub(crate) fn check_record(
+    pub fn check_record(
         &self,
         view: &impl StateView,
         proxy: ProxyId,

@@ -6,7 +6,7 @@ use crate::types::{Code, Lease, ProxyId, Rejection, Seq, Timestamp};
 
 impl Dispatcher {
     /// Refuses an ack whose lease is not running, unless it may be the repeat of one that has counted.
-    pub(crate) fn check_strict_ack(
+    pub fn check_strict_ack(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -25,7 +25,7 @@ impl Dispatcher {
     }
 
     /// Refuses a lease unless it is the event's latest, and its time has not run out.
-    pub(crate) fn check_running(
+    pub fn check_running(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,
@@ -45,7 +45,7 @@ impl Dispatcher {
 
     /// Prepares a touch by any lease that the event has had: resumes the latest if it has ended. Returns
     /// whether the touch is to be applied.
-    pub(crate) fn admit_late_touch(
+    pub fn admit_late_touch(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,

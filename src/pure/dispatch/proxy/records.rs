@@ -33,14 +33,14 @@ const COMMAND_RUNS_MAX: usize = 4096;
 
 /// A consumer whose leases outlive the leader.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Protected {
+pub struct Protected {
     pub identity: ConsumerIdentity,
     pub pulls: bool,
 }
 
 /// The state of a proxy's lease records.
 #[derive(Debug, Default)]
-pub(crate) struct Records {
+pub struct Records {
     /// Whether records are written: the proxy keeps leases, and all nodes can read them.
     pub is_on: bool,
     /// Whether the replicated state had records when this state was made.

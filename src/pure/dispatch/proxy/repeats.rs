@@ -24,7 +24,7 @@ const ENDED_MAX: usize = 64;
 
 /// The deliveries of a proxy that went to pulls with an id. Some of them have ended.
 #[derive(Debug, Default)]
-pub(crate) struct PullIds {
+pub struct PullIds {
     by_event: BTreeMap<Seq, Pulled>,
     by_id: BTreeSet<(u64, Seq)>,
 }
@@ -39,7 +39,7 @@ struct Pulled {
 
 /// The answer to a repeated pull.
 #[derive(Debug)]
-pub(crate) struct Repeat {
+pub struct Repeat {
     pub proxy: ProxyId,
     /// The tenure of the deliveries, which is a part of their tokens.
     pub tenure: Tenure,
@@ -92,7 +92,7 @@ impl PullIds {
 impl Dispatcher {
     /// Ends the pull that waits under this id at the proxy of `repeater`, and returns its answer. An
     /// exclusive proxy is left alone, because its holder would detach and lose its other leases.
-    pub(crate) fn end_original(&mut self, repeater: ConsumerKey, id: u64) -> Vec<Action> {
+    pub fn end_original(&mut self, repeater: ConsumerKey, id: u64) -> Vec<Action> {
         let mut out = Vec::new();
         let queue = self.consumers.origin(repeater).and_then(|of| self.queues.get(&of.proxy?));
         if let Some(queue) = queue.filter(|queue| !queue.definition.service.exclusive) {
@@ -103,7 +103,7 @@ impl Dispatcher {
 
     /// Renews the deliveries that are in flight under a pull's id, and gives them to this consumer.
     /// `None` if there are none.
-    pub(crate) fn repeat(
+    pub fn repeat(
         &mut self,
         view: &impl StateView,
         consumer: ConsumerKey,
@@ -138,7 +138,7 @@ impl Dispatcher {
 
     /// Redelivers events that nobody has processed, and counts no attempt. `from` is the consumer that
     /// gives them back, or `None` for a token that has been checked.
-    pub(crate) fn release(&mut self, proxy: ProxyId, from: Option<ConsumerKey>, seqs: &SeqRanges) {
+    pub fn release(&mut self, proxy: ProxyId, from: Option<ConsumerKey>, seqs: &SeqRanges) {
         self.report(proxy, |queue| {
             let may_release = |entry: &&WindowEntry| match from {
                 Some(from) => entry.state.is_at(from) && !queue.records.pull_ids.is_repeated(entry),

@@ -8,13 +8,13 @@ use crate::types::{ProxyId, Seq, SeqRange, SeqRanges};
 
 impl Dispatcher {
     /// Sets the user that a consumer's later deliveries go to.
-    pub(crate) fn set_user(&mut self, consumer: ConsumerKey, user: UserKey) {
+    pub fn set_user(&mut self, consumer: ConsumerKey, user: UserKey) {
         self.consumers.set_user(consumer, user);
     }
 
     /// Those of `events` whose latest delivery in this tenure went to another user, and that are in
     /// flight or await redelivery.
-    pub(crate) fn delivered_to_others(
+    pub fn delivered_to_others(
         &self,
         proxy: ProxyId,
         user: UserKey,
@@ -32,7 +32,7 @@ impl Dispatcher {
     }
 
     /// The users of all events in windows.
-    pub(crate) fn users_with_events(&self) -> BTreeSet<UserKey> {
+    pub fn users_with_events(&self) -> BTreeSet<UserKey> {
         let mut users = BTreeSet::new();
         for queue in self.queues.values().filter(|queue| !queue.window.is_empty()) {
             match queue.sole_user {
@@ -45,7 +45,7 @@ impl Dispatcher {
 
     /// Counts the events in flight by consumer, for the proxies from `first` on. Stops before the
     /// proxy that it returns, once it has visited `budget` proxies and events.
-    pub(crate) fn count_in_flight(
+    pub fn count_in_flight(
         &self,
         first: ProxyId,
         mut budget: usize,

@@ -130,7 +130,7 @@ impl Machine {
     }
 
     /// The proxy of an export; `None` for an import.
-    pub(crate) fn export_proxy_id(&self, bridge: &Bridge, leg: &Leg) -> Option<ProxyId> {
+    pub fn export_proxy_id(&self, bridge: &Bridge, leg: &Leg) -> Option<ProxyId> {
         let channel = self.channel_by_name(&leg.local).filter(|_| leg.way == Direction::Export)?;
         channel.proxy(&bridge.export_proxy())
     }

@@ -193,7 +193,7 @@ impl Machine {
 
     /// In a cluster restored from another, pins every unpinned bridge to a null pair of clusters:
     /// the original may have connected that bridge since.
-    pub(crate) fn block_unpinned_bridges(&mut self) {
+    pub fn block_unpinned_bridges(&mut self) {
         let nobody = PinnedClusters { home: ClusterId(0), peer: ClusterId(0) };
         for bridge in self.bridges.values_mut().filter(|bridge| bridge.bond.is_none()) {
             Arc::make_mut(bridge).bond = Some(nobody);

@@ -12,7 +12,7 @@ use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Rejection, Timesta
 
 impl Schedule {
     /// Refuses a firing that would fail whatever its event is, so that the leader need not log it.
-    pub(crate) fn check_channel(&self, channel: &Channel) -> Result<(), Rejection> {
+    pub fn check_channel(&self, channel: &Channel) -> Result<(), Rejection> {
         if self.overlaps(channel) {
             return Ok(());
         }

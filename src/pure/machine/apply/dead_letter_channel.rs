@@ -24,7 +24,7 @@ impl Machine {
     }
 
     /// Checks that the proxies of `source` may send their dead letters to the channel `name`.
-    pub(crate) fn check_dead_letter_channel(
+    pub fn check_dead_letter_channel(
         &self,
         source: ChannelId,
         name: &Name,

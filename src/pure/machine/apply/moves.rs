@@ -32,13 +32,13 @@ fn is_running(task: &MoveTask) -> bool {
 
 impl Machine {
     /// The move tasks of a proxy, newest first.
-    pub(crate) fn move_tasks_of(&self, channel: ChannelId, proxy: &Name) -> Vec<MoveTask> {
+    pub fn move_tasks_of(&self, channel: ChannelId, proxy: &Name) -> Vec<MoveTask> {
         let is_own = |task: &&MoveTask| task.channel == channel && task.spec.source.proxy == *proxy;
         self.move_tasks.iter().rev().filter(is_own).cloned().collect()
     }
 
     /// The tasks whose next step is due.
-    pub(crate) fn due_move_tasks(&self, now: Timestamp) -> Vec<MoveTask> {
+    pub fn due_move_tasks(&self, now: Timestamp) -> Vec<MoveTask> {
         let due = self.move_tasks.iter().filter(|task| is_running(task) && task.due <= now);
         due.cloned().collect()
     }

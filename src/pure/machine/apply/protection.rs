@@ -8,7 +8,7 @@ use crate::types::{
 impl Machine {
     /// Refuses a command that would remove a protected channel, or remove or purge one of its proxies.
     /// What does not exist is left for the command to report.
-    pub(crate) fn check_protection(&self, command: &Command) -> Result<(), Rejection> {
+    pub fn check_protection(&self, command: &Command) -> Result<(), Rejection> {
         match command {
             Command::DeleteChannel { channel } => {
                 self.check_unprotected(*channel, "it cannot be removed")
@@ -37,7 +37,7 @@ impl Machine {
     }
 
     /// Whether a proxy is to be deleted for inactivity. A protected one never is.
-    pub(crate) fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
+    pub fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
         proxy.is_inactive(now) && self.check_proxy_unprotected(proxy.id(), "expire").is_ok()
     }
 

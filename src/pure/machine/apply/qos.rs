@@ -106,11 +106,7 @@ impl Machine {
     ///
     /// # Errors
     /// The rejection that the change would get now.
-    pub(crate) fn check_settings(
-        &self,
-        target: &Target,
-        changes: &[QosSetting],
-    ) -> Result<(), Rejection> {
+    pub fn check_settings(&self, target: &Target, changes: &[QosSetting]) -> Result<(), Rejection> {
         let found = self.find(target)?;
         super::system::check_settings(target, changes)?;
         let asked = changes.iter().copied().collect();

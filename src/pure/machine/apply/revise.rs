@@ -72,7 +72,7 @@ impl Machine {
     }
 
     /// Recomputes the effective settings of a channel and its proxies.
-    pub(crate) fn resolve(&mut self, id: ChannelId) {
+    pub fn resolve(&mut self, id: ChannelId) {
         self.resolve_channel(id);
         let Some(channel) = self.channels.get(&id) else { return };
         for proxy in channel.proxies.values() {

@@ -30,7 +30,7 @@ const FIXED: [QosKey; 6] = [
 
 impl Machine {
     /// The channel `@system`, once the cluster has announced something.
-    pub(crate) fn system_channel(&self) -> Option<&Channel> {
+    pub fn system_channel(&self) -> Option<&Channel> {
         self.channel(ChannelId::SYSTEM)
     }
 

@@ -41,7 +41,7 @@ pub struct DeadLetter {
 impl DeadLetter {
     /// The QoS of a dead-letter channel: no history, since its events are kept until replayed or
     /// dropped.
-    pub(crate) fn qos() -> Qos {
+    pub fn qos() -> Qos {
         Qos::from_iter([(QosKey::HISTORY_EVENTS, Some(0)), (QosKey::HISTORY_BYTES, Some(0))])
     }
 }
@@ -69,7 +69,7 @@ impl DeadLetterCounts {
 
 /// The dead letters of one channel.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct DeadLetters {
+pub struct DeadLetters {
     channel: ChannelId,
     #[serde(with = "shared")]
     letters: BTreeMap<Seq, Arc<DeadLetter>>,

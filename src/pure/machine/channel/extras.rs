@@ -24,7 +24,7 @@ impl Extras {
 
 impl Channel {
     /// Its labels by key.
-    pub(crate) fn labels(&self) -> &BTreeMap<String, String> {
+    pub fn labels(&self) -> &BTreeMap<String, String> {
         &self.extras.labels
     }
 

@@ -148,12 +148,12 @@ impl Channel {
     }
 
     /// Whether it is `@system`.
-    pub(crate) fn is_system(&self) -> bool {
+    pub fn is_system(&self) -> bool {
         self.id == ChannelId::SYSTEM
     }
 
     /// Whether suppliers publish to it and its events are persistent. Only such a channel has dead letters.
-    pub(crate) fn is_ordinary(&self) -> bool {
+    pub fn is_ordinary(&self) -> bool {
         !(self.is_system() || self.is_dead_letters() || self.admission.best_effort)
     }
 
@@ -205,12 +205,12 @@ impl Channel {
     }
 
     /// The pending events that a replay of the history has made so.
-    pub(crate) fn allowance(&self) -> Tally {
+    pub fn allowance(&self) -> Tally {
         self.slots.allowance.tally
     }
 
     /// The pending events that count towards the limits at which publishes are refused.
-    pub(crate) fn queued(&self) -> Tally {
+    pub fn queued(&self) -> Tally {
         Tally {
             events: self.pending().events.saturating_sub(self.allowance().events),
             bytes: self.pending().bytes.saturating_sub(self.allowance().bytes),
@@ -223,7 +223,7 @@ impl Channel {
     }
 
     /// The sequence under which a retained replay of a dead letter was first published.
-    pub(crate) fn first_seq_of_replay(&self, seq: Seq) -> Option<Seq> {
+    pub fn first_seq_of_replay(&self, seq: Seq) -> Option<Seq> {
         let slot = self.slot(seq).filter(|slot| slot.mark.again && slot.since_first() > 0)?;
         seq.checked_sub(slot.since_first())
     }
@@ -249,7 +249,7 @@ impl Channel {
     }
 
     /// Counts of the dead letters that are no longer kept.
-    pub(crate) fn dead_letter_counts(&self) -> &DeadLetterCounts {
+    pub fn dead_letter_counts(&self) -> &DeadLetterCounts {
         &self.letters.counts
     }
 
@@ -379,17 +379,17 @@ impl Channel {
         self.dedup.insert(self.id, key, seq, (self.dedup_retention(), now));
     }
 
-    pub(crate) fn has_thin_chunks(&self) -> bool {
+    pub fn has_thin_chunks(&self) -> bool {
         self.slots.thin_chunks().next().is_some()
     }
 
     /// The effective value of the QoS property `dedup_ids`.
-    pub(crate) fn dedup_ids(&self) -> u64 {
+    pub fn dedup_ids(&self) -> u64 {
         QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
     }
 
     /// How much of its `dedup_window` it remembers.
-    pub(crate) fn dedup_usage(&self) -> DedupUsage {
+    pub fn dedup_usage(&self) -> DedupUsage {
         self.dedup.usage()
     }
 
@@ -504,7 +504,7 @@ impl Channel {
     }
 
     /// How many of this channel's dead letters are kept.
-    pub(crate) fn dead_letter_limit(&self) -> Tally {
+    pub fn dead_letter_limit(&self) -> Tally {
         DeadLetters::limit(&self.qos)
     }
 

@@ -15,7 +15,7 @@ use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::types::{ChannelId, Provenance, Seq};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct ProvenanceTable {
+pub struct ProvenanceTable {
     #[serde(with = "shared")]
     chunks: BTreeMap<u64, Arc<BTreeMap<Seq, Provenance>>>,
     #[serde(skip)]
@@ -51,7 +51,7 @@ impl ProvenanceTable {
 
 impl Channel {
     /// The past of an event that came from another channel.
-    pub(crate) fn provenance(&self, seq: Seq) -> Option<&Provenance> {
+    pub fn provenance(&self, seq: Seq) -> Option<&Provenance> {
         self.slots.provenances.chunks.get(&place(seq).0)?.get(&seq)
     }
 

@@ -33,7 +33,7 @@ impl Channel {
 
     /// The proxies that were created, changed or deleted since [`Channel::definitions`] was `known`. `None`
     /// if anything else may have changed.
-    pub(crate) fn redefined_proxies(&self, known: u64) -> Option<Vec<ProxyId>> {
+    pub fn redefined_proxies(&self, known: u64) -> Option<Vec<ProxyId>> {
         let Redefined { until, proxies } = &self.redefined;
         let count = until.checked_sub(known).filter(|_| *until == self.definitions)?;
         let first = proxies.len().checked_sub(usize::try_from(count).ok()?)?;

@@ -7,8 +7,8 @@ use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, T
 /// What the machine knows of one retained event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Slot {
-    pub(crate) index: u64,
-    pub(crate) position: u32,
+    pub index: u64,
+    pub position: u32,
     /// Size of the event in bytes, header and body.
     pub size: u32,
     /// When it was accepted.
@@ -40,7 +40,7 @@ pub struct DeliveryAttributes {
 
 impl DeliveryAttributes {
     /// The attributes of an event accepted `now`; `supply` has the defaults.
-    pub(crate) fn new(asks: EventQos, supply: &LaneQos, now: Timestamp) -> DeliveryAttributes {
+    pub fn new(asks: EventQos, supply: &LaneQos, now: Timestamp) -> DeliveryAttributes {
         let timeout_ms = match asks.timeout_ms {
             0 => supply.timeout_ms,
             own => own.into(),
@@ -56,14 +56,14 @@ impl DeliveryAttributes {
     }
 
     /// The same, with a start time of at least `start`.
-    pub(crate) fn not_before(self, start: Timestamp) -> DeliveryAttributes {
+    pub fn not_before(self, start: Timestamp) -> DeliveryAttributes {
         DeliveryAttributes { start: self.start.max(start), ..self }
     }
 }
 
 /// An event on its way into a channel.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrival<'a> {
+pub struct Arrival<'a> {
     /// Bytes, header and body.
     pub size: u32,
     pub mark: DeliveryAttributes,
@@ -73,7 +73,7 @@ pub(crate) struct Arrival<'a> {
 
 /// Limits on pending events, which apply while a proxy waits; 0 events: no limit.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct QueueLimit {
+pub struct QueueLimit {
     pub bytes: u64,
     pub events: u64,
     /// Whether the limit on types may be exceeded.
@@ -82,7 +82,7 @@ pub(crate) struct QueueLimit {
 
 /// The limit that an event exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExceededLimit {
+pub enum ExceededLimit {
     Room,
     /// The number of distinct types.
     Types,
@@ -93,7 +93,7 @@ pub(crate) enum ExceededLimit {
 }
 
 impl QueueLimit {
-    pub(crate) fn is_full(self, pending: Tally, size: u32) -> bool {
+    pub fn is_full(self, pending: Tally, size: u32) -> bool {
         pending.bytes.saturating_add(u64::from(size)) > self.bytes
             || (self.events > 0 && pending.events >= self.events)
     }
@@ -125,12 +125,12 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub(crate) fn add(&mut self, size: u32) {
+    pub fn add(&mut self, size: u32) {
         self.events += 1;
         self.bytes += u64::from(size);
     }
 
-    pub(crate) fn remove(&mut self, size: u32) {
+    pub fn remove(&mut self, size: u32) {
         self.events = self.events.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(u64::from(size));
     }

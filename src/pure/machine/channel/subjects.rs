@@ -58,22 +58,22 @@ impl Channel {
     }
 
     /// The kept last event of a subject.
-    pub(crate) fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
+    pub fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
         self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))
     }
 
     /// Whether an event is kept as the last of its subject.
-    pub(crate) fn is_last_of_subject(&self, seq: Seq) -> bool {
+    pub fn is_last_of_subject(&self, seq: Seq) -> bool {
         self.has_subjects() && self.slots.kept().contains(seq)
     }
 
     /// The first such event at or after `from`.
-    pub(crate) fn next_last_of_subject(&self, from: Seq) -> Option<Seq> {
+    pub fn next_last_of_subject(&self, from: Seq) -> Option<Seq> {
         self.slots.kept().first_from(from).filter(|_| self.has_subjects())
     }
 
     /// Whether a retained event was cancelled or replaced before its start time.
-    pub(crate) fn is_cancelled(&self, seq: Seq) -> bool {
+    pub fn is_cancelled(&self, seq: Seq) -> bool {
         self.slots.subjects.cancelled().contains(seq)
     }
 
@@ -83,7 +83,7 @@ impl Channel {
     }
 
     /// `max_subjects` and `keep_last_bytes`.
-    pub(crate) fn subject_limit(&self) -> Tally {
+    pub fn subject_limit(&self) -> Tally {
         Tally {
             events: self.setting(QosKey::MAX_SUBJECTS),
             bytes: self.setting(QosKey::KEEP_LAST_BYTES),
@@ -92,7 +92,7 @@ impl Channel {
 
     /// What counts towards [`Channel::subject_limit`]. The history alone cannot reach the limit, because
     /// only new events would make room again.
-    pub(crate) fn subject_usage(&self) -> Tally {
+    pub fn subject_usage(&self) -> Tally {
         if self.keeps_last() {
             return self.subject_counts.kept;
         }

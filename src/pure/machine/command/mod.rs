@@ -488,7 +488,7 @@ impl Command {
     }
 
     /// The events that it carries. They have payload positions in the entry, accepted or not.
-    pub(crate) fn publishes(&self) -> slice::Iter<'_, Publish> {
+    pub fn publishes(&self) -> slice::Iter<'_, Publish> {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
@@ -499,7 +499,7 @@ impl Command {
     }
 
     /// Like [`Command::publishes`], to change them.
-    pub(crate) fn publishes_mut(&mut self) -> &mut [Publish] {
+    pub fn publishes_mut(&mut self) -> &mut [Publish] {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),

@@ -5,7 +5,7 @@ use super::Command;
 impl Command {
     /// The protocol version that a node must speak to read it; 0 if every release can. The match has no
     /// wildcard arm, so that a new command cannot count as an old one.
-    pub(crate) fn since(&self) -> u16 {
+    pub fn since(&self) -> u16 {
         match self {
             Command::CreateChannel { qos, .. } => qos.since(),
             Command::CreateProxy { qos, types, .. } | Command::CreateAdmin { qos, types, .. } => {

@@ -14,27 +14,27 @@ const PROXY_PREFIX: &str = "bridge.";
 /// The definition of a bridge. The leader runs it; its runtime status is not replicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bridge {
-    pub(crate) id: BridgeId,
-    pub(crate) name: Name,
-    pub(crate) spec: BridgeSpec,
-    pub(crate) paused: bool,
+    pub id: BridgeId,
+    pub name: Name,
+    pub spec: BridgeSpec,
+    pub paused: bool,
     /// The pinned clusters, set at first contact.
-    pub(crate) bond: Option<PinnedClusters>,
+    pub bond: Option<PinnedClusters>,
     /// By remote channel. Serialized in a separate snapshot section, which builds before protocol
     /// version 12 lack.
     #[serde(skip)]
     pub(crate) import_bindings: BTreeMap<Name, ImportBinding>,
     /// Serialized in a separate snapshot section, which builds before protocol version 14 lack.
     #[serde(skip)]
-    pub(crate) learned_servers: Vec<String>,
+    pub learned_servers: Vec<String>,
     /// Serialized in a separate snapshot section, which builds before protocol version 15 lack.
     #[serde(skip)]
-    pub(crate) changes: BridgeChanges,
+    pub changes: BridgeChanges,
 }
 
 /// The state that only a changed bridge has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BridgeChanges {
+pub struct BridgeChanges {
     /// The number in the name of each leg's lane. Empty: it is the leg's position.
     lanes: Vec<u64>,
     /// What the peer has yet to change at the proxies of imports, by remote channel.
@@ -42,7 +42,7 @@ pub(crate) struct BridgeChanges {
 }
 
 impl Bridge {
-    pub(crate) fn new(id: BridgeId, name: Name, spec: BridgeSpec) -> Bridge {
+    pub fn new(id: BridgeId, name: Name, spec: BridgeSpec) -> Bridge {
         let (import_bindings, learned_servers, changes) = Default::default();
         Bridge {
             id,
@@ -99,12 +99,12 @@ impl Bridge {
     }
 
     /// The two clusters that it connects; `None` before first contact and after a reseed.
-    pub(crate) fn pinned_clusters(&self) -> Option<PinnedClusters> {
+    pub fn pinned_clusters(&self) -> Option<PinnedClusters> {
         self.bond
     }
 
     /// The addresses of the peer's other members, which it has learned.
-    pub(crate) fn learned_servers(&self) -> &[String] {
+    pub fn learned_servers(&self) -> &[String] {
         &self.learned_servers
     }
 
@@ -147,7 +147,7 @@ impl Bridge {
     }
 
     /// This part of the state hash.
-    pub(crate) fn hash(&self) -> u64 {
+    pub fn hash(&self) -> u64 {
         let import_bindings = self
             .import_bindings
             .iter()
@@ -167,7 +167,7 @@ pub(crate) fn export_proxy(bridge: &Name) -> Name {
 }
 
 /// Whether a proxy of this name is that of a bridge.
-pub(crate) fn is_of_bridge(proxy: &Name) -> bool {
+pub fn is_of_bridge(proxy: &Name) -> bool {
     proxy.as_str().starts_with(PROXY_PREFIX)
 }
 

@@ -30,7 +30,7 @@ pub struct ImportBinding {
 }
 
 impl ImportBinding {
-    pub(crate) fn new((peer, proxy): (ClusterId, ProxyId), now: Timestamp) -> ImportBinding {
+    pub fn new((peer, proxy): (ClusterId, ProxyId), now: Timestamp) -> ImportBinding {
         ImportBinding {
             peer,
             proxy: Some(proxy),
@@ -61,7 +61,7 @@ impl ImportBinding {
     }
 
     /// Forgets a proxy id that another import now uses: a restored peer reuses ids.
-    pub(crate) fn give_up(&mut self, (peer, proxy): (ClusterId, ProxyId)) {
+    pub fn give_up(&mut self, (peer, proxy): (ClusterId, ProxyId)) {
         if peer == self.peer {
             self.proxy.take_if(|own| *own == proxy);
             self.former.retain(|former| *former != proxy);

@@ -9,7 +9,7 @@ use crate::types::{MemberCluster, Name, Timestamp, TokenDigest};
 
 /// A member's right to relay, and its token before the last rotation. The default is not stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MemberExtras {
+pub struct MemberExtras {
     /// Whether it may pass on the events of other clusters.
     pub relay: bool,
     /// The token before the last rotation, and when it stops working.
@@ -17,12 +17,12 @@ pub(crate) struct MemberExtras {
 }
 
 impl Machine {
-    pub(crate) fn member_extras(&self, name: &Name) -> MemberExtras {
+    pub fn member_extras(&self, name: &Name) -> MemberExtras {
         self.member_extras.get(name).copied().unwrap_or_default()
     }
 
     /// The member cluster that may use this token at the time `now`.
-    pub(crate) fn member_by_token(
+    pub fn member_by_token(
         &self,
         token: &TokenDigest,
         now: Timestamp,

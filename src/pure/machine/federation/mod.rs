@@ -12,7 +12,7 @@ use crate::planted::{Bug, planted};
 use crate::types::{ClusterId, Route};
 
 /// Whether an event with this route has passed `cluster`. All loop prevention uses this.
-pub(crate) fn has_passed(route: &Route, cluster: ClusterId) -> bool {
+pub fn has_passed(route: &Route, cluster: ClusterId) -> bool {
     if planted(Bug::OriginOnly) {
         return route.origin() == cluster;
     }

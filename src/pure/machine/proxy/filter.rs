@@ -24,14 +24,14 @@ pub struct ContentFilter {
 
 /// Everything that decides which events a proxy gets, with inherited values.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Selection {
+pub struct Selection {
     pub interest: Interest,
     pub on_error: OnFilterError,
 }
 
 /// The progress of evaluation under one filter revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marks {
+pub struct Marks {
     pub revision: u64,
     /// Errors below this sequence are counted.
     pub evaluated: Seq,
@@ -40,7 +40,7 @@ pub(crate) struct Marks {
 
 /// The replicated state of a proxy's filters, apart from their text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FilterState {
+pub struct FilterState {
     /// `Some` while the proxy or its admin has a filter.
     pub marks: Option<Marks>,
     /// The errors of all filters that the proxy has had.
@@ -67,7 +67,7 @@ impl Marks {
 
 impl Proxy {
     /// The state of its filters; `None` if neither it nor its admin has one.
-    pub(crate) fn content_filter(&self) -> Option<ContentFilter> {
+    pub fn content_filter(&self) -> Option<ContentFilter> {
         let Marks { revision, watermark, .. } = self.filter.marks?;
         Some(ContentFilter { revision, watermark, on_error: self.on_filter_error() })
     }
@@ -78,7 +78,7 @@ impl Proxy {
     }
 
     /// The effective value of the QoS property `on_filter_error`.
-    pub(crate) fn on_filter_error(&self) -> OnFilterError {
+    pub fn on_filter_error(&self) -> OnFilterError {
         self.selection.on_error
     }
 

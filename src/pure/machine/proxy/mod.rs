@@ -132,7 +132,7 @@ impl Proxy {
     }
 
     /// The id that it was created with. A seek changes [`Proxy::id`], but not this one.
-    pub(crate) fn first_id(&self) -> ProxyId {
+    pub fn first_id(&self) -> ProxyId {
         self.first_id.unwrap_or(self.id)
     }
 
@@ -165,7 +165,7 @@ impl Proxy {
     }
 
     /// Whether the proxy or its admin is suspended.
-    pub(crate) fn is_delivery_suspended(&self) -> bool {
+    pub fn is_delivery_suspended(&self) -> bool {
         self.delivery_suspended
     }
 
@@ -176,7 +176,7 @@ impl Proxy {
 
     /// Whether the proxy or its admin has type patterns. For filters, see
     /// [`Proxy::content_filter`].
-    pub(crate) fn has_patterns(&self) -> bool {
+    pub fn has_patterns(&self) -> bool {
         let interest = &self.selection.interest;
         interest.own.has_patterns() || interest.admin.has_patterns()
     }
@@ -238,12 +238,12 @@ impl Proxy {
     }
 
     /// The lease records of its unsettled events.
-    pub(crate) fn leases(&self) -> &LeaseTable {
+    pub fn leases(&self) -> &LeaseTable {
         &self.leases
     }
 
     /// Its pending events whose recorded redelivery delay lasts beyond `now`.
-    pub(crate) fn delayed(&self, now: Timestamp) -> impl Iterator<Item = Seq> {
+    pub fn delayed(&self, now: Timestamp) -> impl Iterator<Item = Seq> {
         self.delays.iter().filter(move |(_, delay)| delay.until > now).map(|(seq, _)| *seq)
     }
 

@@ -37,7 +37,7 @@ pub enum RecordedOutcome {
 
 /// The outcome record of one proxy.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct OutcomeRecord {
+pub struct OutcomeRecord {
     filtered: FilteredSet,
     rare: Runs,
     /// Events from this sequence on were accepted under the proxy's current selection.
@@ -163,7 +163,7 @@ impl Proxy {
 impl Machine {
     /// What is known for certain about the outcome of an event. `Unknown` also if the event is
     /// pending, or was never offered to the proxy.
-    pub(crate) fn recorded_outcome(&self, proxy: &Proxy, seq: Seq) -> RecordedOutcome {
+    pub fn recorded_outcome(&self, proxy: &Proxy, seq: Seq) -> RecordedOutcome {
         let settled = &proxy.settled;
         if seq < proxy.start_seq() || !settled.is_settled(seq) {
             return RecordedOutcome::Unknown;

@@ -5,7 +5,7 @@ use super::filters::{PROXY, World};
 use super::stored::sample;
 use crate::machine::transaction_ids::TransactionIds;
 use crate::machine::{
-    Batch, Command, Machine, Publish, Target, Transact, TransactionId, payload_location,
+    Batch, Command, Machine, Publish, Reply, Target, Transact, TransactionId, payload_location,
 };
 use crate::types::TransactionItem::{self, Ack};
 use crate::types::{

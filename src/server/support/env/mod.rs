@@ -6,7 +6,7 @@ pub mod disk;
 pub mod load;
 mod one_at_a_time;
 pub mod private;
-pub(crate) mod secret_files;
+pub mod secret_files;
 mod steal;
 #[cfg(test)]
 pub mod testing;

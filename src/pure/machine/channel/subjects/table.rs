@@ -30,14 +30,14 @@ impl SubjectKey {
     }
 
     /// The key of an encoded event, if it has a subject.
-    pub(crate) fn read(event: &[u8]) -> Option<SubjectKey> {
+    pub fn read(event: &[u8]) -> Option<SubjectKey> {
         read_subject(event).map(SubjectKey::of)
     }
 }
 
 /// The latest event of one subject.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub struct Entry {
     pub seq: Seq,
     pub subject: SubjectKey,
     /// Whether `keep_last` retains it.
@@ -58,7 +58,7 @@ fn cancelled_term(seq: Seq) -> u64 {
 
 /// What one channel knows about subjects. Snapshots hold it, so its stored fields cannot change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct SubjectTable {
+pub struct SubjectTable {
     /// The entries, ascending by sequence. No block is empty.
     #[serde(with = "shared")]
     blocks: BTreeMap<u64, Arc<Vec<Entry>>>,

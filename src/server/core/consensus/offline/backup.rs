@@ -90,7 +90,7 @@ impl BackupWriter {
 
     /// Begins a backup on an open stream. An unfinished one lacks the end marker, so no reader takes
     /// it for complete.
-    pub(crate) fn to_stream(
+    pub fn to_stream(
         name: String,
         out: File,
         head: &BackupHead,
@@ -202,7 +202,7 @@ impl BackupReader {
     }
 
     /// Reads the head of a backup from an open stream.
-    pub(crate) fn from_stream(name: String, input: File) -> Result<BackupReader, OfflineError> {
+    pub fn from_stream(name: String, input: File) -> Result<BackupReader, OfflineError> {
         BackupReader::begin(name, input, None)
     }
 

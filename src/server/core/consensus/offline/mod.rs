@@ -34,14 +34,14 @@ pub use dump::{
     DumpedRegisters, DumpedSegment, DumpedSnapshot, DumpedState, DumpedStore, LogFilter, LogItem,
     dump_log, dump_store,
 };
-pub(crate) use outgoing::Outgoing;
-pub(crate) use recover::recover_as;
+pub use outgoing::Outgoing;
+pub use recover::recover_as;
 pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
 };
-pub(crate) use reinit::NewCluster;
+pub use reinit::NewCluster;
 pub use restore::{Restored, restore};
-pub(crate) use restore::{RestoredAccess, restore_from};
+pub use restore::{RestoredAccess, restore_from};
 
 use crate::core::storage::StorageError;
 

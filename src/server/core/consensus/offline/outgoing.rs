@@ -7,7 +7,7 @@ use crate::types::Name;
 
 /// What the new cluster does by itself.
 #[derive(Debug, Serialize)]
-pub(crate) struct Outgoing {
+pub struct Outgoing {
     pub as_copy: bool,
     pub webhooks: Vec<OutgoingWebhook>,
     pub bridges: Vec<OutgoingBridge>,
@@ -15,7 +15,7 @@ pub(crate) struct Outgoing {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct OutgoingWebhook {
+pub struct OutgoingWebhook {
     pub channel: Name,
     pub proxy: Name,
     /// Only scheme, host and port: the rest can hold credentials.
@@ -25,14 +25,14 @@ pub(crate) struct OutgoingWebhook {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct OutgoingBridge {
+pub struct OutgoingBridge {
     pub name: Name,
     pub servers: Vec<String>,
     pub paused: bool,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct OutgoingSchedule {
+pub struct OutgoingSchedule {
     pub channel: Name,
     pub name: Name,
     pub paused: bool,

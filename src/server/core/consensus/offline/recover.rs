@@ -113,7 +113,7 @@ pub fn recover(
 }
 
 /// Like [`recover`], and also for a copy.
-pub(crate) fn recover_as(
+pub fn recover_as(
     dir: &Path,
     target: &Destination,
     cluster: NewCluster,

@@ -14,7 +14,7 @@ use crate::core::consensus::snapshot::build::{SnapshotHeader, live_keys};
 
 /// The cluster that a restore or a recovery makes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct NewCluster {
+pub struct NewCluster {
     pub id: ClusterId,
     /// Whether it will run beside the original, instead of replacing it.
     pub is_copy: bool,

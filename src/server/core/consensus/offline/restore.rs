@@ -33,7 +33,7 @@ pub struct Restored {
 
 /// Whose tokens a restored cluster accepts, even if they were revoked after the backup.
 #[derive(Debug, Serialize)]
-pub(crate) struct RestoredAccess {
+pub struct RestoredAccess {
     pub users: Vec<Name>,
     pub member_clusters: Vec<Name>,
 }
@@ -45,7 +45,7 @@ pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, 
 }
 
 /// Like [`restore`], from an open backup.
-pub(crate) fn restore_from(
+pub fn restore_from(
     mut backup: BackupReader,
     dir: &Path,
     cluster: NewCluster,

@@ -80,7 +80,11 @@ impl fmt::Display for Proposal {
 /// The machine's answers to the commands of one entry, in order; empty for entries that carry
 /// none.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Replies(pub Vec<Reply>);
+pub struct Replies {
+    /// openraft asks for serde's traits, but replies never leave their node.
+    #[serde(skip)]
+    pub all: Vec<Reply>,
+}
 
 // openraft requires these traits of its marker type; deriving them would require them of `E` too.
 impl<E> Clone for Types<E> {

@@ -31,7 +31,7 @@ impl<E: RaftRuntime> EntryWriter for RaftWriter<E> {
 
 fn outcome<E: RaftRuntime>(result: Option<ClientWriteResult<Types<E>>>) -> EntryOutcome {
     match result {
-        Some(Ok(response)) => EntryOutcome::Applied(response.data.0),
+        Some(Ok(response)) => EntryOutcome::Applied(response.data.all),
         Some(Err(ClientWriteError::ForwardToLeader(forward))) => match forward.reason {
             ForwardReason::LeaseExpired => EntryOutcome::NoLease,
             _ => EntryOutcome::Refused(forward.leader_node),

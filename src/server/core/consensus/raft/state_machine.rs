@@ -60,7 +60,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         self.shared.changes.mark(&touched);
         self.shared.grow(bytes);
         self.shared.evict_payloads(&self.env);
-        Ok(Replies(replies))
+        Ok(Replies { all: replies })
     }
 
     /// Replaces the machine with one loaded from a snapshot.
@@ -114,7 +114,7 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
             self.state.last = Some(log_id);
             let settles = |reply: &Reply| matches!(reply, Reply::Settled(_));
             if planted(Bug::PayloadDeletedByApply)
-                && replies.0.iter().any(settles)
+                && replies.all.iter().any(settles)
                 && self.shared.read().channels().all(|channel| channel.pending().events == 0)
             {
                 self.shared.payloads.log.purge(entry_id(&log_id), Box::new(drop));
