@@ -32,7 +32,7 @@ interface WorkOptions {
   signal?: AbortSignal;
 }
 
-interface EventOptions {
+export interface EventOptions {
   type?: string;
   id?: string;
   source?: string;
@@ -67,7 +67,7 @@ interface Event<T> {
   attributes: Record<string, string | number | boolean>;
 }
 
-interface Delivery<T> extends Event<T> {
+export interface Delivery<T> extends Event<T> {
   body: Uint8Array;
   delivery: number;
   maybeRedelivered: boolean;
@@ -86,10 +86,10 @@ type Handler<T> = (delivery: Delivery<T>) => unknown;
 // Assignability alone would let an optional field disappear.
 type HasFields<Now, Then> = keyof Then extends keyof Now ? true : false;
 /** Whether the package still takes every value of a released type. */
-type Takes<Now, Then> = [Then] extends [Now] ? HasFields<Now, Then> : false;
+export type Takes<Now, Then> = [Then] extends [Now] ? HasFields<Now, Then> : false;
 /** Whether the package's values still are of a released type. */
-type Gives<Now, Then> = [Now] extends [Then] ? HasFields<Now, Then> : false;
-type Holds<Check extends true> = Check;
+export type Gives<Now, Then> = [Now] extends [Then] ? HasFields<Now, Then> : false;
+export type Holds<Check extends true> = Check;
 
 export type Checks = [
   Holds<Takes<current.Qos, Qos>>,
