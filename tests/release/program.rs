@@ -1,16 +1,17 @@
-//! A program written against release 11c9717, run against a node of this build.
+//! Programs written against release 11c9717, or the one that a test names, run against a node of
+//! this build.
 
 use std::time::Duration;
 
 use aqueduct::client::{
-    Ack, AckRange, AdminClient, AdminError, AdminOptions, Client, Fate, LaneChoice, Options,
-    PublishOptions, Source, SubscribeOptions, Token, Verdict,
+    Ack, AckRange, AdminClient, AdminError, AdminOptions, Client, Fate, JobError, LaneChoice,
+    Options, PublishOptions, Source, SubscribeOptions, Token, Transaction, Verdict,
 };
 use aqueduct::types::{
     ChannelSet, Code, DedupKey, Event, EventBytes, Header, MemberCluster, Name, Property,
     SeqRanges, Side, Start, Subscription, TokenDigest, Value,
 };
-use aqueduct::wire::admin::{Answer, ProxyWish, Role, Target, qos_wish};
+use aqueduct::wire::admin::{Answer, ProxyWish, Role, ScheduleSpec, Target, qos_wish};
 use tempfile::TempDir;
 
 use crate::node::{Node, SOON};
@@ -201,4 +202,54 @@ async fn it_administers() {
         AdminError::Unreachable { patience, last } => panic!("{last} after {patience:?}"),
         AdminError::Unknown { reason } => panic!("{reason}"),
     }
+}
+
+#[tokio::test]
+async fn since_99b86551_it_transacts_and_runs_a_worker() {
+    let Setup { client, admin, orders, .. } = &setup().await;
+    let results = name("results");
+    admin.create_channel(&results, &[]).await.unwrap();
+    let keep_last = [("keep_last".to_string(), "true".to_string())].into();
+    let target = Target::Channel { channel: results.clone() };
+    admin.change_qos_as_text(&target, &keep_last).await.unwrap();
+
+    let mut transaction = Transaction::with_id("first");
+    transaction.publish(orders.clone(), Event::of_json(&21).unwrap().encode().unwrap());
+    for is_repeat in [false, true] {
+        let committed = client.transact(&transaction).await.unwrap();
+        assert_eq!((committed.accepted[0].seq, committed.repeated), (1, is_repeat));
+    }
+
+    let options = SubscribeOptions::durable(name("doubling")).from(Start::All);
+    let worker = client.worker(orders.clone(), options).concurrency(2).run(|job| async move {
+        let number: u32 = job.event.json().map_err(JobError::give_up)?;
+        job.publish(name("results"), &Event::of_json(&(2 * number))?.with_subject("double"))?;
+        Ok(())
+    });
+    let result = tokio::select! {
+        ended = worker => panic!("the worker has ended: {ended:?}"),
+        result = admin.wait_for_subject(&results, "double", 0, SOON) => result.unwrap().unwrap(),
+    };
+    assert_eq!(admin.channel(orders).await.unwrap().value.proxies[0].acked, 1);
+    let cancelled = admin.cancel_subject(&results, "double").await.unwrap().value;
+    assert_eq!(cancelled.forgotten, Some(result.seq));
+    assert!(admin.last_event(&results, "double").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn since_99b86551_it_schedules_events() {
+    let Setup { client, admin, orders, .. } = &setup().await;
+    let durable = SubscribeOptions::durable(name("billing"));
+    let mut puller = client.puller(orders.clone(), durable).await.unwrap();
+    let tick = name("tick");
+    let mut spec = ScheduleSpec::new("@every 1s", &Event::of_body("now")).unwrap();
+    spec.no_overlap = true;
+    assert!(admin.set_schedule(orders, &tick, &spec).await.unwrap().value.created);
+
+    let event = puller.fetch(1, SOON).await.unwrap()[0].event.decode().unwrap();
+    assert!(event.id().unwrap().starts_with("tick@"), "{event:?}");
+    let report = admin.pause_schedule(orders, &tick, true).await.unwrap().value;
+    assert_eq!((report.paused, report.fired), (true, 1));
+    admin.remove_schedule(orders, &tick).await.unwrap();
+    assert!(admin.schedules(None).await.unwrap().value.schedules.is_empty());
 }

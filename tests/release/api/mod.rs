@@ -91,5 +91,6 @@ mod conversation;
 mod server;
 mod since_37c257e8;
 mod since_92f3b9c7;
+mod since_99b86551;
 mod types;
 mod wire;
