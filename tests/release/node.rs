@@ -1,4 +1,4 @@
-//! One node of the build under test, started and asked only through the released command line and SQS.
+//! One node of the build under test, started and asked only through the released command line and HTTP.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -56,9 +56,19 @@ impl Node {
 
     /// Sends a request of Amazon SQS that must succeed, and returns its answer.
     pub async fn sqs(&self, action: &str, json: &str) -> Value {
+        let headers =
+            format!("Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}");
+        self.post("/", &headers, json).await
+    }
+
+    /// Sends a transaction that must succeed, and returns its answer.
+    pub async fn transact(&self, json: &str) -> Value {
+        self.post("/v1/transactions", "Content-Type: application/json", json).await
+    }
+
+    async fn post(&self, path: &str, headers: &str, json: &str) -> Value {
         let request = format!(
-            "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-             Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}\r\n\
+            "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n\
              Content-Length: {}\r\n\r\n{json}",
             json.len()
         );
@@ -66,7 +76,7 @@ impl Node {
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
         tokio::time::timeout(SOON, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{action} {json}: {answer}");
+        assert!(answer.starts_with("HTTP/1.1 200"), "{request}: {answer}");
         serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
     }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
 
-const RELEASES: [&str; 3] = ["11c9717", "92f3b9c7", "37c257e8"];
+const RELEASES: [&str; 4] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
@@ -24,6 +24,7 @@ const NOT_STORED: &[&str] = &[
     "age_ms",
     "idle_ms",
     "lag_s",
+    "oldest_due_ms",
     "leader_node",
     // How often the running leader has scheduled a proxy: a filter's result may take a turn of its own.
     "turns",
@@ -78,6 +79,9 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
         if let ["sqs", action, json] = words.split(' ').collect::<Vec<_>>()[..] {
             return vec![node.sqs(action, json).await];
         }
+        if let Some(json) = words.strip_prefix("transact ") {
+            return vec![node.transact(json).await];
+        }
         let mut command = aqueduct();
         command.args(words.split(' ')).args(["--servers", &node.addr]).current_dir(sample);
         json_lines(&mut command).await
@@ -96,6 +100,10 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
             let mut answer: Value = serde_json::from_str(line).unwrap();
             if ids == ProxyIds::New && words.starts_with("proxy show") {
                 answer.as_object_mut().unwrap().remove("id");
+            }
+            // The next event of a schedule names the new cluster as its source.
+            if ids == ProxyIds::New && words.starts_with("cron show") {
+                answer["event"].as_object_mut().unwrap().remove("source");
             }
             let proxies = answer.get_mut("proxies").and_then(Value::as_array_mut);
             for proxy in proxies.into_iter().flatten().filter(|_| ids == ProxyIds::New) {
@@ -130,13 +138,15 @@ async fn a_released_data_directory_opens_whole() {
 /// compare it in an audit.
 #[tokio::test]
 async fn a_released_snapshot_has_the_state_hash_that_the_release_computed() {
-    let sample = unpack("37c257e8");
-    let released = std::fs::read_to_string(sample.path().join("snapshots")).unwrap();
-    let released: Value = serde_json::from_str(&released).unwrap();
-    assert!(released["snapshots"][0]["state"]["hash"].is_string(), "{released}");
-    let mut dump = aqueduct();
-    dump.args(["snapshot", "dump", "data"]).current_dir(sample.path());
-    assert_contains(&json_lines(&mut dump).await[0], &released, "snapshot dump");
+    // The samples of the first two releases have no hashes.
+    for sample in RELEASES[2..].iter().copied().map(unpack) {
+        let released = std::fs::read_to_string(sample.path().join("snapshots")).unwrap();
+        let released: Value = serde_json::from_str(&released).unwrap();
+        assert!(released["snapshots"][0]["state"]["hash"].is_string(), "{released}");
+        let mut dump = aqueduct();
+        dump.args(["snapshot", "dump", "data"]).current_dir(sample.path());
+        assert_contains(&json_lines(&mut dump).await[0], &released, "snapshot dump");
+    }
 }
 
 #[tokio::test]
