@@ -1,6 +1,7 @@
 //! Admin values for reading retained events without consuming them.
 
 use base64::Engine;
+use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -142,7 +143,8 @@ impl RetainedEvent {
 }
 
 pub(super) fn encode<S: Serializer>(event: &EventBytes, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&BASE64_STANDARD.encode(event.as_bytes()))
+    // In pieces, so that the transport finds that an answer is long without encoding all of it.
+    serializer.collect_str(&Base64Display::new(event.as_bytes(), &BASE64_STANDARD))
 }
 
 pub(super) fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventBytes, D::Error> {

@@ -9,16 +9,22 @@
 //!
 //! A page has 1 MiB. The node holds the whole answer in memory until the last page, about 480 bytes
 //! for each proxy.
+//!
+//! Long answers are encoded and decoded on a blocking thread, one at a time for each connection.
+//! Short ones overtake them at both ends, or the client would miss the answers to its probes and
+//! take the node for hung.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use futures::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, future, sink, stream};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -39,6 +45,11 @@ const MORE: u8 = b'+';
 const LAST: u8 = b'=';
 /// A longer answer is encoded and decoded on a blocking thread.
 const SHORT_BYTES_MAX: usize = 32 << 10;
+/// The replies that one end of a connection holds: one for each request that runs, and a probe's.
+const REPLIES_MAX: usize = limits::ADMIN_REQUESTS_MAX + 1;
+
+/// Held while a long answer is encoded or decoded, and granted in the order of arrival.
+type Turn = Arc<tokio::sync::Mutex<()>>;
 
 /// The client's tarpc transport over a stream whose handshake is done.
 pub fn client_transport<S>(
@@ -48,9 +59,12 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
-    let replies = stream::try_unfold(FramedRead::new(reader, frames()), |mut frames| async {
-        Ok(read_reply(&mut frames).await?.map(|reply| (reply, frames)))
+    let texts = stream::try_unfold(FramedRead::new(reader, frames()), |mut frames| async {
+        Ok(read_reply(&mut frames).await?.map(|text| (text, frames)))
     });
+    let turn = Turn::default();
+    let replies =
+        texts.map(move |text| decode_reply(text, turn.clone())).buffer_unordered(REPLIES_MAX);
     let requests = FramedWrite::new(writer, RequestEncoder);
     Duplex { incoming: Box::pin(replies), outgoing: Box::pin(requests) }
 }
@@ -68,14 +82,11 @@ where
     let noted = (paged.clone(), protocol.clone());
     let requests = FramedRead::new(reader, frames())
         .and_then(move |frame| future::ready(decode_request(&frame, &noted.0, &noted.1)));
-    let out = FramedWrite::new(writer, frames());
-    let replies = sink::unfold(out, move |mut out, mut reply: Reply| {
-        if let Ok(response) = &mut reply.message {
-            response.retain_known_properties(protocol.load(Ordering::Relaxed));
-        }
-        let pages = paged.lock().remove(&reply.request_id);
-        async move { write_reply(&mut out, reply, pages).await.map(|()| out) }
-    });
+    let out = Box::pin(sink::unfold(FramedWrite::new(writer, frames()), |mut out, reply| async {
+        write_reply(&mut out, reply).await.map(|()| out)
+    }));
+    let encoding = FuturesUnordered::new();
+    let replies = ReplySink { paged, protocol, turn: Turn::default(), encoding, out };
     Duplex { incoming: Box::pin(requests), outgoing: Box::pin(replies) }
 }
 
@@ -175,25 +186,78 @@ fn decode_request(
     })
 }
 
+/// Encodes replies, and writes each as soon as it is encoded.
+struct ReplySink {
+    paged: PagedRequests,
+    /// The newest protocol version that the client knows.
+    protocol: Arc<AtomicU16>,
+    turn: Turn,
+    encoding: FuturesUnordered<BoxFuture<'static, io::Result<EncodedReply>>>,
+    out: Pin<Box<dyn Sink<EncodedReply, Error = io::Error> + Send>>,
+}
+
+impl Sink<Reply> for ReplySink {
+    type Error = io::Error;
+
+    fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = self.as_mut().poll_flush(cx)?;
+        if self.encoding.len() < REPLIES_MAX { Poll::Ready(Ok(())) } else { flushed.map(Ok) }
+    }
+
+    fn start_send(self: Pin<&mut Self>, mut reply: Reply) -> io::Result<()> {
+        if let Ok(response) = &mut reply.message {
+            response.retain_known_properties(self.protocol.load(Ordering::Relaxed));
+        }
+        let pages = self.paged.lock().remove(&reply.request_id);
+        self.encoding.push(Box::pin(EncodedReply::of(reply, pages, self.turn.clone())));
+        Ok(())
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.out.as_mut().poll_ready(cx))?;
+            match ready!(self.encoding.poll_next_unpin(cx)) {
+                Some(reply) => self.out.as_mut().start_send(reply?)?,
+                None => return self.out.as_mut().poll_flush(cx),
+            }
+        }
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(cx))?;
+        self.out.as_mut().poll_close(cx)
+    }
+}
+
+struct EncodedReply {
+    text: Vec<u8>,
+    /// Whether the client accepts pages.
+    pages: bool,
+}
+
+impl EncodedReply {
+    async fn of(reply: Reply, pages: bool, turn: Turn) -> io::Result<EncodedReply> {
+        use AdminServiceResponse::{BackupPiece, DeadLetter};
+        // serde_json scans a whole string before it writes any of it, and so before the limit applies.
+        let has_long_string = matches!(reply.message, Ok(BackupPiece(_) | DeadLetter(_)));
+        if !has_long_string && let Some(text) = encode_reply(&reply, SHORT_BYTES_MAX as u64) {
+            return Ok(EncodedReply { text, pages });
+        }
+        let max =
+            if pages { limits::ADMIN_PAGED_BYTES_MAX } else { limits::ADMIN_BYTES_MAX as u64 };
+        let encode = move || match encode_reply(&reply, max) {
+            Some(text) => Ok(text),
+            None => too_large(reply, pages),
+        };
+        let _turn = turn.lock().await;
+        Ok(EncodedReply { text: off_runtime(encode).await??, pages })
+    }
+}
+
 async fn write_reply(
     out: &mut (impl Sink<Bytes, Error = io::Error> + Unpin),
-    reply: Reply,
-    pages: bool,
+    EncodedReply { text, pages }: EncodedReply,
 ) -> io::Result<()> {
-    let text = match encode_reply(&reply, SHORT_BYTES_MAX as u64) {
-        Some(text) => text,
-        None => {
-            let max = match pages {
-                true => limits::ADMIN_PAGED_BYTES_MAX,
-                false => limits::ADMIN_BYTES_MAX as u64,
-            };
-            let encode = move || match encode_reply(&reply, max) {
-                Some(text) => Ok(text),
-                None => too_large(reply, pages),
-            };
-            off_runtime(encode).await??
-        }
-    };
     if !pages || text.len() <= limits::ADMIN_PAGE_BYTES {
         return out.send(text.into()).await;
     }
@@ -251,10 +315,10 @@ fn too_large(mut reply: Reply, pages: bool) -> io::Result<Vec<u8>> {
     encode_reply(&reply, u64::MAX).ok_or_else(|| io::Error::other("a reply cannot be encoded"))
 }
 
-/// The next reply, joined from its pages; `None` if the connection ends between replies.
+/// The JSON of the next reply, joined from its pages; `None` if the connection ends between replies.
 async fn read_reply(
     frames: &mut (impl Stream<Item = io::Result<BytesMut>> + Unpin),
-) -> io::Result<Option<Reply>> {
+) -> io::Result<Option<Vec<u8>>> {
     let mut text = Vec::new();
     loop {
         let frame = match frames.next().await.transpose()? {
@@ -273,13 +337,22 @@ async fn read_reply(
         text.try_reserve(page.len()).map_err(io::Error::other)?;
         text.extend_from_slice(page);
         if is_last {
-            break;
+            return Ok(Some(text));
         }
         tokio::task::yield_now().await;
     }
-    let is_short = text.len() <= SHORT_BYTES_MAX;
-    let decode = move || serde_json::from_slice::<Reply>(&text);
-    Ok(Some(if is_short { decode()? } else { off_runtime(decode).await?? }))
+}
+
+async fn decode_reply(text: io::Result<Vec<u8>>, turn: Turn) -> io::Result<Reply> {
+    if let Ok(text) = &text
+        && text.len() <= SHORT_BYTES_MAX
+    {
+        return Ok(serde_json::from_slice(text)?);
+    }
+    // An error waits too, because it would discard the answers that arrived before it.
+    let _turn = turn.lock().await;
+    let text = text?;
+    Ok(off_runtime(move || serde_json::from_slice::<Reply>(&text)).await??)
 }
 
 /// Runs `work` on a blocking thread. Encoding or decoding a long answer takes too long for a thread

@@ -7,7 +7,7 @@ use tokio::io::{DuplexStream, duplex};
 use tokio_serde::formats::Json;
 
 use super::*;
-use crate::types::{Name, NodeId, Tenure};
+use crate::types::{Event, Name, NodeId, Tenure};
 use crate::wire::admin::{
     AdminServiceClient, Answer, ClusterChange, ClusterEntry, ClusterList, Role,
 };
@@ -42,11 +42,14 @@ fn unpaged<In: for<'de> Deserialize<'de>, Out: Serialize>(
     tarpc::serde_transport::new(tokio_util::codec::Framed::new(stream, frames()), Json::default())
 }
 
-/// Answers every request with a list of about `bytes` bytes.
+/// Refuses `whoami`, and answers every other request with a list of about `bytes` bytes.
 fn spawn_server(transport: impl Transport<Reply, ClientRequest> + Send + 'static, bytes: usize) {
     let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request| {
         future::ok(match request {
             AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
+            AdminServiceRequest::Whoami {} => {
+                AdminServiceResponse::Whoami(Err(Rejection::new(Code::NotAllowed, "short")))
+            }
             _ => AdminServiceResponse::ChangeClusters(Ok(clusters(bytes))),
         })
     }));
@@ -118,4 +121,90 @@ async fn a_deadline_of_any_length_is_served() {
         let reply = client.next().await.unwrap().unwrap();
         assert_eq!(reply["message"]["Ok"]["Clusters"]["Ok"]["answered_by"], 1, "{reply}");
     }
+}
+
+/// Runs `test` while no blocking work can begin, until it drops its argument.
+fn with_blocking_work_held(test: impl AsyncFnOnce(std::sync::mpsc::Sender<()>)) {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().max_blocking_threads(1).build().unwrap();
+    let (hold, released) = std::sync::mpsc::channel();
+    runtime.spawn_blocking(move || released.recv());
+    runtime.block_on(test(hold));
+}
+
+/// tarpc's own transport does no blocking work, so only the end that pages is held up.
+fn probes_overtake_long_answers(client_pages: bool, server_pages: bool) {
+    with_blocking_work_held(async |hold| {
+        let client = connect(client_pages, server_pages, SHORT_BYTES_MAX);
+        let long = future::join_all((0..3).map(|_| client.clusters(patient())));
+        let probes = async {
+            for _ in 0..2 * REPLIES_MAX {
+                client
+                    .whoami(context::current())
+                    .await
+                    .expect("the probe is answered")
+                    .unwrap_err();
+            }
+            drop(hold);
+        };
+        for answer in future::join(long, probes).await.0 {
+            assert!(answer.unwrap() == Ok(clusters(SHORT_BYTES_MAX)));
+        }
+    });
+}
+
+#[test]
+fn probes_are_answered_while_long_answers_are_encoded() {
+    probes_overtake_long_answers(false, true);
+}
+
+#[test]
+fn probes_are_answered_while_long_answers_are_decoded() {
+    probes_overtake_long_answers(true, false);
+}
+
+#[tokio::test]
+async fn more_long_answers_than_a_connection_holds_all_arrive() {
+    let client = connect(true, true, SHORT_BYTES_MAX);
+    for answer in future::join_all((0..3 * REPLIES_MAX).map(|_| client.clusters(patient()))).await {
+        assert!(answer.unwrap() == Ok(clusters(SHORT_BYTES_MAX)));
+    }
+}
+
+#[test]
+fn a_long_answer_arrives_although_the_connection_breaks_after_it() {
+    with_blocking_work_held(async |hold| {
+        let (near, far) = duplex(4 * SHORT_BYTES_MAX);
+        let reply = json!({"request_id": 7, "message": {"Ok": {"Clusters": {"Ok": clusters(SHORT_BYTES_MAX)}}}});
+        let mut node = FramedWrite::new(far, frames());
+        node.send(Bytes::from(reply.to_string())).await.unwrap();
+        node.send(Bytes::from_static(&[MORE, b'{'])).await.unwrap();
+        drop(node);
+        let mut client = Box::pin(client_transport(near));
+        for _ in 0..10 {
+            assert!(future::poll_immediate(client.next()).await.is_none());
+        }
+        drop(hold);
+        assert_eq!(client.next().await.unwrap().unwrap().request_id, 7);
+        assert!(client.next().await.unwrap().is_err());
+    });
+}
+
+/// Otherwise the runtime's thread encodes a whole event, only to find that the answer is long.
+#[test]
+fn a_large_event_is_encoded_in_short_pieces() {
+    struct ShortWrites;
+    impl io::Write for ShortWrites {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            assert!(bytes.len() <= SHORT_BYTES_MAX, "a piece of {} bytes", bytes.len());
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let event = Event::of_body(vec![7; 2 * SHORT_BYTES_MAX]).encode().unwrap();
+    let mut json = serde_json::Serializer::new(ShortWrites);
+    crate::wire::admin::events::encode(&event, &mut json).unwrap();
 }
