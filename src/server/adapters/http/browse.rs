@@ -4,7 +4,7 @@ pub(super) mod selection;
 mod subjects;
 
 use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -94,7 +94,7 @@ async fn events(
     }
     let query = page_query(selection)?;
     let page = caller.admin().events(&channel, &query).await?.value;
-    Ok(Json(EventListing { warnings, ..listing(page) }).into_response())
+    Ok(page_answer(&caller, page, warnings).await)
 }
 
 fn page_query(selection: Selection) -> Result<EventQuery, ApiError> {
@@ -130,7 +130,7 @@ struct EventView {
 async fn event(
     caller: Caller,
     Path((channel, seq)): Path<(Name, Seq)>,
-) -> Result<Json<EventView>, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Need::Data(Right::Consume, &channel)).await?;
     let mut query = EventQuery::default();
     (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
@@ -146,20 +146,27 @@ async fn event(
         _ if seq >= page.end => format!("channel '{channel}' has no event {seq} yet"),
         _ => format!("channel '{channel}' no longer retains event {seq}"),
     };
-    single(page).map(Json).ok_or_else(|| {
+    event_answer(&caller, page, Warnings::default()).await.ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
             .hint(format!("GET /v1/channels/{channel}/events lists the retained events"))
     })
 }
 
-/// The event of a page that has at most one.
-fn single(page: EventPage) -> Option<EventView> {
-    let body_base64 = body_base64(&page.events.last()?.event);
-    Some(EventView {
-        listed: listing(page).events.pop()?,
-        body_base64,
-        warnings: Warnings::default(),
-    })
+/// The answer with the event of a page that has at most one.
+async fn event_answer(caller: &Caller, page: EventPage, warnings: Warnings) -> Option<Response> {
+    let event = page.events.last()?.event.clone();
+    let bytes = event.len();
+    let encode = move || {
+        let listed = listing(page).events.pop();
+        Json(listed.map(|listed| EventView { listed, body_base64: body_base64(&event), warnings }))
+    };
+    Some(caller.api().events_answer(bytes, encode).await)
+}
+
+async fn page_answer(caller: &Caller, page: EventPage, warnings: Warnings) -> Response {
+    let bytes = page.events.iter().map(|retained| retained.event.len()).sum();
+    let encode = move || Json(EventListing { warnings, ..listing(page) });
+    caller.api().events_answer(bytes, encode).await
 }
 
 /// The part of `page` that fits into an answer.

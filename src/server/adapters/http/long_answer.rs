@@ -1,12 +1,12 @@
-//! Answers that grow with the cluster. They are encoded on a blocking thread, one at a time, and sent
-//! in pieces, so that the runtime's thread keeps moving events.
+//! Answers that grow with the cluster or hold large events. They are encoded on a blocking thread, one
+//! at a time, and sent in pieces, so that the runtime's thread keeps moving events.
 
 use std::convert::Infallible;
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_LENGTH;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http_body_util::BodyDataStream;
@@ -24,6 +24,19 @@ impl Api {
     pub(super) async fn long_answer(&self, value: impl Serialize + Send + 'static) -> Response {
         let turn = self.0.long_answers.turn().await;
         in_pieces(turn.run(move || json_response(StatusCode::OK, &value)).await)
+    }
+
+    /// The answer that `encode` makes of `bytes` of events. A short one does not wait for long ones.
+    pub(super) async fn events_answer<R: IntoResponse>(
+        &self,
+        bytes: usize,
+        encode: impl FnOnce() -> R + Send + 'static,
+    ) -> Response {
+        if bytes <= PIECE_BYTES {
+            return encode().into_response();
+        }
+        let turn = self.0.long_answers.turn().await;
+        in_pieces(turn.run(move || encode().into_response()).await)
     }
 }
 

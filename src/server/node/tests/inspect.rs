@@ -146,13 +146,16 @@ async fn events_are_listed_in_pages_and_purged() {
     rig.node.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn one_event_is_shown_however_large_or_said_to_be_gone() {
     let rig = Rig::new(&[("history_events", "1")]).await;
     let large = Event::of_body(vec![7; limits::EVENT_BYTES_CEILING - 64]);
     rig.publish([order("eu"), large.clone()]).await;
     let shown = rig.admin.event(&rig.channel, 2).await.unwrap().value.into_delivery();
     assert!(shown.seq == 2 && shown.event.body() == large.body);
+    let answer = get(&rig.ready.http, "/v1/channels/orders/events/2").await;
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    assert!(answer.len() > 2 * large.body.len() && answer.trim_end().ends_with('}'));
     for (seq, wanted) in [
         (0, "there is no event 0: sequences begin at 1"),
         (1, "channel 'orders' no longer retains event 1"),

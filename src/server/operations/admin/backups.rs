@@ -103,10 +103,12 @@ impl<N: Net> AdminContext<N> {
             if offset == 0 {
                 pinned.verify(&name)?;
             }
-            pinned.read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES)
+            pinned
+                .read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES)
+                .map(|bytes| BASE64_STANDARD.encode(bytes))
         };
         match self.env().blocking(read).await {
-            Some(Ok(bytes)) => Ok(BackupPiece { base64: BASE64_STANDARD.encode(bytes) }),
+            Some(Ok(base64)) => Ok(BackupPiece { base64 }),
             Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
                 "try again after the repair, or from another node, and check this node's disk",
             )),

@@ -6,6 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::context::AdminContext;
 use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
 use super::report::dead_letter_ledger;
+use super::scan::off_runtime;
 use crate::core::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };
@@ -93,12 +94,13 @@ impl<N: Net> AdminContext<N> {
                 })?
             }
         };
-        Ok(DeadLetterDetail {
+        off_runtime(move || DeadLetterDetail {
             letter,
             lane: payload.lane.to_string(),
             sequence: payload.sequence,
             event_base64: BASE64_STANDARD.encode(payload.event.as_bytes()),
         })
+        .await
     }
 
     /// Republishes dead letters on their original channels.

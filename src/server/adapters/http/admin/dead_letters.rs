@@ -97,14 +97,6 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     let admin = caller.admin();
     let found = admin.dead_letter(&channel, seq).await;
     let (head, detail) = split(found.map_err(|error| not_found_if(Code::BadRequest, error))?);
-    let bytes = BASE64_STANDARD.decode(&detail.event_base64).ok();
-    let bytes = bytes.and_then(|bytes| EventBytes::check(bytes.into(), FRAME_BYTES_MAX).ok());
-    let bytes = bytes.ok_or_else(|| {
-        Rejection::new(
-            Code::StorageFailed,
-            format!("the event of dead letter {seq} cannot be read"),
-        )
-    })?;
     let is_dead = channel.as_str().ends_with(DEAD_LETTER_SUFFIX);
     let dead = admin.channel(&if is_dead { channel } else { channel.dead_letter() }).await?.value;
     let mut no_events = EventQuery::default();
@@ -113,11 +105,23 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     let predecessors = page.map(|page| page.predecessors).unwrap_or_default();
     let origin =
         Origin::restored(caller.api().options().cluster, &dead.name, dead.id, &predecessors);
-    let event = CloudEvent::new(&bytes, seq, origin.source(seq));
-    ok(&with(
-        &head,
-        DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },
-    ))
+    let length = detail.event_base64.len();
+    let encode = move || -> Reply {
+        let bytes = BASE64_STANDARD.decode(&detail.event_base64).ok();
+        let bytes = bytes.and_then(|bytes| EventBytes::check(bytes.into(), FRAME_BYTES_MAX).ok());
+        let bytes = bytes.ok_or_else(|| {
+            Rejection::new(
+                Code::StorageFailed,
+                format!("the event of dead letter {seq} cannot be read"),
+            )
+        })?;
+        let event = CloudEvent::new(&bytes, seq, origin.source(seq));
+        ok(&with(
+            &head,
+            DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },
+        ))
+    };
+    Ok(caller.api().events_answer(length, encode).await)
 }
 
 /// Either `seqs`, or any of `all`, `proxy` and `reason`.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use axum::http::{StatusCode, Uri};
+use axum::response::Response;
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::selection::Selection;
-use super::{EventListing, EventView, listing, page_query, single};
+use super::{EventListing, EventView, event_answer, page_answer, page_query};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::warning::Warnings;
@@ -38,11 +39,11 @@ async fn list_subjects(
     caller: Caller,
     Path(channel): Path<Name>,
     uri: Uri,
-) -> Result<Json<EventListing>, ApiError> {
+) -> Result<Response, ApiError> {
     let mut warnings = Warnings::default();
     let query = page_query(Selection::parse(&uri, &mut warnings)?)?;
     let page = caller.admin().subjects(&channel, &query).await?.value;
-    Ok(Json(EventListing { warnings, ..listing(page) }))
+    Ok(page_answer(&caller, page, warnings).await)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -65,7 +66,7 @@ async fn get_subject(
     caller: Caller,
     Path((channel, subject)): Path<(Name, String)>,
     Query(query, warnings): Query<WaitQuery>,
-) -> Result<Json<EventView>, ApiError> {
+) -> Result<Response, ApiError> {
     let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
     let wait = Duration::from_millis(wait_ms);
     let admin = caller.admin();
@@ -73,7 +74,7 @@ async fn get_subject(
         page = admin.subject_page(&channel, &subject, query.after.unwrap_or(0), wait) => page?,
         reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
     };
-    single(page).map(|view| Json(EventView { warnings, ..view })).ok_or_else(|| {
+    event_answer(&caller, page, warnings).await.ok_or_else(|| {
         let which = query.after.map(|seq| format!(" after sequence {seq}")).unwrap_or_default();
         let message = format!("channel '{channel}' has no event of this subject{which}");
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
