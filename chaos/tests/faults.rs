@@ -1,6 +1,8 @@
 //! Tests that each fault has its stated effect on real nodes, and that the nodes react as the fault
 //! expects.
 
+mod support;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -146,7 +148,7 @@ fn copy(from: &Path, to: &Path) {
 /// before can still be published to.
 async fn survive(testbed: &mut Testbed, seen: &Seen, fault: Fault) {
     if let Some(lack) = fault.lacks(testbed) {
-        println!("SKIPPED, {}: it needs {lack}", fault.name());
+        support::skip(&format!("{}: it needs {lack}", fault.name()));
         return;
     }
     let started = std::time::Instant::now();

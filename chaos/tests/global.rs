@@ -1,6 +1,6 @@
 //! A short run of three clusters, two of them behind gateways that allow one outbound port.
 
-use std::io::Write;
+mod support;
 
 use aqueduct_chaos::global::{self, GlobalFault, Scenario, Scope};
 use aqueduct_chaos::scenarios::Options;
@@ -25,8 +25,7 @@ async fn events_cross_between_private_networks_and_nothing_else_does() {
     let options = Options { nodes: Some(1), binary: Some(binary), ..Options::new(7, dir.path()) };
     let verdict = global::run(&SHORT, &options, std::future::pending()).await.unwrap();
     if let Some(why) = verdict.error.as_ref().filter(|_| !rustix::process::geteuid().is_root()) {
-        // Not `println`, which nobody sees of a test that passes.
-        writeln!(std::io::stderr(), "SKIPPED, private networks: {why}").unwrap();
+        support::skip(&format!("private networks: {why}"));
         return;
     }
     assert_eq!(verdict.verdict, RunResult::Pass, "{verdict:#?}");

@@ -1,6 +1,8 @@
 //! Tests the testbed with real processes. Tests that need missing privileges are skipped with a
 //! message.
 
+mod support;
+
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -33,7 +35,7 @@ fn permitted(what: &str, testbed: Result<Testbed>) -> Option<Testbed> {
     match testbed {
         Ok(testbed) => Some(testbed),
         Err(error) if !is_root() => {
-            println!("SKIPPED, {what}: {error:#}");
+            support::skip(&format!("{what}: {error:#}"));
             None
         }
         Err(error) => panic!("{what}: {error:#}"),

@@ -10,6 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use crate::real_clients::tools::skip;
 use crate::support::{Cluster, Running, SOON, binary, both, cluster, finish, nothing_lost, seqs};
 
 const MIB: u64 = 1 << 20;
@@ -53,8 +54,7 @@ struct Small {
 /// `None`, with a line that says so, where file systems cannot be mounted.
 async fn small_cluster(ballast: &str) -> Option<Small> {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("left out: only root can mount small file systems");
-        return None;
+        return skip("only root can mount small file systems");
     }
     let config = tempfile::NamedTempFile::new().expect("make a file");
     let text = format!(
@@ -69,8 +69,7 @@ async fn small_cluster(ballast: &str) -> Option<Small> {
         assert_eq!(node.terminate().await.expect("terminate"), Some(0));
         let root = node.data_dir.clone();
         if let Err(why) = move_to_small_disk(&root) {
-            eprintln!("left out: {why}");
-            return None;
+            return skip(&why);
         }
         disks.roots.push(root);
         cluster.restart(id).await;
@@ -275,7 +274,8 @@ async fn a_node_that_is_started_on_a_full_disk_waits_for_room() {
         false => Err("only root can mount small file systems".into()),
     };
     if let Err(why) = mounted {
-        return eprintln!("left out: {why}");
+        skip::<()>(&why);
+        return;
     }
     let _disks = Disks { roots: vec![home.path().to_owned()] };
     hog(home.path(), 0);

@@ -49,10 +49,7 @@ async fn at_terminal(cluster: &Cluster, line: &str, answer: &str) -> Output {
 
 #[tokio::test]
 async fn a_terminal_is_asked_before_pending_events_are_dropped() {
-    if !cfg!(target_os = "linux") || tools::on_path("script").is_none() {
-        eprintln!("skipped: this test needs `script` of util-linux");
-        return;
-    }
+    let Some(_) = tools::script() else { return };
     let cluster = with_backlog().await;
     for line in [
         "proxy rm c sqs",

@@ -17,6 +17,11 @@ pub fn on_path(name: &str) -> Option<PathBuf> {
     found.or_else(|| skip(&format!("{name} is not installed")))
 }
 
+/// `script` of util-linux, which gives a command a terminal. That of other systems has other flags.
+pub fn script() -> Option<PathBuf> {
+    if cfg!(target_os = "linux") { on_path("script") } else { skip("it needs util-linux") }
+}
+
 /// A program of the Python environment, such as `python` or `schemathesis`.
 pub fn python_program(name: &str) -> Option<PathBuf> {
     installed(&format!("python/bin/{name}"))

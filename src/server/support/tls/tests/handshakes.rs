@@ -117,7 +117,11 @@ async fn names_and_addresses_of_both_families_are_verified() {
     for host in ["localhost", "LocalHost", "[::1]"] {
         for (node, expected) in [(&named, "tls"), (&unnamed, "it names 127.0.0.1")] {
             let Ok(listener) = TcpListener::bind(format!("{host}:0")).await else {
-                return eprintln!("skipped: this machine cannot listen on {host}");
+                let note = format!("skipped: this machine cannot listen on {host}\n");
+                assert!(std::env::var_os("AQUEDUCT_REQUIRE_TOOLS").is_none(), "{note}");
+                // The test harness hides what `eprintln!` writes in a test that passes.
+                let _ = std::io::Write::write_all(&mut std::io::stderr(), note.as_bytes());
+                break;
             };
             let address = format!("tls://{host}:PORT");
             let call = call_at(listener, &ca.client(), &address, node, Port::Client).await;
