@@ -8,10 +8,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use aqueduct::cli::local::LocalCluster;
 use serde_json::Value;
 use tokio::process::Command;
-use tokio::sync::SemaphorePermit;
 
 use crate::http::client::Http;
-use crate::support::{SOON, binary, both, command, json_lines, slot};
+use crate::support::{SOON, Slot, binary, both, command, json_lines, slot};
 
 const HOUR: i64 = 3600;
 const YEAR: i64 = 365 * 24 * HOUR;
@@ -22,7 +21,7 @@ const CLOCK_OFFSET_AT: u64 = 16;
 struct Shifted {
     local: LocalCluster,
     _dir: tempfile::TempDir,
-    _slot: SemaphorePermit<'static>,
+    _slot: Slot,
 }
 
 impl Shifted {

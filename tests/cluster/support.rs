@@ -1,7 +1,9 @@
 //! What the cluster tests share: a cluster of real processes and the program as a user runs it.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
 use aqueduct::cli::local::LocalCluster;
@@ -11,8 +13,13 @@ use tokio::process::Command;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
-/// Clusters that may run at a time: they share two cores with the build machine's other work.
-static SLOTS: Semaphore = Semaphore::const_new(2);
+/// Clusters that may run at a time: one for each core, and at least the two that [`clusters`] takes.
+static SLOTS: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)))
+});
+
+/// How long a test may hold its [`Slot`].
+const TEST_TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
 /// How long a condition may take to come true. Generous: a deadline, not an expectation.
 pub const SOON: Duration = Duration::from_secs(60);
@@ -48,12 +55,35 @@ pub struct Cluster {
     /// The variables that its commands run with.
     environment: Vec<(&'static str, PathBuf)>,
     dir: tempfile::TempDir,
-    _slot: Option<SemaphorePermit<'static>>,
+    _slot: Option<Slot>,
+}
+
+/// The right to run clusters, for [`TEST_TIME_MAX`].
+pub struct Slot {
+    _permit: SemaphorePermit<'static>,
+    /// Dropping it ends the thread that watches the time.
+    _held: mpsc::Sender<()>,
+}
+
+impl Slot {
+    async fn take(count: u32) -> Slot {
+        let permit = SLOTS.acquire_many(count).await.expect("the semaphore is never closed");
+        let (held, released) = mpsc::channel();
+        let test = std::thread::current().name().unwrap_or("a test").to_string();
+        std::thread::spawn(move || {
+            if released.recv_timeout(TEST_TIME_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+                // One thread cannot make another panic, so the whole run fails.
+                let _ = writeln!(std::io::stderr(), "{test} hangs: no end in {TEST_TIME_MAX:?}");
+                std::process::exit(101);
+            }
+        });
+        Slot { _permit: permit, _held: held }
+    }
 }
 
 /// The right to run a cluster, for a test that starts its nodes by itself.
-pub async fn slot() -> SemaphorePermit<'static> {
-    SLOTS.acquire().await.expect("the semaphore is never closed")
+pub async fn slot() -> Slot {
+    Slot::take(1).await
 }
 
 /// Starts `nodes` nodes, each with the `extra` flags.
@@ -76,7 +106,7 @@ pub async fn tls_cluster(nodes: usize, settings: &str) -> Cluster {
 }
 
 async fn start_secured(nodes: usize, settings: &str, tls: bool) -> Cluster {
-    let slot = SLOTS.acquire().await.expect("the semaphore is never closed");
+    let slot = Slot::take(1).await;
     let dir = tempfile::tempdir().expect("make a temporary directory");
     let path = |name: &str| dir.path().join(name);
     std::fs::write(path("client.token"), CLIENT_TOKEN).expect("write a token");
@@ -138,7 +168,7 @@ impl Cluster {
 
     /// Runs the program to its end, presenting `token`, or none if that is empty.
     pub async fn run_as(&self, token: &str, words: &[&str]) -> Output {
-        self.command_as(token, words).output().await.expect("run the program")
+        output_in_time(self.command_as(token, words)).await
     }
 
     /// Adds a user with these flags of `user add`, and returns its token.
@@ -155,7 +185,7 @@ impl Cluster {
 
     /// Runs the program to its end.
     pub async fn run(&self, words: &[&str]) -> Output {
-        self.command(words).output().await.expect("run the program")
+        output_in_time(self.command(words)).await
     }
 
     /// Runs the program, which must succeed, and reads its JSON lines.
@@ -260,6 +290,11 @@ pub fn command(servers: &str, words: &[&str]) -> Command {
     command
 }
 
+async fn output_in_time(mut command: Command) -> Output {
+    let output = tokio::time::timeout(SOON * 5, command.kill_on_drop(true).output()).await;
+    output.unwrap_or_else(|_| panic!("{command:?} does not end")).expect("run the program")
+}
+
 /// Waits for a program started with [`Cluster::spawn`]; it must succeed.
 pub async fn finish(mut running: Running) -> Vec<Value> {
     let output = tokio::time::timeout(SOON * 2, &mut running.0)
@@ -297,7 +332,7 @@ pub fn nothing_lost(acks: &[Value], deliveries: &[Value]) {
 
 /// A cluster that is not asked for its status, because that needs a token.
 pub async fn unasked_cluster(nodes: usize, extra: &[&str]) -> Cluster {
-    let slot = SLOTS.acquire().await.expect("the semaphore is never closed");
+    let slot = Slot::take(1).await;
     start(nodes, extra, Some(slot)).await
 }
 
@@ -308,9 +343,9 @@ pub async fn cluster_beside(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Several clusters of so many nodes each, for a test that has the machine to itself.
+/// Several clusters of so many nodes each. Together they take two slots.
 pub async fn clusters<const N: usize>(sizes: [usize; N]) -> [Cluster; N] {
-    let mut slots = Some(SLOTS.acquire_many(2).await.expect("the semaphore is never closed"));
+    let mut slots = Some(Slot::take(2).await);
     let mut clusters = Vec::new();
     for nodes in sizes {
         let cluster = start(nodes, &[], slots.take()).await;
@@ -320,7 +355,7 @@ pub async fn clusters<const N: usize>(sizes: [usize; N]) -> [Cluster; N] {
     clusters.try_into().unwrap_or_else(|_| unreachable!("as many as were started"))
 }
 
-async fn start(nodes: usize, extra: &[&str], slot: Option<SemaphorePermit<'static>>) -> Cluster {
+async fn start(nodes: usize, extra: &[&str], slot: Option<Slot>) -> Cluster {
     let dir = tempfile::tempdir().expect("make a temporary directory");
     start_in(dir, nodes, extra, slot).await
 }
@@ -329,7 +364,7 @@ async fn start_in(
     dir: tempfile::TempDir,
     nodes: usize,
     extra: &[&str],
-    slot: Option<SemaphorePermit<'static>>,
+    slot: Option<Slot>,
 ) -> Cluster {
     let mut local = LocalCluster::start(binary(), &dir.path().join("cluster"), 0, extra)
         .await

@@ -9,9 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
-use tokio::sync::SemaphorePermit;
 
-use crate::support::{SOON, binary, both, command, json_lines, slot, worker_threads};
+use crate::support::{SOON, Slot, binary, both, command, json_lines, slot, worker_threads};
 
 /// A machine with four reserved ports and a volume.
 pub struct Host {
@@ -22,7 +21,7 @@ pub struct Host {
 }
 
 /// Three machines, sorted by their peer addresses, and those as a list.
-pub async fn three() -> ([Host; 3], String, SemaphorePermit<'static>) {
+pub async fn three() -> ([Host; 3], String, Slot) {
     let slot = slot().await;
     let mut hosts = [(); 3].map(|()| Host::new());
     hosts.sort_by_key(Host::peer);
