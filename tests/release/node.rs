@@ -30,7 +30,8 @@ pub fn aqueduct() -> Command {
 
 /// Runs a command that must succeed, and returns its JSON lines.
 pub async fn json_lines(command: &mut Command) -> Vec<Value> {
-    let output = command.args(["--output", "jsonl"]).output().await.unwrap();
+    let output = tokio::time::timeout(SOON, command.args(["--output", "jsonl"]).output()).await;
+    let output = output.unwrap_or_else(|_| panic!("{command:?} does not end")).unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?} failed:\n{stdout}{stderr}");

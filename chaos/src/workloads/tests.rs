@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::node::{ByteSize, Config, NodeError, run_until};
@@ -14,6 +14,9 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::history::{ChannelView, ClusterView, EventId, Outcome, ProxyView, Verdict, What};
+
+/// How long a condition may take to come true.
+const SOON: Duration = Duration::from_secs(60);
 
 /// Keeps everything in memory.
 #[derive(Default)]
@@ -102,7 +105,7 @@ impl Node {
 
     async fn stop(self) {
         self.stop.set(true);
-        self.ended.await.unwrap().unwrap();
+        tokio::time::timeout(SOON, self.ended).await.unwrap().unwrap().unwrap();
     }
 }
 
@@ -154,6 +157,25 @@ fn tell(records: &[(String, What)]) -> Outcomes {
     told
 }
 
+/// Waits until further events have flowed, and the clients have again failed in each of their ways.
+async fn until_exercised(memory: &Memory) {
+    let deadline = Instant::now() + SOON;
+    let tailed = |told: &Outcomes| told.got.get("tail").map_or(0, BTreeSet::len);
+    let keys = ["supplier_crashes", "lanes_resumed", "events_repeated", "consumers_vanished"];
+    let before = tell(&memory.0.lock());
+    loop {
+        let now = tell(&memory.0.lock());
+        let accepted = now.accepted.len() - before.accepted.len();
+        let read = tailed(&now) - tailed(&before);
+        let has_grown = |key: &str| now.notes.get(key) > before.notes.get(key).or(Some(&0));
+        if accepted > 500 && read > 100 && keys.into_iter().all(has_grown) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{accepted} accepted, {read} read, {:?}", now.notes);
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
     let dir = tempfile::tempdir().unwrap();
@@ -177,10 +199,10 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
     let probe = Arc::new(OneNode { admin: AdminClient::new(AdminOptions::new([addr.clone()])) });
     running.watch(&probe, &[1], Duration::from_millis(200), Duration::from_millis(200));
 
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    until_exercised(&memory).await;
     node.stop().await;
     let node = Node::start(dir.path(), &addr);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    until_exercised(&memory).await;
     assert!(running.quiet(Duration::from_secs(20)).await, "{}", memory.ends());
     assert!(running.drain(Duration::from_secs(20), &*probe).await);
     running.stop().await;
@@ -192,10 +214,5 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
         assert!(told.got[consumer].is_superset(&told.accepted), "{consumer} misses events");
         // Some were committed while their client vanished and never heard of it.
         assert!(told.acked[consumer].len() > told.accepted.len() / 10, "{consumer} settles");
-    }
-    assert!(told.accepted.len() > 500, "{}", told.accepted.len());
-    assert!(told.got["tail"].len() > 100, "{:?}", told.got["tail"].len());
-    for key in ["supplier_crashes", "lanes_resumed", "events_repeated", "consumers_vanished"] {
-        assert!(told.notes.get(key).is_some_and(|count| *count > 0), "{key}: {:?}", told.notes);
     }
 }

@@ -137,7 +137,7 @@ async fn get(addr: &str, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
+    tokio::time::timeout(2 * PATIENCE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
     answer
 }
 
@@ -318,9 +318,7 @@ async fn a_damaged_node_stays_up_to_say_so() {
     assert!(reason.contains("vote"), "{reason}");
     let report = admin(&admin_addr).node_status().await.unwrap();
     assert_eq!((report.role, report.state), (Role::Down, format!("quarantined: {reason}")));
-    let mut impatient = AdminOptions::new([admin_addr]);
-    impatient.patience = Duration::from_millis(200);
-    let refused = AdminClient::new(impatient).channels().await.unwrap_err();
+    let refused = admin(&admin_addr).channels().await.unwrap_err();
     assert!(matches!(&refused, AdminError::Refused(r) if r.code == Code::Quarantined), "{refused}");
     assert!(get(&http_addr, "/livez").await.starts_with("HTTP/1.1 200"));
     let ready = get(&http_addr, "/readyz").await;

@@ -6,7 +6,7 @@ use crate::core::machine::Command;
 use crate::types::NodeId;
 
 use super::super::{MembershipError, ProposeError, Role, Timing};
-use super::rig::{DEADLINE, Rig, Supplier, check_payloads, host, until};
+use super::rig::{DEADLINE, Rig, Supplier, check_payloads, host, in_time, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_when_leaders_die() {
@@ -104,7 +104,7 @@ async fn a_leader_cut_off_stops_serving_and_says_so() {
         matches!(lost, ProposeError::TenureLost | ProposeError::NotLeader { leader: None }),
         "{lost:?}"
     );
-    old.leadership().wait_for(|seen| seen.tenure.is_none()).await;
+    in_time("the end of its tenure", old.leadership().wait_for(|seen| seen.tenure.is_none())).await;
     let refused = old.execute(1, Command::Checkpoint).await.unwrap_err();
     assert!(matches!(refused, ProposeError::NotLeader { .. }), "{refused:?}");
     assert!(old.linearize().await.is_err());
@@ -118,7 +118,11 @@ async fn a_leader_cut_off_stops_serving_and_says_so() {
         rig.net.heal(&host(old.me().0), &host(*other));
     }
     let mut seen = old.leadership();
-    seen.wait_for(|seen| seen.leader.as_ref().is_some_and(|leader| leader.id == new.me())).await;
+    in_time(
+        "the new leader",
+        seen.wait_for(|seen| seen.leader.as_ref().is_some_and(|leader| leader.id == new.me())),
+    )
+    .await;
     rig.agree().await;
     rig.stop().await;
 }
@@ -148,7 +152,7 @@ async fn members_come_and_go() {
     // A leader can remove itself.
     leader.remove(leader.me()).await.unwrap();
     let mut seen = leader.leadership();
-    seen.wait_for(|seen| seen.removed).await.unwrap();
+    in_time("its removal", seen.wait_for(|seen| seen.removed)).await.unwrap();
     let former = rig.nodes.remove(&leader.me().0).unwrap();
     let leader = rig.leader().await;
     assert_eq!(leader.members().len(), 2);

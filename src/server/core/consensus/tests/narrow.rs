@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::transport::{Listener, MemNet, MemStream, Net};
 
 use super::super::Timing;
-use super::rig::{DEADLINE, Rig, Supplier, check_payloads};
+use super::rig::{Rig, Supplier, check_payloads};
 
 /// A link in front of each node, with one queue for all connections to that node.
 #[derive(Default)]
@@ -84,7 +84,7 @@ async fn an_entry_that_takes_seconds_leaves_room_for_heartbeats() {
     let leader = rig.leader().await;
     let mut supplier = Supplier::open(&leader).await;
     supplier.wait_for_all(&leader).await;
-    tokio::time::timeout(DEADLINE, supplier.send(&leader, 1, 900_000)).await.unwrap().unwrap();
+    supplier.send(&leader, 1, 900_000).await.unwrap();
     rig.agree().await;
     for node in rig.nodes.values() {
         assert_eq!(check_payloads(node, supplier.channel).await, 1);

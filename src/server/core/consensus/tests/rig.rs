@@ -42,6 +42,12 @@ pub async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// Awaits `work`; panics with `what` when the deadline passes.
+pub async fn in_time<T>(what: &str, work: impl Future<Output = T>) -> T {
+    let outcome = tokio::time::timeout(DEADLINE, work).await;
+    outcome.unwrap_or_else(|_| panic!("waited in vain: {what}"))
+}
+
 /// A cluster over memory.
 pub struct Rig {
     pub cluster: ClusterId,
@@ -170,7 +176,7 @@ impl Rig {
         let node = self.nodes.remove(&id).unwrap();
         let disk = self.disks[&id].crash(Keep::Nothing, id);
         self.disks.insert(id, disk);
-        node.shutdown().await;
+        in_time("a shutdown", node.shutdown()).await;
     }
 
     /// The node that serves.
@@ -186,7 +192,7 @@ impl Rig {
     pub async fn agree(&self) -> u64 {
         let leader = self.leader().await;
         let Reply::Checkpoint { index, hash } =
-            leader.execute(0, Command::Checkpoint).await.unwrap()
+            in_time("a checkpoint", leader.execute(0, Command::Checkpoint)).await.unwrap()
         else {
             panic!("a checkpoint answers with one")
         };
@@ -200,7 +206,7 @@ impl Rig {
 
     pub async fn stop(self) {
         for node in self.nodes.into_values() {
-            node.shutdown().await;
+            in_time("a shutdown", node.shutdown()).await;
         }
     }
 }
@@ -271,7 +277,7 @@ impl Supplier {
     pub async fn open_on(node: &Node, channel: ChannelId) -> Supplier {
         let opener = Opener { client: 1, attempt: 1 };
         let command = Command::OpenLane { channel, target: LaneTarget::Fresh, opener, admin: None };
-        match node.execute(1, command).await.unwrap() {
+        match in_time("a reply", node.execute(1, command)).await.unwrap() {
             Reply::LaneOpened { lane, epoch, last_sequence: 0, .. } => {
                 Supplier { channel, lane, epoch, attempt: 1, acked: 0 }
             }
@@ -284,7 +290,7 @@ impl Supplier {
         let (name, start) = (Name::new("idle").unwrap(), Start::All);
         let (channel, qos, types) = (self.channel, Qos::default(), Subscription::default());
         let command = Command::CreateProxy { channel, name, start, admin: None, qos, types };
-        node.execute(1, command).await.unwrap();
+        in_time("a reply", node.execute(1, command)).await.unwrap();
     }
 
     /// Takes the lane up again through another leader; whatever it holds is acknowledged.
@@ -293,7 +299,7 @@ impl Supplier {
         self.attempt += 1;
         let opener = Opener { client: 1, attempt: self.attempt };
         let command = Command::OpenLane { channel: self.channel, target, opener, admin: None };
-        match node.execute(1, command).await.unwrap() {
+        match in_time("a reply", node.execute(1, command)).await.unwrap() {
             Reply::LaneOpened { epoch, last_sequence, .. } => {
                 assert!(last_sequence >= self.acked, "acknowledged events are lost");
                 (self.epoch, self.acked) = (epoch, last_sequence);
@@ -321,7 +327,7 @@ impl Supplier {
         count: u32,
         bytes: usize,
     ) -> Result<(), ProposeError> {
-        match node.execute(1, self.publish(count, bytes)).await? {
+        match in_time("a publish", node.execute(1, self.publish(count, bytes))).await? {
             Reply::Published(Published { refused: None, .. }) => {
                 self.acked += u64::from(count);
                 Ok(())

@@ -302,7 +302,8 @@ async fn what_is_published_is_heard_of() {
     let mut changes = rig.cluster.changes();
     let (lane, epoch, _) = rig.open(LaneTarget::Fresh);
     rig.publish((lane, epoch), 1, &["a"]);
-    while !changes.next().await.unwrap().contains(&rig.channel) {}
+    let heard = async { while !changes.next().await.unwrap().contains(&rig.channel) {} };
+    tokio::time::timeout(std::time::Duration::from_secs(20), heard).await.expect("it is heard of");
 }
 
 #[test]

@@ -22,7 +22,16 @@ async fn a_listing_of_several_pages_counts_everything_once() {
     for (number, proxy) in proxies.iter().enumerate() {
         attach(0, number, Attachment::Durable(*proxy), 900).await;
     }
-    while handle.stats(proxies.clone()).await.proxies.values().any(|proxy| proxy.in_flight < 900) {}
+    let in_flight = async {
+        while handle
+            .stats(proxies.clone())
+            .await
+            .proxies
+            .values()
+            .any(|proxy| proxy.in_flight < 900)
+        {}
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), in_flight).await.unwrap();
     let types = crate::types::Subscription::default();
     let plain = Attachment::Volatile { channel, next_seq: 1001, types, resumes: None };
     let idle = rig.named_proxy("idle", Qos::default());
