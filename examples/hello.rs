@@ -1,5 +1,5 @@
 //! Publishes one event to a local node and receives it with a durable consumer.
-//! docs/CLIENT.md explains each step.
+//! docs/guides/rust.md is the guide to the client, with further programs.
 //!
 //! ```text
 //! cargo run -- node --bootstrap &

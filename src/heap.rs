@@ -3,7 +3,7 @@
 //! Each event passes through short-lived buffers of all sizes: frame, entry, record, sled's copy
 //! and sled's segment. The first touch of a page costs several times as much as filling it, and
 //! delays the acknowledgement. A heap that coalesces free blocks serves all these buffers from the
-//! same pages (`docs/BENCHMARKS.md`).
+//! same pages (`docs/internals/benchmarks.md`).
 //!
 //! Free pages are returned every 10 s, and blocks of 2 MB or more are mappings of their own. Other
 //! systems use their allocator as it is.

@@ -4,7 +4,7 @@
 //! A program that only talks to a cluster needs just `aqueduct-client`, whose modules are
 //! re-exported here.
 //!
-//! `docs/COMPATIBILITY.md` says what later releases keep, and `docs/ARCHITECTURE.md` describes the
+//! `docs/internals/compatibility.md` says what later releases keep, and `docs/internals/architecture.md` describes the
 //! internal crates.
 
 #[doc(hidden)]

@@ -1,9 +1,9 @@
-//! Runs the examples of `docs/FILTERS.md`, and compares its limits with the code.
+//! Runs the examples of `docs/reference/filters.md`, and compares its limits with the code.
 
 use aqueduct::types::Event;
 use aqueduct::unstable::filter::{Filter, Origin, Subject, limits};
 
-const MANUAL: &str = include_str!("../docs/FILTERS.md");
+const MANUAL: &str = include_str!("../docs/reference/filters.md");
 
 /// The first code block in this language.
 fn block(language: &str) -> &'static str {

@@ -1,4 +1,4 @@
-//! Imports point only downwards (docs/ARCHITECTURE.md, "Code map"). This test reads the sources of the
+//! Imports point only downwards (docs/internals/architecture.md, "Code map"). This test reads the sources of the
 //! crates with several modules; a new module must be given its layer here.
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-# The image of a node, the agent and the command line; see DEPLOY.md. From the repository's root:
+# The image of a node, the agent and the command line; see docs/operate/containers.md. From the repository's root:
 #
 #   docker build -f deploy/docker/Dockerfile --build-arg AQUEDUCT_COMMIT=$(git rev-parse HEAD) -t aqueduct:0.4.0 .
 

@@ -1,4 +1,4 @@
-# Three nodes on one machine. DEPLOY.md says how to build the image and make the two tokens.
+# Three nodes on one machine. docs/operate/containers.md says how to build the image and make the two tokens.
 name: aqueduct
 
 x-settings: &settings

@@ -1,4 +1,4 @@
-# Three nodes on three machines, in any namespace. DEPLOY.md says how to build the image and make the secret aqueduct-tokens.
+# Three nodes on three machines, in any namespace. docs/operate/containers.md says how to build the image and make the secret aqueduct-tokens.
 
 # For clients: leads to the nodes that are ready.
 apiVersion: v1

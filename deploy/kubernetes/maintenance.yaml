@@ -1,4 +1,4 @@
-# A pod with the volume of one stopped node, for `restore`, `recover` and the dumps; see DEPLOY.md.
+# A pod with the volume of one stopped node, for `restore`, `recover` and the dumps; see docs/operate/containers.md.
 # Give it the image of the nodes, and the claim of the node in question.
 apiVersion: v1
 kind: Pod

@@ -14,7 +14,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 does not answer"}
+            exp_annotations:
+              summary: "n1 does not answer"
+              runbook: docs/operate/alerts.md#aqueductnodedown
   - name: AqueductNodeOutOfService
     interval: 1m
     input_series:
@@ -25,7 +27,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 runs and takes no part; its /readyz says why"}
+            exp_annotations:
+              summary: "n1 runs and takes no part; its /readyz says why"
+              runbook: docs/operate/alerts.md#aqueductnodeoutofservice
   - name: AqueductNodeNotReady
     interval: 1m
     input_series:
@@ -40,7 +44,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 runs and is not ready; its /readyz says why"}
+            exp_annotations:
+              summary: "n1 runs and is not ready; its /readyz says why"
+              runbook: docs/operate/alerts.md#aqueductnodenotready
   - name: AqueductNoLeader
     interval: 1m
     input_series:
@@ -53,7 +59,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct}
-            exp_annotations: {summary: "aqueduct has no leader, or more than one"}
+            exp_annotations:
+              summary: "aqueduct has no leader, or more than one"
+              runbook: docs/operate/alerts.md#aqueductnoleader
   - name: AqueductVoterMissing
     interval: 1m
     input_series:
@@ -66,7 +74,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct}
-            exp_annotations: {summary: "aqueduct lacks 1 of its voters"}
+            exp_annotations:
+              summary: "aqueduct lacks 1 of its voters"
+              runbook: docs/operate/alerts.md#aqueductvotermissing
   - name: AqueductTargetsGone
     interval: 1m
     input_series:
@@ -79,7 +89,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct}
-            exp_annotations: {summary: "aqueduct has no scrape target left"}
+            exp_annotations:
+              summary: "aqueduct has no scrape target left"
+              runbook: docs/operate/alerts.md#aqueducttargetsgone
   - name: AqueductStateDiffers
     interval: 1m
     input_series:
@@ -90,7 +102,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct}
-            exp_annotations: {summary: "The nodes of aqueduct have different states"}
+            exp_annotations:
+              summary: "The nodes of aqueduct have different states"
+              runbook: docs/operate/alerts.md#aqueductstatediffers
   - name: AqueductSettingsDiffer
     interval: 1m
     input_series:
@@ -101,7 +115,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct}
-            exp_annotations: {summary: "The nodes of aqueduct have different settings"}
+            exp_annotations:
+              summary: "The nodes of aqueduct have different settings"
+              runbook: docs/operate/alerts.md#aqueductsettingsdiffer
   - name: AqueductNodeBehind
     interval: 1m
     input_series:
@@ -114,7 +130,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 lacks log entries that were committed a minute ago"}
+            exp_annotations:
+              summary: "n1 lacks log entries that were committed a minute ago"
+              runbook: docs/operate/alerts.md#aqueductnodebehind
   - name: AqueductSnapshotsRepeated
     interval: 1m
     input_series:
@@ -125,7 +143,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 sends snapshots again and again"}
+            exp_annotations:
+              summary: "n1 sends snapshots again and again"
+              runbook: docs/operate/alerts.md#aqueductsnapshotsrepeated
   - name: AqueductLeaderOverloaded
     interval: 1m
     input_series:
@@ -136,7 +156,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1, cause: sync}
-            exp_annotations: {summary: "The leader n1 is overloaded (sync) and stays"}
+            exp_annotations:
+              summary: "The leader n1 is overloaded (sync) and stays"
+              runbook: docs/operate/alerts.md#aqueductleaderoverloaded
   - name: AqueductOverloadHandover
     interval: 1m
     input_series:
@@ -147,7 +169,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1, cause: sync}
-            exp_annotations: {summary: "n1 was overloaded (sync) and handed over"}
+            exp_annotations:
+              summary: "n1 was overloaded (sync) and handed over"
+              runbook: docs/operate/alerts.md#aqueductoverloadhandover
   - name: AqueductClockWrong and AqueductClusterTimeWrong
     interval: 1m
     input_series:
@@ -166,14 +190,20 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n3}
-            exp_annotations: {summary: "The clock of n3 differs from those of the other nodes"}
+            exp_annotations:
+              summary: "The clock of n3 differs from those of the other nodes"
+              runbook: docs/operate/alerts.md#aqueductclockwrong
       - alertname: AqueductClusterTimeWrong
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct-ahead}
-            exp_annotations: {summary: "The time of aqueduct-ahead is 2h 0m 0s off the clocks of all its nodes"}
+            exp_annotations:
+              summary: "The time of aqueduct-ahead is 2h 0m 0s off the clocks of all its nodes"
+              runbook: docs/operate/alerts.md#aqueductclustertimewrong
           - exp_labels: {severity: warning, job: aqueduct-behind}
-            exp_annotations: {summary: "The time of aqueduct-behind is 1m 30s off the clocks of all its nodes"}
+            exp_annotations:
+              summary: "The time of aqueduct-behind is 1m 30s off the clocks of all its nodes"
+              runbook: docs/operate/alerts.md#aqueductclustertimewrong
   - name: AqueductDiskLow
     interval: 1m
     input_series:
@@ -186,7 +216,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "The free space of n1 nears its floor"}
+            exp_annotations:
+              summary: "The free space of n1 nears its floor"
+              runbook: docs/operate/alerts.md#aqueductdisklow
   - name: AqueductDiskShort
     interval: 1m
     input_series:
@@ -197,7 +229,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 has too little disk space"}
+            exp_annotations:
+              summary: "n1 has too little disk space"
+              runbook: docs/operate/alerts.md#aqueductdiskshort
   - name: AqueductPublishesRefused
     interval: 1m
     input_series:
@@ -208,7 +242,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 refuses publishes for want of disk space on a majority"}
+            exp_annotations:
+              summary: "n1 refuses publishes for want of disk space on a majority"
+              runbook: docs/operate/alerts.md#aqueductpublishesrefused
   - name: AqueductDamageFound
     interval: 1m
     input_series:
@@ -219,7 +255,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "The disk of n1 returned other bytes than were written"}
+            exp_annotations:
+              summary: "The disk of n1 returned other bytes than were written"
+              runbook: docs/operate/alerts.md#aqueductdamagefound
   - name: AqueductEventsDamaged
     interval: 1m
     input_series:
@@ -230,7 +268,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 has damaged events that no member could replace"}
+            exp_annotations:
+              summary: "n1 has damaged events that no member could replace"
+              runbook: docs/operate/alerts.md#aqueducteventsdamaged
   - name: AqueductBacklogGrowing
     interval: 1m
     input_series:
@@ -241,7 +281,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "The backlog of orders/billing keeps growing"}
+            exp_annotations:
+              summary: "The backlog of orders/billing keeps growing"
+              runbook: docs/operate/alerts.md#aqueductbackloggrowing
   - name: AqueductOldestEventLate
     interval: 1m
     input_series:
@@ -252,7 +294,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "An event of orders/billing has been due for over 15 minutes"}
+            exp_annotations:
+              summary: "An event of orders/billing has been due for over 15 minutes"
+              runbook: docs/operate/alerts.md#aqueductoldesteventlate
   - name: AqueductJobStuck
     interval: 1m
     input_series:
@@ -263,7 +307,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "A job of orders/billing has run for over 10 minutes"}
+            exp_annotations:
+              summary: "A job of orders/billing has run for over 10 minutes"
+              runbook: docs/operate/alerts.md#aqueductjobstuck
   - name: AqueductJobsFailing
     interval: 1m
     input_series:
@@ -276,7 +322,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "orders/billing has more than one failed attempt for ten successes"}
+            exp_annotations:
+              summary: "orders/billing has more than one failed attempt for ten successes"
+              runbook: docs/operate/alerts.md#aqueductjobsfailing
   - name: AqueductChannelNearLimit
     interval: 1m
     input_series:
@@ -287,7 +335,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, limit: max_queue_length}
-            exp_annotations: {summary: "orders uses over 80 % of its limit max_queue_length"}
+            exp_annotations:
+              summary: "orders uses over 80 % of its limit max_queue_length"
+              runbook: docs/operate/alerts.md#aqueductchannelnearlimit
   - name: AqueductChannelNearlyFull
     interval: 1m
     input_series:
@@ -303,7 +353,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders}
-            exp_annotations: {summary: "orders is over 80 % full"}
+            exp_annotations:
+              summary: "orders is over 80 % full"
+              runbook: docs/operate/alerts.md#aqueductchannelnearlyfull
   - name: AqueductEventsDeadLettered
     interval: 1m
     input_series:
@@ -316,7 +368,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "orders/billing gave up events"}
+            exp_annotations:
+              summary: "orders/billing gave up events"
+              runbook: docs/operate/alerts.md#aqueducteventsdeadlettered
   - name: AqueductDeadLettersWaiting
     interval: 1m
     input_series:
@@ -327,7 +381,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders.dead}
-            exp_annotations: {summary: "orders.dead has dead letters"}
+            exp_annotations:
+              summary: "orders.dead has dead letters"
+              runbook: docs/operate/alerts.md#aqueductdeadletterswaiting
   - name: AqueductDeadLettersPushedOut
     interval: 1m
     input_series:
@@ -338,7 +394,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, channel: orders.dead}
-            exp_annotations: {summary: "orders.dead lost letters that nobody looked at"}
+            exp_annotations:
+              summary: "orders.dead lost letters that nobody looked at"
+              runbook: docs/operate/alerts.md#aqueductdeadletterspushedout
   - name: AqueductProxiesExpired
     interval: 1m
     input_series:
@@ -349,7 +407,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: info, job: aqueduct, channel: orders}
-            exp_annotations: {summary: "orders deleted proxies that had no client for too long"}
+            exp_annotations:
+              summary: "orders deleted proxies that had no client for too long"
+              runbook: docs/operate/alerts.md#aqueductproxiesexpired
   - name: AqueductNoInterest
     interval: 1m
     input_series:
@@ -360,7 +420,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: info, job: aqueduct, channel: orders}
-            exp_annotations: {summary: "orders accepts events while it has no durable consumer"}
+            exp_annotations:
+              summary: "orders accepts events while it has no durable consumer"
+              runbook: docs/operate/alerts.md#aqueductnointerest
   - name: AqueductDedupIdsForgotten
     interval: 1m
     input_series:
@@ -371,7 +433,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders}
-            exp_annotations: {summary: "orders forgets ids within its dedup_window"}
+            exp_annotations:
+              summary: "orders forgets ids within its dedup_window"
+              runbook: docs/operate/alerts.md#aqueductdedupidsforgotten
   - name: AqueductProxiesOmitted
     interval: 1m
     input_series:
@@ -382,7 +446,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: info, job: aqueduct}
-            exp_annotations: {summary: "aqueduct has more proxies than metrics_proxies_max"}
+            exp_annotations:
+              summary: "aqueduct has more proxies than metrics_proxies_max"
+              runbook: docs/operate/alerts.md#aqueductproxiesomitted
   - name: AqueductFilterErrors
     interval: 1m
     input_series:
@@ -393,7 +459,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "The filter of orders/billing fails for some events"}
+            exp_annotations:
+              summary: "The filter of orders/billing fails for some events"
+              runbook: docs/operate/alerts.md#aqueductfiltererrors
   - name: AqueductSubscriberFilterErrors
     interval: 1m
     input_series:
@@ -404,7 +472,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders}
-            exp_annotations: {summary: "Filters of plain subscribers of orders fail for some events"}
+            exp_annotations:
+              summary: "Filters of plain subscribers of orders fail for some events"
+              runbook: docs/operate/alerts.md#aqueductsubscriberfiltererrors
   - name: AqueductFilterBehind
     interval: 1m
     input_series:
@@ -415,7 +485,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
-            exp_annotations: {summary: "The filter of orders/billing does not keep up"}
+            exp_annotations:
+              summary: "The filter of orders/billing does not keep up"
+              runbook: docs/operate/alerts.md#aqueductfilterbehind
   - name: AqueductBridgeStopped
     interval: 1m
     input_series:
@@ -426,7 +498,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
-            exp_annotations: {summary: "The bridge hub does not run"}
+            exp_annotations:
+              summary: "The bridge hub does not run"
+              runbook: docs/operate/alerts.md#aqueductbridgestopped
   - name: AqueductBridgeLagging
     interval: 1m
     input_series:
@@ -437,7 +511,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
-            exp_annotations: {summary: "Events wait for the bridge hub for over 5 minutes"}
+            exp_annotations:
+              summary: "Events wait for the bridge hub for over 5 minutes"
+              runbook: docs/operate/alerts.md#aqueductbridgelagging
   - name: AqueductBridgeLagUnknown
     interval: 1m
     input_series:
@@ -450,7 +526,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
-            exp_annotations: {summary: "The other cluster of the bridge hub does not report its lag"}
+            exp_annotations:
+              summary: "The other cluster of the bridge hub does not report its lag"
+              runbook: docs/operate/alerts.md#aqueductbridgelagunknown
   - name: AqueductBridgeDropsEvents
     interval: 1m
     input_series:
@@ -467,7 +545,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
-            exp_annotations: {summary: "Events for the bridge hub have ended without crossing"}
+            exp_annotations:
+              summary: "Events for the bridge hub have ended without crossing"
+              runbook: docs/operate/alerts.md#aqueductbridgedropsevents
   - name: AqueductBridgeProxyLost
     interval: 1m
     input_series:
@@ -478,7 +558,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
-            exp_annotations: {summary: "An import of the bridge hub found its proxy gone: events may be missing"}
+            exp_annotations:
+              summary: "An import of the bridge hub found its proxy gone: events may be missing"
+              runbook: docs/operate/alerts.md#aqueductbridgeproxylost
   - name: AqueductMemberSilent
     interval: 1m
     input_series:
@@ -489,7 +571,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, member: eu}
-            exp_annotations: {summary: "The member cluster eu has not reported for 5 minutes"}
+            exp_annotations:
+              summary: "The member cluster eu has not reported for 5 minutes"
+              runbook: docs/operate/alerts.md#aqueductmembersilent
   - name: AqueductPoolDown
     interval: 1m
     input_series:
@@ -502,7 +586,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, pool: web}
-            exp_annotations: {summary: "The pool web has no host that is up"}
+            exp_annotations:
+              summary: "The pool web has no host that is up"
+              runbook: docs/operate/alerts.md#aqueductpooldown
   - name: AqueductPoolHeld
     interval: 1m
     input_series:
@@ -513,7 +599,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, pool: web}
-            exp_annotations: {summary: "The agents of the pool web are silent; its weights are held for an hour at most"}
+            exp_annotations:
+              summary: "The agents of the pool web are silent; its weights are held for an hour at most"
+              runbook: docs/operate/alerts.md#aqueductpoolheld
   - name: AqueductBalancerStale
     interval: 1m
     input_series:
@@ -524,7 +612,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, balancer: lb1}
-            exp_annotations: {summary: "The balancer lb1 has stale weights"}
+            exp_annotations:
+              summary: "The balancer lb1 has stale weights"
+              runbook: docs/operate/alerts.md#aqueductbalancerstale
   - name: AqueductHostNameConflict
     interval: 1m
     input_series:
@@ -535,7 +625,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, host: web1}
-            exp_annotations: {summary: "Several agents report as the host web1"}
+            exp_annotations:
+              summary: "Several agents report as the host web1"
+              runbook: docs/operate/alerts.md#aqueducthostnameconflict
   - name: AqueductWebhookFailing
     interval: 1m
     input_series:
@@ -546,7 +638,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, channel: c, consumer: p}
-            exp_annotations: {summary: "The webhook of c/p is failing or blocked"}
+            exp_annotations:
+              summary: "The webhook of c/p is failing or blocked"
+              runbook: docs/operate/alerts.md#aqueductwebhookfailing
   - name: AqueductDatagramsDropped
     interval: 1m
     input_series:
@@ -557,7 +651,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1, reason: queue_full}
-            exp_annotations: {summary: "n1 drops datagrams (queue_full)"}
+            exp_annotations:
+              summary: "n1 drops datagrams (queue_full)"
+              runbook: docs/operate/alerts.md#aqueductdatagramsdropped
   - name: AqueductDatagramsDroppedByKernel
     interval: 1m
     input_series:
@@ -568,7 +664,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "The kernel of n1 drops datagrams"}
+            exp_annotations:
+              summary: "The kernel of n1 drops datagrams"
+              runbook: docs/operate/alerts.md#aqueductdatagramsdroppedbykernel
   - name: AqueductHttpUnavailable
     interval: 1m
     input_series:
@@ -581,7 +679,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 keeps answering with 429, 503 or 504"}
+            exp_annotations:
+              summary: "n1 keeps answering with 429, 503 or 504"
+              runbook: docs/operate/alerts.md#aqueducthttpunavailable
   - name: AqueductCertificateExpiring
     interval: 1m
     input_series:
@@ -592,7 +692,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1, setting: tls_cert_file}
-            exp_annotations: {summary: "The tls_cert_file of n1 expires within 30 days"}
+            exp_annotations:
+              summary: "The tls_cert_file of n1 expires within 30 days"
+              runbook: docs/operate/alerts.md#aqueductcertificateexpiring
   - name: AqueductReloadFailed
     interval: 1m
     input_series:
@@ -603,7 +705,9 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 could not reload, and runs with its old files"}
+            exp_annotations:
+              summary: "n1 could not reload, and runs with its old files"
+              runbook: docs/operate/alerts.md#aqueductreloadfailed
   - name: AqueductAccessRefused
     interval: 1m
     input_series:
@@ -614,4 +718,6 @@ tests:
         eval_time: 45m
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1}
-            exp_annotations: {summary: "n1 keeps refusing connections or requests"}
+            exp_annotations:
+              summary: "n1 keeps refusing connections or requests"
+              runbook: docs/operate/alerts.md#aqueductaccessrefused

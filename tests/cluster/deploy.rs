@@ -1,5 +1,5 @@
 //! The files under `deploy/docker` and `deploy/kubernetes`: their own commands, variables and probes, through
-//! the procedures of docs/DEPLOY.md.
+//! the procedures of docs/operate/containers.md.
 
 mod files;
 mod site;

@@ -1,4 +1,4 @@
-//! Runs the three programs with which `docs/CLIENT.md` begins.
+//! Runs the three programs with which `docs/guides/rust.md` begins.
 
 use std::process::Stdio;
 
@@ -50,7 +50,7 @@ impl Program {
 fn the_programs_of_the_guide_publish_work_and_watch_through_a_hang() {
     for (name, text, run) in PROGRAMS {
         assert!(
-            include_str!("../../docs/CLIENT.md").contains(text),
+            include_str!("../../docs/guides/rust.md").contains(text),
             "the guide has another {name}"
         );
         if std::env::var(PROGRAM).is_ok_and(|wanted| wanted == name) {

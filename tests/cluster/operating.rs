@@ -1,4 +1,4 @@
-//! What docs/OPERATING.md promises: new addresses, signals, permissions, tokens, exit codes.
+//! What docs/reference/nodes.md promises: new addresses, signals, permissions, tokens, exit codes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

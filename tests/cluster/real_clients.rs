@@ -5,6 +5,7 @@ mod alertmanager;
 mod documents;
 mod examples;
 mod generated;
+mod guides;
 mod nginx;
 mod packages;
 mod sdk;

@@ -1,4 +1,4 @@
-//! HAProxy, with the configuration of `docs/HOSTS.md`, in front of three web servers.
+//! HAProxy, with the configuration of `docs/operate/hosts.md`, in front of three web servers.
 
 mod web_host;
 
@@ -29,7 +29,8 @@ struct Haproxy {
 impl Haproxy {
     /// Starts the documented configuration, with the addresses of this test.
     async fn start(program: &Path, cluster: &Cluster, hosts: &[WebHost], agent: &Agent) -> Haproxy {
-        let (_, rest) = include_str!("../../docs/HOSTS.md").split_once("```haproxy\n").unwrap();
+        let (_, rest) =
+            include_str!("../../docs/operate/hosts.md").split_once("```haproxy\n").unwrap();
         let id = fastrand::u32(..);
         let [socket, control, file] =
             ["www", "control", "cfg"].map(|name| cluster.path(&format!("{id:x}.{name}")));

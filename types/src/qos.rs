@@ -3,7 +3,7 @@
 //!
 //! A property is set at a [`Level`] and inherited by the levels below that do not set it. The table behind
 //! [`QosKey::definition`] is the only source of names, ranges, defaults and levels. A test compares
-//! docs/QOS.md with it.
+//! docs/reference/properties.md with it.
 
 mod compat;
 mod encoding;

@@ -64,7 +64,7 @@ async fn send_garbage(addr: String, mut rng: fastrand::Rng, sent: Arc<AtomicU64>
     }
 }
 
-/// A frame of the protocol; see docs/PROTOCOL.md.
+/// A frame of the protocol; see docs/reference/protocol.md.
 fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
     let checked = [&[kind, 0, 0, 0], body].concat();
     let (len, crc) = (body.len() as u32, crc32fast::hash(&checked));

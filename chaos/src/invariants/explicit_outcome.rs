@@ -7,7 +7,7 @@ use super::Invariant;
 use crate::history::{EventId, Outcome, Record, What};
 use crate::table::entry;
 
-/// The codes of `docs/PROTOCOL.md`, §4; a test compares them.
+/// The codes of `docs/reference/protocol.md`, §4; a test compares them.
 const CODES: [&str; 41] = [
     "bad_request",
     "version_mismatch",
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn the_codes_are_those_of_the_protocol() {
-        let protocol = include_str!("../../../docs/PROTOCOL.md");
+        let protocol = include_str!("../../../docs/reference/protocol.md");
         let line = protocol.lines().find(|line| line.starts_with("- **codes**")).unwrap();
         let named: Vec<&str> = line.split('`').skip(1).step_by(2).collect();
         assert_eq!(named, CODES);

@@ -8,7 +8,7 @@
 //! [`Net`] provides the streams: [`Network`] dials TCP, TLS, QUIC or rpc as an address's scheme says,
 //! [`TcpNet`] only TCP, and [`MemNet`] serves tests and simulations.
 //! A frame has a kind, flags and a body, which higher layers interpret: [`crate::wire`] for
-//! clients, and the server for its peers. `docs/PROTOCOL.md` specifies the bytes.
+//! clients, and the server for its peers. `docs/reference/protocol.md` specifies the bytes.
 //!
 //! Invariants:
 //! - An announced length is checked against the limit before any allocation. Memory grows with the

@@ -9,7 +9,7 @@
 //!
 //! This module does no I/O. It encodes a message as `(kind, parts)` and decodes one from
 //! `(kind, body)`; [`crate::transport`] carries those in frames. A body is the postcard encoding of
-//! the message's head, followed by the raw bytes of its events, if it has any. `docs/PROTOCOL.md`
+//! the message's head, followed by the raw bytes of its events, if it has any. `docs/reference/protocol.md`
 //! specifies every byte, and a test compares it with the code.
 //!
 //! Invariants:

@@ -1,4 +1,4 @@
-"""The recipes of docs/SDK.md run in their frameworks, through the death of the leader."""
+"""The recipes of docs/guides run in their frameworks, through the death of the leader."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 from conftest import SOON, Cluster, python
 
-PAGE = Path(__file__).parents[3] / "docs" / "SDK.md"
+GUIDES = Path(__file__).parents[3] / "docs" / "guides"
 DJANGO_PROJECT = {
     "settings.py": """
 SECRET_KEY = "test"
@@ -29,10 +29,10 @@ urlpatterns = [path("signups", sign_up)]
 COUNT = 40
 
 
-def write_recipe(heading: str, folder: Path) -> None:
-    """Writes each block of a section to the file that its first line names."""
-    section = PAGE.read_text("utf-8").partition(f"### {heading}\n")[2].partition("\n### ")[0]
-    for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", section, re.DOTALL):
+def write_recipe(guide: str, folder: Path) -> None:
+    """Writes each block of a guide to the file that its first line names."""
+    page = (GUIDES / guide).read_text("utf-8")
+    for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", page, re.DOTALL):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(code)
 
@@ -58,7 +58,7 @@ def expect_all_welcomed(worker: "subprocess.Popen[str]") -> None:
 
 
 def test_the_recipe_for_fastapi_works(cluster: Cluster, tmp_path: Path) -> None:
-    write_recipe("FastAPI", tmp_path)
+    write_recipe("fastapi.md", tmp_path)
     variables = os.environ | {"NODE_URLS": ",".join(cluster.leader_first())}
     with socket.create_server(("127.0.0.1", 0)) as listener:
         command = f"-m uvicorn app:app --no-access-log --fd {listener.fileno()}".split()
@@ -69,7 +69,7 @@ def test_the_recipe_for_fastapi_works(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_the_recipe_for_django_works_under_gevent(cluster: Cluster, tmp_path: Path) -> None:
-    write_recipe("Django", tmp_path)
+    write_recipe("django.md", tmp_path)
     for name, code in DJANGO_PROJECT.items():
         (tmp_path / name).write_text(code)
     urls = ",".join(cluster.leader_first())

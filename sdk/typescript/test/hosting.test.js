@@ -56,8 +56,8 @@ test("a delay counts from the real time under a fake clock", async (context) => 
 });
 
 test("the manual's recipe for Express publishes, works and ends at SIGTERM", async (context) => {
-  const manual = readFileSync(`${process.env.ROOT}/docs/SDK.md`, "utf8");
-  const [, recipe] = /^### Express\n.*?^```js\n(.*?)^```/ms.exec(manual);
+  const manual = readFileSync(`${process.env.ROOT}/docs/guides/express.md`, "utf8");
+  const [, recipe] = /^```js\n(.*?)^```/ms.exec(manual);
   const cwd = mkdtempSync(resolve("express-"));
   context.after(() => rmSync(cwd, { recursive: true }));
   mkdirSync(`${cwd}/node_modules`);

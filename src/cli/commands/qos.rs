@@ -172,7 +172,7 @@ mod tests {
     use crate::server::reports::PropertyDefinition;
     use crate::types::{OnFilterError, Property};
 
-    const DOCUMENT: &str = include_str!("../../../docs/QOS.md");
+    const DOCUMENT: &str = include_str!("../../../docs/reference/properties.md");
 
     /// Every row of the document's table, in the order of the table of properties.
     #[test]
@@ -184,10 +184,10 @@ mod tests {
             format!("| `{property}` | {omg} | {levels} | {allowed} | {default} | {meaning} |")
         };
         let expected: Vec<String> = PropertyList::all().properties.into_iter().map(row).collect();
-        let (_, after) = DOCUMENT.split_once("## Properties").expect("the section");
+        let (_, after) = DOCUMENT.split_once("## All properties").expect("the section");
         let (section, _) = after.split_once("\n## ").expect("the next section");
         let rows: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
-        assert_eq!(rows, expected, "docs/QOS.md differs from the tables in types/qos/");
+        assert_eq!(rows, expected, "docs/reference/properties.md differs from types/qos/");
     }
 
     #[test]

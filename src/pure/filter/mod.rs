@@ -1,6 +1,6 @@
 //! Filters: expressions in CloudEvents SQL 1.0, with our additions, that select events by content.
 //!
-//! `docs/FILTERS.md` describes the language. The module is pure, and reads events in their encoded
+//! `docs/reference/filters.md` describes the language. The module is pure, and reads events in their encoded
 //! form.
 //!
 //! - Parsing: `lexer` and `parser` build the tree of `syntax`. `hints` words the errors, and `lint`

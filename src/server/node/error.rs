@@ -37,7 +37,7 @@ pub enum NodeError {
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(
-        "the data directory is damaged: {0}; keep it, and see 'Quarantine' in docs/OPERATING.md"
+        "the data directory is damaged: {0}; keep it, and see 'Quarantine' in docs/operate/damage.md"
     )]
     Quarantined(String),
     #[error(

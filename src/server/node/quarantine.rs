@@ -62,7 +62,7 @@ pub async fn serve(
         pid: std::process::id(),
     });
     let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
-        .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
+        .hint("use another node; see 'Quarantine' in docs/operate/damage.md");
     let peer_addr = listeners.member(&context.settings.config, NodeId(0)).peer_addr;
     let serving = context.serve_unavailable(listeners, refusal, identity);
     let ended = async {

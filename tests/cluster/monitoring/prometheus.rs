@@ -15,7 +15,11 @@ use crate::support::{both, tls_cluster};
 const ALERTS: &str = include_str!("../../../deploy/monitoring/alerts.yml");
 const CASES: &str = include_str!("../../../deploy/monitoring/alerts.test.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
-const MANUAL: &str = include_str!("../../../docs/MONITORING.md");
+const MANUAL: &str = concat!(
+    include_str!("../../../docs/operate/alerts.md"),
+    include_str!("../../../docs/operate/monitoring.md"),
+    include_str!("../../../docs/reference/monitoring.md"),
+);
 
 /// The words of `text` that begin with `prefix` and are whole: `aqueduct_system_…` is not.
 fn words<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
@@ -50,11 +54,15 @@ fn promtool_takes_the_rules_their_cases_and_the_dashboards_queries() {
 }
 
 #[test]
-fn each_alert_has_a_case_and_a_row_in_the_manual() {
+fn each_alert_has_a_case_and_a_runbook() {
     let alerts = words(ALERTS, "Aqueduct");
     assert!(alerts.len() > 20);
     assert_eq!(words(CASES, "Aqueduct"), alerts);
     assert_eq!(words(MANUAL, "Aqueduct"), alerts);
+    for alert in alerts {
+        let link = format!("runbook: docs/operate/alerts.md#{}\n", alert.to_lowercase());
+        assert!(ALERTS.contains(&link), "{alert} does not name its runbook");
+    }
 }
 
 #[tokio::test]

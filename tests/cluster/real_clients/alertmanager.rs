@@ -11,9 +11,9 @@ use super::tools;
 use crate::http::client::Http;
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, secured_cluster};
 
-/// The receiver of `docs/HTTP.md`, pointed at the cluster.
+/// The receiver of `docs/guides/incoming-webhooks.md`, pointed at the cluster.
 fn receivers(cluster: &Cluster) -> String {
-    let guide = include_str!("../../../docs/HTTP.md");
+    let guide = include_str!("../../../docs/guides/incoming-webhooks.md");
     let block = guide.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let (address, token_file) = ("127.0.0.1:7403", "/etc/alertmanager/aqueduct.token");
     assert!(block.contains(address) && block.contains(token_file), "{block}");

@@ -71,7 +71,11 @@ async fn run(steps: &[Step]) {
 
 #[tokio::test]
 async fn the_commands_of_the_http_guide_print_what_it_says() {
-    let steps = steps(include_str!("../../../docs/HTTP.md"));
+    // The reference continues the commands of the guide.
+    let steps = steps(concat!(
+        include_str!("../../../docs/guides/http.md"),
+        include_str!("../../../docs/reference/http.md")
+    ));
     assert!(steps.iter().filter(|step| !step.expected.is_empty()).count() >= 10);
     run(&steps).await;
 }

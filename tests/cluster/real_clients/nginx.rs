@@ -1,4 +1,4 @@
-//! A real nginx stands before the nodes, with the configuration of `docs/HTTP.md`.
+//! A real nginx stands before the nodes, with the configuration of `docs/operate/load-balancer.md`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::tools;
 use crate::http::client::Http;
 use crate::support::{Cluster, SOON, cluster};
 
-const GUIDE: &str = include_str!("../../../docs/HTTP.md");
+const GUIDE: &str = include_str!("../../../docs/operate/load-balancer.md");
 const EVENTS: &str = "/v1/channels/default/events";
 
 /// The documented configuration, with the lines of a node repeated for each.

@@ -103,5 +103,5 @@ async fn the_worker_of_the_readme_runs_through_a_leader_kill() {
 
 #[tokio::test]
 async fn the_commands_of_the_tutorial_print_what_it_says() {
-    follow(include_str!("../../../docs/TUTORIAL.md"), 15).await;
+    follow(include_str!("../../../docs/start/tutorial.md"), 15).await;
 }

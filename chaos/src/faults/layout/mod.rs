@@ -1,5 +1,5 @@
 //! Parses a node's data directory independently of the server's code, so that faults know where to
-//! damage it and which reaction to expect. See "Files of a node" in docs/STORAGE.md.
+//! damage it and which reaction to expect. See "Files of a node" in docs/internals/storage.md.
 
 pub mod events;
 pub mod log;

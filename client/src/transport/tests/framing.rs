@@ -20,10 +20,10 @@ fn golden_bytes() {
 /// The example frame in the protocol's document is what the code writes.
 #[test]
 fn the_document_shows_this_frame() {
-    let document = include_str!("../../../../docs/PROTOCOL.md");
+    let document = include_str!("../../../../docs/reference/protocol.md");
     let hex: Vec<_> = bytes_of(&frame(0x1f, vec![7])).iter().map(|b| format!("{b:02x}")).collect();
     let line = format!("| `frame` | `{}` |", hex.join(" "));
-    assert!(document.contains(&line), "docs/PROTOCOL.md lacks: {line}");
+    assert!(document.contains(&line), "docs/reference/protocol.md lacks: {line}");
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ pub struct ProxyExplanation {
     pub state: EventState,
     /// The reason in sentences, with what to do about it.
     pub reason: String,
-    /// The reason as a stable word, such as `filter` or `no_consumer`. `docs/OPERATING.md` lists
+    /// The reason as a stable word, such as `filter` or `no_consumer`. `docs/reference/explain.md` lists
     /// them; later versions may add more.
     pub cause: String,
     /// The facts behind the reason. In JSON those that apply appear next to the fields above.

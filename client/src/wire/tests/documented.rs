@@ -1,4 +1,4 @@
-//! docs/PROTOCOL.md matches the code.
+//! docs/reference/protocol.md matches the code.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::examples;
 use crate::types::{Code, Outcome};
 use crate::wire::{ClientMessage, ServerMessage};
 
-const DOCUMENT: &str = include_str!("../../../../docs/PROTOCOL.md");
+const DOCUMENT: &str = include_str!("../../../../docs/reference/protocol.md");
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect::<Vec<_>>().join(" ")
@@ -22,8 +22,12 @@ fn examples_are_documented_byte_by_byte() {
         .map(|(name, kind, body)| format!("| {kind:#04x} | {name} | `{}` |", hex(body)))
         .collect();
     let missing: Vec<_> = expected.iter().filter(|line| !written.contains(*line)).collect();
-    assert!(missing.is_empty(), "docs/PROTOCOL.md lacks:\n{missing:#?}");
-    assert_eq!(written.len(), expected.len(), "docs/PROTOCOL.md has rows without an example");
+    assert!(missing.is_empty(), "docs/reference/protocol.md lacks:\n{missing:#?}");
+    assert_eq!(
+        written.len(),
+        expected.len(),
+        "docs/reference/protocol.md has rows without an example"
+    );
 }
 
 #[test]
@@ -42,12 +46,12 @@ fn numbers_of_codes_and_outcomes_are_fixed() {
     for (number, code) in CODES.iter().enumerate() {
         assert_eq!(postcard::to_stdvec(code).unwrap(), [number as u8], "{code}");
         let row = format!("{number} `{}`", code.as_str());
-        assert!(DOCUMENT.contains(&row), "docs/PROTOCOL.md lacks {row}");
+        assert!(DOCUMENT.contains(&row), "docs/reference/protocol.md lacks {row}");
     }
     for (number, outcome) in Outcome::ALL.iter().enumerate() {
         assert_eq!(postcard::to_stdvec(outcome).unwrap(), [number as u8], "{outcome}");
         let row = format!("{number} `{}`", outcome.as_str());
-        assert!(DOCUMENT.contains(&row), "docs/PROTOCOL.md lacks {row}");
+        assert!(DOCUMENT.contains(&row), "docs/reference/protocol.md lacks {row}");
     }
 }
 

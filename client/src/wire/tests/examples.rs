@@ -1,4 +1,4 @@
-//! At least one example of every message, as listed in docs/PROTOCOL.md.
+//! At least one example of every message, as listed in docs/reference/protocol.md.
 
 use bytes::Bytes;
 

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
     use crate::types::ProxyId;
 
-    /// The promise of `docs/QOS.md`: a turn in a channel takes one turn of each that is busy.
+    /// The promise of `docs/reference/delivery.md`: a turn in a channel takes one turn of each that is busy.
     #[test]
     fn a_busy_channel_keeps_nobody_waiting_in_another() {
         const PROXIES: [usize; 3] = [1, 5, 40];

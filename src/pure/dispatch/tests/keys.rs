@@ -90,7 +90,7 @@ impl Rig {
     }
 }
 
-/// The rules of QOS.md, applied by looking at every event.
+/// The rules of docs/reference/delivery.md, applied by looking at every event.
 #[derive(Default)]
 struct Model {
     is_fair: bool,

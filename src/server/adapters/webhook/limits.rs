@@ -1,4 +1,4 @@
-//! The limits of webhooks. `docs/WEBHOOKS.md` states them.
+//! The limits of webhooks. `docs/reference/webhooks.md` states them.
 
 use std::time::Duration;
 

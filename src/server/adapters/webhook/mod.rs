@@ -1,4 +1,4 @@
-//! Webhooks post the events of durable proxies to URLs. `docs/WEBHOOKS.md` has the user's side.
+//! Webhooks post the events of durable proxies to URLs. `docs/guides/webhooks.md` has the user's side.
 //!
 //! ```text
 //! replicated definitions ─► supervisor (on the leader) ─► plan ─► worker (one per webhook)

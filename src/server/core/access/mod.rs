@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The token's digest travels with a relayed connection and a forwarded request, so the leader decides
-//! with its own state. `docs/SECURITY.md` has the user's side.
+//! with its own state. `docs/reference/security.md` has the user's side.
 //!
 //! Invariants:
 //! - [`Principal::decide`] is the only function that grants anything.

@@ -34,6 +34,6 @@ pub(crate) fn reason(evidence: &str) -> String {
         "this node has diverged from its cluster: {evidence}. A member's disk was probably \
          reverted, and this directory may hold the only copy of acknowledged events. Save them with \
          `aqueduct recover --into NEW --as-copy DIR`, then replace this node; see \
-         'Reverted disks' in docs/OPERATING.md"
+         'Reverted disks' in docs/operate/damage.md"
     )
 }

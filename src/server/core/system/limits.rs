@@ -1,4 +1,4 @@
-//! The limits of announcements. `docs/SYSTEM.md` states them.
+//! The limits of announcements. `docs/reference/system-channel.md` states them.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 //!                       (limits)     (retries)       (CloudEvents)
 //! ```
 //!
-//! This module has the queue and the form of the events. `docs/SYSTEM.md` has the user's side.
+//! This module has the queue and the form of the events. `docs/reference/system-channel.md` has the user's side.
 //!
 //! Invariants:
 //! - Announcing never waits. What exceeds a limit is counted, and the count becomes an event.

@@ -91,7 +91,7 @@ async fn an_announcement_stays_until_it_is_done() {
 
 #[test]
 fn every_kind_makes_a_cloud_event_and_is_documented() {
-    let docs = include_str!("../../../../docs/SYSTEM.md");
+    let docs = include_str!("../../../../docs/reference/system-channel.md");
     for &kind in Kind::ALL {
         let (cluster, time, data) = (ClusterId(7), Timestamp(1_500_000), json!({ "a": 1 }));
         let reporter = Some(NodeId(2));
@@ -111,6 +111,9 @@ fn every_kind_makes_a_cloud_event_and_is_documented() {
         assert!(EventParts { subject: "a\n\0", ..parts }.encode().is_ok());
         assert!(EventParts { time: Timestamp(u64::MAX), ..parts }.encode().is_err());
         assert_eq!(Kind::named(kind.as_str()), Some(kind));
-        assert!(docs.contains(&format!("`{kind}`")), "{kind} is not in SYSTEM.md");
+        assert!(
+            docs.contains(&format!("`{kind}`")),
+            "{kind} is not in docs/reference/system-channel.md"
+        );
     }
 }

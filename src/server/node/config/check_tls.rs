@@ -62,7 +62,7 @@ pub fn tls_finding(error: &TlsError) -> Finding {
 fn check_plain_tokens(settings: &Settings, mode: TlsMode, findings: &mut Findings) {
     let advice = match mode {
         TlsMode::Optional => "set tls_mode = \"required\" once everybody uses TLS",
-        _ => "set up TLS (docs/SECURITY.md), or use a private network",
+        _ => "set up TLS (docs/operate/security.md), or use a private network",
     };
     // QUIC is always encrypted.
     for (listener, address) in

@@ -71,7 +71,7 @@ pub async fn serve(
     }
     error!("quarantined: {reason}");
     let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
-        .hint("see 'Copies of a node' in docs/OPERATING.md");
+        .hint("see 'Copies of a node' in docs/operate/damage.md");
     let admin_addr = Listener::local_addr(&listeners.admin);
     announce(Announcement::Quarantined { reason, admin_addr, http_addr, pid: std::process::id() });
     let mut stopping = context.stopping.clone();

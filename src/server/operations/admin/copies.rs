@@ -174,7 +174,8 @@ async fn status_of(service: &AdminServiceClient) -> Option<NodeReport> {
 /// The code is retryable, because the client of a copy may know other nodes.
 fn is_copy(member: &Member) -> Rejection {
     let message = format!("{member} still answers, so another process with its id is a copy");
-    Rejection::new(Code::Quarantined, message).hint("see 'Copies of a node' in docs/OPERATING.md")
+    Rejection::new(Code::Quarantined, message)
+        .hint("see 'Copies of a node' in docs/operate/damage.md")
 }
 
 fn may_be_copy(member: &Member) -> Rejection {

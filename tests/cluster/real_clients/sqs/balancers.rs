@@ -1,4 +1,4 @@
-//! Celery works behind the load balancers of `docs/SQS.md`, while the node that has its poll fails.
+//! Celery works behind the load balancers of `docs/operate/load-balancer.md`, while the node that has its poll fails.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +56,8 @@ async fn celery_outlasts_its_node(balancer: &str) {
     let mut setup = Setup::new(secured_cluster(3, "").await, "tasks.py", "celery*").await;
     std::fs::write(setup.cluster.path("release"), "").unwrap();
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-    let guide = include_str!("../../../../docs/SQS.md");
+    let guide = include_str!("../../../../docs/operate/load-balancer.md");
+    let (_, guide) = guide.split_once("## For Celery and other SQS clients").unwrap();
     let block = nginx::configuration(guide, balancer, &setup.cluster, &address);
     let _balancer = if balancer == "nginx" {
         nginx::start(&program, &setup.cluster, &block)

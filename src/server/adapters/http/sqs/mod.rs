@@ -1,7 +1,7 @@
 //! The JSON protocol of Amazon SQS: `POST` with the header `X-Amz-Target`, at any path of the HTTP port.
 //!
 //! A *queue* is a durable proxy. Like the HTTP API, whose accounts, publishers and polls it uses, this
-//! is an ordinary client of the cluster. docs/SQS.md has the mapping and the differences.
+//! is an ordinary client of the cluster. docs/reference/sqs.md has the mapping and the differences.
 //!
 //! | file | job |
 //! |---|---|

@@ -121,7 +121,7 @@ impl Facts {
         assert_eq!(format!("{}/{}", found.state, found.cause), head, "{found:?}");
         assert!(found.reason.contains(words), "{:?} lacks {words:?}", found.reason);
         assert!(found.reason.ends_with('.') && !found.reason.contains("  "), "{:?}", found.reason);
-        let documented = include_str!("../../../../../docs/OPERATING.md");
+        let documented = include_str!("../../../../../docs/reference/explain.md");
         assert!(
             documented.contains(&format!("`{}`", found.cause)),
             "{} is not documented",

@@ -17,7 +17,7 @@ const SLEW_PARTS: u64 = 10;
 /// Waiting for longer than this is no advice.
 const WAIT_MAX_MS: u64 = 30 * DAY_MS;
 const DAY_MS: u64 = 86_400_000;
-const MANUAL: &str = "see \"Clocks\" in MONITORING.md";
+const MANUAL: &str = "see docs/operate/clocks.md";
 
 /// The times that one node told, as they were when all were asked.
 #[derive(Debug, Clone, Copy)]

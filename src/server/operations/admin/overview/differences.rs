@@ -10,7 +10,7 @@ use crate::wire::admin::{ComparedValues, NodeDifference};
 /// A message cuts a longer value, in characters.
 const VALUE_CHARS_MAX: usize = 200;
 const STATE_HINT: &str = "as leader it may lose or repeat events. Run `aqueduct audit`, and see \
-                          \"Nodes that differ\" in OPERATING.md";
+                          \"Nodes that differ\" in docs/operate/damage.md";
 const SETTING_HINT: &str =
     "give all nodes the same value, or what works depends on which node leads or is asked";
 
