@@ -142,20 +142,29 @@ fn files(package: &Path, dir: &Path) -> Vec<String> {
 #[tokio::test]
 async fn cargo_packages_build_what_the_checkout_builds() {
     assert!(!read(repository().join("Cargo.toml")).contains("\n[patch"), "a package drops patches");
-    for package in [repository(), &repository().join("client")] {
+    let mut packaged = BTreeSet::new();
+    for folder in ["", "client/", "types/", "src/cli/", "src/pure/", "src/server/"] {
         let mut list = Command::new(env!("CARGO"));
-        list.args(["package", "--list", "--allow-dirty", "--locked"]).current_dir(package);
-        let listed = stdout(&mut list).await;
-        let listed: BTreeSet<&str> = listed.lines().collect();
-        let is_left_out = |file: &String| {
-            let name = file.rsplit('/').next().unwrap();
-            file.contains("/tests/") || name.starts_with(['.', '#']) || name.ends_with('~')
-        };
-        let sources =
-            files(package, &package.join("src")).into_iter().filter(|file| !is_left_out(file));
-        for file in sources.chain(["README.md", "LICENSE-MIT", "LICENSE-APACHE"].map(String::from))
-        {
-            assert!(listed.contains(file.as_str()), "`include` in Cargo.toml lacks {file}");
+        list.args(["package", "--list", "--allow-dirty", "--locked"]);
+        let listed = stdout(list.current_dir(repository().join(folder))).await;
+        packaged.extend(listed.lines().map(|file| format!("{folder}{file}")));
+        for licence in ["LICENSE-MIT", "LICENSE-APACHE"] {
+            assert!(
+                listed.lines().any(|file| file == licence),
+                "{folder}{licence} is not packaged"
+            );
         }
+    }
+    let is_left_out = |file: &String| {
+        let name = file.rsplit('/').next().unwrap();
+        let is_for_tests = file.contains("/tests/") || file.contains("/proptest-regressions/");
+        is_for_tests || name.starts_with(['.', '#']) || name.ends_with('~')
+    };
+    let sources = ["src", "client/src", "types/src"]
+        .into_iter()
+        .flat_map(|folder| files(repository(), &repository().join(folder)))
+        .filter(|file| !is_left_out(file));
+    for file in sources.chain(["README.md", "client/README.md"].map(String::from)) {
+        assert!(packaged.contains(&file), "no package has {file}; see `include` in Cargo.toml");
     }
 }
