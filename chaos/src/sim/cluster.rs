@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use aqueduct::unstable::env::disk::{Disk, Keep, MemDisk};
 use aqueduct::unstable::storage::Ballast;
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::env::{SharedRng, SimEnv};
+use super::executor;
 use super::net::Fabric;
 use super::node::{self, Process, Started};
 use super::placement::Placement;
@@ -224,10 +223,10 @@ impl Cluster {
                     (host.seen, host.received) = (0, 0);
                     host.state = State::Up(process);
                 });
-                drop(SimRuntime::spawn(async move {
+                executor::spawn(async move {
                     replica.stopped().await;
                     cluster.exited(slot, life).await;
-                }));
+                });
             }
             Started::Quarantined(reason) => {
                 env.die();
@@ -288,7 +287,7 @@ impl Cluster {
         let cluster = self.clone();
         let again: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move {
             loop {
-                SimRuntime::sleep(SPACE_POLL_EVERY).await;
+                executor::sleep(SPACE_POLL_EVERY).await;
                 let room = cluster.disk(slot, |disk| {
                     let ballast = Ballast::new(Arc::new(disk.clone()), node::SPACE.ballast);
                     ballast.give_up().is_ok() && ballast.is_room_for(node::SPACE_TO_OPEN)
@@ -299,7 +298,7 @@ impl Cluster {
             }
             cluster.release(slot).await;
         });
-        drop(SimRuntime::spawn(again));
+        executor::spawn(again);
     }
 
     /// Schedules a restart of the host's process.
@@ -308,10 +307,10 @@ impl Cluster {
         let pause = self.0.chance.draw(|chance| chance.u64(50..SUPERVISED_MS));
         let cluster = self.clone();
         let again: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move {
-            SimRuntime::sleep(Duration::from_millis(pause)).await;
+            executor::sleep(Duration::from_millis(pause)).await;
             cluster.release(slot).await;
         });
-        drop(SimRuntime::spawn(again));
+        executor::spawn(again);
     }
 
     /// Kills a process. Its remaining tasks have no effect, because its network is gone and the
@@ -346,7 +345,7 @@ impl Cluster {
         let Some(Some((node, replica))) = died else { return };
         self.0.fabric.die(&self.0.site.node(slot), silently);
         self.record(&format!("node-{node}"), What::NodeDown { node });
-        drop(SimRuntime::spawn(async move { replica.shutdown().await }));
+        executor::spawn(async move { replica.shutdown().await });
     }
 
     /// Stops a process gracefully.
@@ -356,7 +355,7 @@ impl Cluster {
             let transfer = replica.transfer(None);
             tokio::select! { biased;
                 _ = transfer => {}
-                () = SimRuntime::sleep(Duration::from_secs(2)) => {}
+                () = executor::sleep(Duration::from_secs(2)) => {}
             }
         }
         self.host(slot, |host| {
@@ -364,7 +363,7 @@ impl Cluster {
                 process.goodbye.set(true);
             }
         });
-        SimRuntime::sleep(Duration::from_millis(20)).await;
+        executor::sleep(Duration::from_millis(20)).await;
         self.kill(slot, Left::Everything, false);
     }
 
@@ -520,7 +519,7 @@ pub async fn until(longest: Duration, mut holds: impl FnMut() -> bool) -> bool {
         if super::env::now() >= deadline {
             return false;
         }
-        SimRuntime::sleep(Duration::from_millis(5)).await;
+        executor::sleep(Duration::from_millis(5)).await;
     }
     true
 }

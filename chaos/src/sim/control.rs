@@ -7,11 +7,10 @@ use aqueduct::types::{Code, Name, QosSetting, Rejection, Side};
 use aqueduct::unstable::consensus::{ProposeError, Replica};
 use aqueduct::unstable::intake::SourceId;
 use aqueduct::unstable::machine::{Command, Machine, Reply, Target};
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::cluster::Cluster;
 use super::env::{SimEnv, now};
+use super::executor;
 use crate::history::{Cut, Definition, Outcome, Predicate};
 use crate::workloads::{Control, changes};
 
@@ -36,7 +35,7 @@ impl Cluster {
             if let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) {
                 let answer = tokio::select! { biased;
                     answer = leader.execute(SourceId::Admin.into(), command.clone()) => answer,
-                    () = SimRuntime::sleep(ANSWER_MAX) => continue,
+                    () = executor::sleep(ANSWER_MAX) => continue,
                 };
                 match answer {
                     Ok(Reply::Rejected(rejection)) => return Err(rejection),
@@ -44,7 +43,7 @@ impl Cluster {
                     Err(error) => last = error.into(),
                 }
             }
-            SimRuntime::sleep(AGAIN).await;
+            executor::sleep(AGAIN).await;
         }
         Err(last)
     }
@@ -62,7 +61,7 @@ impl Control for Cluster {
         };
         let answer = tokio::select! { biased;
             answer = replica.execute(SourceId::Admin.into(), command) => answer,
-            () = SimRuntime::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
+            () = executor::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
         };
         match answer {
             // An entry of another tenure would have been refused.

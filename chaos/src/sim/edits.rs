@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
-
 use super::cluster::Cluster;
 use super::env::now;
+use super::executor;
 use super::plan::{Plan, Step};
 use crate::history::{Definition, Outcome, What};
 use crate::workloads::{ConsumerSpec, Control};
@@ -39,7 +37,7 @@ pub fn schedule_edits(cluster: &Cluster, plan: &Plan) {
         let Step::Edit { consumer, to } = &timed.step else { continue };
         let consumers = affected(&plan.load.consumers, consumer, to);
         let edit = Edit { cluster: cluster.clone(), asks: asks.clone(), consumers, to: to.clone() };
-        drop(SimRuntime::spawn(edit.run(Duration::from_millis(timed.at_ms))));
+        executor::spawn(edit.run(Duration::from_millis(timed.at_ms)));
     }
 }
 
@@ -56,17 +54,17 @@ fn affected(all: &[ConsumerSpec], name: &str, to: &Definition) -> Vec<ConsumerSp
 
 impl Edit {
     async fn run(self, after: Duration) {
-        SimRuntime::sleep(after).await;
+        executor::sleep(after).await;
         let deadline = now() + EDIT_MAX;
         while !self.attempt().await {
             if now() >= deadline {
                 return self.cluster.note("filter_edits_given_up", "");
             }
-            SimRuntime::sleep(AGAIN).await;
+            executor::sleep(AGAIN).await;
         }
         self.cluster.note("filter_edits", "");
         let leader = self.cluster.leader();
-        SimRuntime::sleep(SOON).await;
+        executor::sleep(SOON).await;
         if self.cluster.leader() != leader {
             self.cluster.note("filter_edits_before_failover", "");
         }

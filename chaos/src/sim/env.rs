@@ -8,18 +8,14 @@ use std::time::Duration;
 
 use aqueduct::unstable::consensus::RaftRuntime;
 use aqueduct::unstable::env::Runtime;
-use openraft_rt::AsyncRuntime;
-use openraft_rt::Instant as _;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
+
+use super::executor;
+pub use super::executor::now;
+use super::raft_runtime::SimRuntime;
 
 /// Wall time at the beginning of every simulation, since the Unix epoch.
 const START_TIME: Duration = Duration::from_secs(1_800_000_000);
-
-/// Virtual time since the simulation began.
-pub fn now() -> Duration {
-    SimInstant::now().elapsed_since_start()
-}
 
 /// The single random number generator of a simulation. Clones share it.
 #[derive(Clone)]
@@ -97,11 +93,11 @@ impl Runtime for SimEnv {
             true => task.as_mut().poll(cx),
             false => std::task::Poll::Ready(()),
         });
-        drop(SimRuntime::spawn(mortal));
+        executor::spawn(mortal);
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {
-        SimRuntime::sleep(duration)
+        executor::sleep(duration)
     }
 
     fn monotonic(&self) -> Duration {
@@ -126,7 +122,7 @@ impl Runtime for SimEnv {
         let longest = self.0.blocking_us.load(Ordering::Relaxed);
         if longest > 0 {
             let taken = self.0.chance.draw(|chance| chance.u64(0..=longest));
-            SimRuntime::sleep(Duration::from_micros(taken)).await;
+            executor::sleep(Duration::from_micros(taken)).await;
         }
         self.is_alive().then(work)
     }

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
-
 use super::cluster::{Cluster, Slot, until};
 use super::env::now;
+use super::executor;
 use crate::history::What;
 
 /// Pause before a change that was refused is asked for again.
@@ -43,9 +41,9 @@ impl Cluster {
             match self.leader().and_then(|leader| self.replica(leader)) {
                 Some(leader) => match leader.admit(self.site().member(slot, 0)).await {
                     Ok(id) => break id,
-                    Err(_) => SimRuntime::sleep(AGAIN).await,
+                    Err(_) => executor::sleep(AGAIN).await,
                 },
-                None => SimRuntime::sleep(AGAIN).await,
+                None => executor::sleep(AGAIN).await,
             }
         };
         self.start(slot, Some(id.0)).await;
@@ -53,13 +51,13 @@ impl Cluster {
             if let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) {
                 let promoted = tokio::select! { biased;
                     promoted = leader.promote(id) => promoted.is_ok(),
-                    () = SimRuntime::sleep(deadline.saturating_sub(now())) => false,
+                    () = executor::sleep(deadline.saturating_sub(now())) => false,
                 };
                 if promoted {
                     return true;
                 }
             }
-            SimRuntime::sleep(AGAIN).await;
+            executor::sleep(AGAIN).await;
         }
         false
     }
@@ -75,23 +73,23 @@ impl Cluster {
                 if leader.me() == id && self.slots().len() > 1 {
                     tokio::select! { biased;
                         _ = leader.transfer(None) => {}
-                        () = SimRuntime::sleep(deadline.saturating_sub(now())) => {}
+                        () = executor::sleep(deadline.saturating_sub(now())) => {}
                     }
-                    SimRuntime::sleep(AGAIN).await;
+                    executor::sleep(AGAIN).await;
                     continue;
                 }
                 let removed = tokio::select! { biased;
                     removed = leader.remove(id) => removed.is_ok(),
-                    () = SimRuntime::sleep(deadline.saturating_sub(now())) => false,
+                    () = executor::sleep(deadline.saturating_sub(now())) => false,
                 };
                 if removed {
                     // The node exits by itself, or else is killed.
-                    SimRuntime::sleep(Duration::from_millis(300)).await;
+                    executor::sleep(Duration::from_millis(300)).await;
                     self.retire(slot);
                     return true;
                 }
             }
-            SimRuntime::sleep(AGAIN).await;
+            executor::sleep(AGAIN).await;
         }
         false
     }

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
-
 use super::cluster::{Cluster, Slot};
+use super::executor;
 use super::link_profile::LinkProfile;
 use super::net::Link;
 use super::plan::{Cut, Left, Step, Timed};
@@ -23,10 +21,10 @@ pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) {
     // An edit must not be recorded as a fault, which would excuse duplicates.
     for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
-        drop(SimRuntime::spawn(async move {
-            SimRuntime::sleep(Duration::from_millis(timed.at_ms)).await;
+        executor::spawn(async move {
+            executor::sleep(Duration::from_millis(timed.at_ms)).await;
             cluster.suffer(timed.step).await;
-        }));
+        });
     }
 }
 
@@ -50,7 +48,7 @@ impl Cluster {
                     self.disk(*slot, |disk| disk.cut_power_after(changes));
                 });
                 let moment = self.chance().draw(|chance| chance.u64(1..200));
-                SimRuntime::sleep(ms(moment)).await;
+                executor::sleep(ms(moment)).await;
                 self.cut_power(&slots, for_ms).await;
             }
             Step::CutPowerAtRemoval { changes, for_ms, .. } => {
@@ -60,7 +58,7 @@ impl Cluster {
                 let dark = |slot: &Slot| self.disk(*slot, |disk| !disk.has_power()) == Some(true);
                 let mut waited = 0;
                 while waited < REMOVAL_MAX_MS && !slots.iter().any(dark) {
-                    SimRuntime::sleep(ms(1)).await;
+                    executor::sleep(ms(1)).await;
                     waited += 1;
                 }
                 self.cut_power(&slots, for_ms).await;
@@ -75,12 +73,12 @@ impl Cluster {
             Step::Partition { cut, for_ms } => {
                 let links = self.links(cut, &slots);
                 self.fabric().block(links.clone());
-                SimRuntime::sleep(ms(for_ms)).await;
+                executor::sleep(ms(for_ms)).await;
                 self.fabric().unblock(links);
             }
             Step::Storm { weather, for_ms } => {
                 self.fabric().set_profile(weather);
-                SimRuntime::sleep(ms(for_ms)).await;
+                executor::sleep(ms(for_ms)).await;
                 self.fabric().reset_profile();
             }
             Step::BadLink { weather, for_ms, .. } => {
@@ -88,17 +86,17 @@ impl Cluster {
             }
             Step::SlowDisk { longest_ms, for_ms, .. } => {
                 slots.iter().for_each(|slot| self.slow_disk(*slot, ms(longest_ms)));
-                SimRuntime::sleep(ms(for_ms)).await;
+                executor::sleep(ms(for_ms)).await;
                 slots.iter().for_each(|slot| self.slow_disk(*slot, Duration::ZERO));
             }
             Step::FailingSync { for_ms, .. } => {
                 slots.iter().for_each(|slot| self.fail_sync(*slot, true));
-                SimRuntime::sleep(ms(for_ms)).await;
+                executor::sleep(ms(for_ms)).await;
                 slots.iter().for_each(|slot| self.fail_sync(*slot, false));
             }
             Step::FullDisk { for_ms, leave, .. } => {
                 slots.iter().for_each(|slot| self.fill(*slot, Some(leave)));
-                SimRuntime::sleep(ms(for_ms)).await;
+                executor::sleep(ms(for_ms)).await;
                 slots.iter().for_each(|slot| self.fill(*slot, None));
             }
             Step::FlipBit { choice, .. } => self.flip(&slots, choice).await,
@@ -154,7 +152,7 @@ impl Cluster {
     }
 
     async fn revive(&self, slots: &[Slot], after_ms: u64) {
-        SimRuntime::sleep(ms(after_ms)).await;
+        executor::sleep(ms(after_ms)).await;
         for slot in slots {
             self.release(*slot).await;
         }
@@ -216,7 +214,7 @@ impl Cluster {
             .flat_map(|(a, b)| [(host(a), host(b)), (host(b), host(a))])
             .collect();
         links.iter().for_each(|link| self.fabric().set_link(link.clone(), Some(weather)));
-        SimRuntime::sleep(ms(for_ms)).await;
+        executor::sleep(ms(for_ms)).await;
         links.iter().for_each(|link| self.fabric().set_link(link.clone(), None));
     }
 
@@ -224,7 +222,7 @@ impl Cluster {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return };
         let moved = tokio::select! { biased;
             moved = leader.transfer(None) => moved.is_ok(),
-            () = SimRuntime::sleep(self.allow(CHANGE_MAX, 10)) => false,
+            () = executor::sleep(self.allow(CHANGE_MAX, 10)) => false,
         };
         self.note(if moved { "transferred" } else { "transfers_given_up" }, "");
     }

@@ -13,12 +13,11 @@ use std::time::Duration;
 
 use aqueduct::transport::{Listener, Net};
 use aqueduct::types::limits;
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use super::env::{SharedRng, now};
+use super::executor;
 use super::link_profile::LinkProfile;
 use super::pipe::{End, Pipe};
 use super::stream::SimStream;
@@ -302,9 +301,9 @@ impl Net for SimNet {
             |kind, why: &str| Err(io::Error::new(kind, format!("cannot connect to {addr}: {why}")));
         let addr = self.real(addr);
         let host = host_of(addr);
-        SimRuntime::sleep(self.one_way(&self.host, host)).await;
+        executor::sleep(self.one_way(&self.host, host)).await;
         if !self.is_reachable(host) {
-            SimRuntime::sleep(DIAL_MAX).await;
+            executor::sleep(DIAL_MAX).await;
             return failed(io::ErrorKind::TimedOut, "no answer");
         }
         let accepted = {
@@ -320,7 +319,7 @@ impl Net for SimNet {
                 listener.try_send((far, from)).ok().map(|()| near)
             })
         };
-        SimRuntime::sleep(self.one_way(host, &self.host)).await;
+        executor::sleep(self.one_way(host, &self.host)).await;
         match accepted {
             Some(stream) => Ok(stream),
             None => failed(io::ErrorKind::ConnectionRefused, "refused"),

@@ -8,11 +8,10 @@ use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::cron;
 use aqueduct::unstable::machine::Command;
 use aqueduct::wire::admin::ScheduleSpec;
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::cluster::Cluster;
 use super::env::SimEnv;
+use super::executor;
 use super::properties::{CHANGE_MAX, channel_id};
 use crate::history::ScheduleCounts;
 use crate::workloads::once::OnceAdmin;
@@ -74,6 +73,6 @@ fn leader(cluster: &Cluster) -> Result<Replica<SimEnv>> {
 async fn in_time<T>(read: impl Future<Output = T>) -> Result<T> {
     tokio::select! { biased;
         answer = read => Ok(answer),
-        () = SimRuntime::sleep(READ_MAX) => bail!("no answer"),
+        () = executor::sleep(READ_MAX) => bail!("no answer"),
     }
 }

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use aqueduct::types::{Outcome as Ending, ProxyId, Rejection};
 use aqueduct::unstable::machine::{Channel, Machine, Proxy};
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::cluster::Cluster;
+use super::executor;
 use crate::history::{ChannelView, ClusterView, Outcome, ProxyView, What};
 use crate::workloads::Probe;
 
@@ -28,7 +27,7 @@ impl Probe for Cluster {
         let Some((leader, replica)) = serving else { return Outcome::Fail("no_leader".into()) };
         let read = tokio::select! { biased;
             read = replica.linearize() => read,
-            () = SimRuntime::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
+            () = executor::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
         };
         if let Err(error) = read {
             return Outcome::Fail(Rejection::from(error).code.to_string());

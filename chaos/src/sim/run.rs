@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -16,6 +14,7 @@ use super::cluster::{Cluster, until};
 use super::coverage::{self, Needed};
 use super::edits::schedule_edits;
 use super::env::{SharedRng, SimEnv, now};
+use super::executor;
 use super::nemesis::schedule_faults;
 use super::net::Fabric;
 use super::plan::{DRAIN_MAX, FAULTS_FOR, HEAL_FOR, Plan, Timed};
@@ -95,8 +94,7 @@ pub fn run<P: Simulation>(plan: &P, trace: Option<File>) -> RunOutcome {
         let scribe = scribe.clone();
         // The executor panics when everything is stuck, or spins.
         panic::catch_unwind(panic::AssertUnwindSafe(move || {
-            let mut runtime = SimRuntime::with_seed(plan.seed());
-            runtime.block_on(async { (plan.play(scribe).await, now()) })
+            executor::block_on(async { (plan.play(scribe).await, now()) })
         }))
     };
     let (ended, lasted) = played.unwrap_or((Ended::Broken, Duration::ZERO));
@@ -179,7 +177,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     if !cluster.found().await {
         return Ended::Stuck("the cluster was not founded".into());
     }
-    drop(SimRuntime::spawn(look(cluster.clone())));
+    executor::spawn(look(cluster.clone()));
     let mut running = match begin(plan, &cluster, &scribe).await {
         Ok(running) => running,
         Err(error) => return Ended::Stuck(format!("the load did not begin: {error:#}")),
@@ -245,7 +243,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
 async fn look(cluster: Cluster) {
     loop {
         cluster.observe();
-        SimRuntime::sleep(LOOK_EVERY).await;
+        executor::sleep(LOOK_EVERY).await;
     }
 }
 

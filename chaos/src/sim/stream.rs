@@ -6,11 +6,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::{SimRuntime, SimSleep};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::env::now;
+use super::executor;
 use super::net::Fabric;
 use super::pipe::End;
 
@@ -23,7 +22,7 @@ pub struct SimStream {
     read: u64,
     write: u64,
     /// Until the next segment arrives.
-    arrival: Option<(Duration, Pin<Box<SimSleep>>)>,
+    arrival: Option<(Duration, executor::Sleep)>,
 }
 
 impl SimStream {
@@ -34,10 +33,10 @@ impl SimStream {
     /// Waits until `due`.
     fn wait(&mut self, due: Duration, cx: &mut Context<'_>) -> Poll<()> {
         if self.arrival.as_ref().is_none_or(|(at, _)| *at != due) {
-            self.arrival = Some((due, Box::pin(SimRuntime::sleep(due.saturating_sub(now())))));
+            self.arrival = Some((due, executor::sleep_until(due)));
         }
         match &mut self.arrival {
-            Some((_, sleep)) => sleep.as_mut().poll(cx),
+            Some((_, sleep)) => Pin::new(sleep).poll(cx),
             None => Poll::Ready(()),
         }
     }

@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
-
 use super::plan::{Direction, GlobalFault, Place, Plan, Timed};
 use super::world::World;
 use crate::global::gaps::{Flow, longest_gap};
 use crate::history::{Recorder, Stage, What};
+use crate::sim::executor;
 use crate::sim::nemesis;
 use crate::sim::net::Link;
 use crate::sim::plan;
@@ -60,7 +58,7 @@ pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
             }
             GlobalFault::Cut { place, way, for_ms, late_ms } => {
                 let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
-                drop(SimRuntime::spawn(async move {
+                executor::spawn(async move {
                     pass(at_ms).await;
                     let links = world.links(&hit, way);
                     say(&scribe, "link-cut", Stage::Begin, format!("{hit:?} {way:?}"));
@@ -70,21 +68,16 @@ pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
                     world.clusters[0].fabric().hold_up(&links, late);
                     world.clusters[0].fabric().unblock(links);
                     say(&scribe, "link-cut", Stage::End, format!("{hit:?}"));
-                }));
+                });
             }
             GlobalFault::LoseProxy { place } => {
                 for number in plan.at(place) {
-                    drop(SimRuntime::spawn(lose_proxy(
-                        world.clone(),
-                        number,
-                        at_ms,
-                        scribe.clone(),
-                    )));
+                    executor::spawn(lose_proxy(world.clone(), number, at_ms, scribe.clone()));
                 }
             }
             GlobalFault::Narrow { place, rate, for_ms } => {
                 let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
-                drop(SimRuntime::spawn(async move {
+                executor::spawn(async move {
                     pass(at_ms).await;
                     let links = world.links(&hit, Direction::Both);
                     say(&scribe, "link-narrow", Stage::Begin, format!("{hit:?} {rate}"));
@@ -92,32 +85,32 @@ pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
                     pass(for_ms).await;
                     world.clusters[0].fabric().narrow(&links, None);
                     say(&scribe, "link-narrow", Stage::End, format!("{hit:?}"));
-                }));
+                });
             }
             GlobalFault::Change { place } => {
                 for number in plan.at(place) {
                     let (world, scribe) = (world.clone(), scribe.clone());
-                    drop(SimRuntime::spawn(async move {
+                    executor::spawn(async move {
                         pass(at_ms).await;
                         if world.change_bridge(number, at_ms).await {
                             for stage in [Stage::Begin, Stage::End] {
                                 say(&scribe, "bridge-changed", stage, format!("{number}"));
                             }
                         }
-                    }));
+                    });
                 }
             }
             GlobalFault::Pause { place, for_ms } => {
                 for number in plan.at(place) {
                     let (world, scribe) = (world.clone(), scribe.clone());
-                    drop(SimRuntime::spawn(async move {
+                    executor::spawn(async move {
                         pass(at_ms).await;
                         say(&scribe, "bridge-paused", Stage::Begin, format!("{number}"));
                         world.pause(number, true).await;
                         pass(for_ms).await;
                         world.pause(number, false).await;
                         say(&scribe, "bridge-paused", Stage::End, format!("{number}"));
-                    }));
+                    });
                 }
             }
         }
@@ -134,7 +127,7 @@ async fn lose_proxy(world: World, number: usize, at_ms: u64, scribe: SimRecorder
 }
 
 async fn pass(ms: u64) {
-    SimRuntime::sleep(Duration::from_millis(ms)).await;
+    executor::sleep(Duration::from_millis(ms)).await;
 }
 
 fn say(scribe: &SimRecorder, fault: &str, stage: Stage, detail: String) {

@@ -6,8 +6,6 @@ use std::time::Duration;
 use aqueduct::client::{LaneChoice, SubscribeOptions};
 use aqueduct::types::{Code, Name, Rejection};
 use aqueduct::unstable::env::{Runtime, WatchSender, watch};
-use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::cursor::Cursors;
@@ -21,6 +19,7 @@ use crate::history::{Phase, Recorder, What};
 use crate::sim::cluster::until;
 use crate::sim::coverage::{self, Needed};
 use crate::sim::env::now;
+use crate::sim::executor;
 use crate::sim::recorder::SimRecorder;
 use crate::sim::run::{Ended, Simulation, recover};
 use crate::verdict::Violation;
@@ -91,7 +90,7 @@ impl Simulation for Plan {
                 (progress.counts.deduplicated, format!("{}: {progress:?}", name(number)));
             scribe.record("judge", What::Note { key: "crossed_again".into(), count, text });
         }
-        SimRuntime::sleep(AFTERMATH).await;
+        executor::sleep(AFTERMATH).await;
         phase(Phase::End);
         traffic.judge(self, &scribe);
         lock(&cursors).look(&world);
@@ -114,13 +113,13 @@ impl Simulation for Plan {
 fn look(world: &World) -> Arc<Mutex<Cursors>> {
     let cursors = Arc::new(Mutex::new(Cursors::new(world)));
     let (world, looking) = (world.clone(), cursors.clone());
-    drop(SimRuntime::spawn(async move {
+    executor::spawn(async move {
         loop {
             world.clusters.iter().for_each(|cluster| cluster.observe());
             lock(&looking).look(&world);
-            SimRuntime::sleep(LOOK_EVERY).await;
+            executor::sleep(LOOK_EVERY).await;
         }
-    }));
+    });
     cursors
 }
 
@@ -200,7 +199,7 @@ impl Traffic {
     async fn arrive(&self, plan: &Plan, scribe: &SimRecorder) {
         let deadline = now() + ARRIVE_MAX;
         while !self.is_complete(plan) && !scribe.has_violation() && now() < deadline {
-            SimRuntime::sleep(ARRIVED_EVERY).await;
+            executor::sleep(ARRIVED_EVERY).await;
         }
     }
 

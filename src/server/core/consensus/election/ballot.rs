@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::VoteRequest;
+use openraft::errors::RaftError;
+use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{Instant, ServerState};
 
 use crate::core::consensus::peer::rpc::Response;
@@ -84,13 +85,13 @@ impl<E: RaftRuntime> Replica<E> {
     pub(in crate::core::consensus) async fn answer_vote(
         &self,
         request: VoteRequest<Types<E>>,
+        is_handover: bool,
     ) -> Response {
-        let keeps_leader = !request.leadership_transfer && self.has_lease();
+        let keeps_leader = !is_handover && self.has_lease();
         if keeps_leader || self.lacks_committed(request.last_log_id) {
             return self.voted(false);
         }
-        // The flag makes openraft pass over its own lease.
-        match self.raft().vote(VoteRequest { leadership_transfer: true, ..request }).await {
+        match self.vote_past_lease(request).await {
             Ok(answer) => Response::Voted {
                 vote: answer.vote,
                 last: answer.last_log_id,
@@ -98,6 +99,17 @@ impl<E: RaftRuntime> Replica<E> {
             },
             Err(error) => Response::Failed(error.to_string()),
         }
+    }
+
+    /// Gives a request to openraft, whose own lease is far longer than ours. It passes over that lease
+    /// for a candidate that names the leader.
+    pub(super) async fn vote_past_lease(
+        &self,
+        mut request: VoteRequest<Types<E>>,
+    ) -> Result<VoteResponse<Types<E>>, RaftError<Types<E>>> {
+        let followed = self.raft().with_raft_state(|state| *state.vote_ref()).await?;
+        request.leadership_transfer_from = Some(followed);
+        self.raft().vote(request).await
     }
 
     fn voted(&self, granted: bool) -> Response {

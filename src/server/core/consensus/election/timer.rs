@@ -156,9 +156,7 @@ impl<E: RaftRuntime> ElectionTimer<E> {
             // Without that term, this node could never win although it may have the longest log.
             Poll::Lost(Some(higher)) => {
                 let vote = RaftVote { committed: false, ..higher };
-                let request =
-                    VoteRequest { leadership_transfer: true, ..VoteRequest::new(vote, last) };
-                raft.vote(request).await.ok().map(drop)
+                self.replica.vote_past_lease(VoteRequest::new(vote, last)).await.ok().map(drop)
             }
             Poll::Lost(None) => Some(()),
         }

@@ -20,7 +20,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::network::{Peer, entry_bytes};
 use crate::core::consensus::raft::config::{RaftLogId, RaftRuntime, Types};
@@ -37,10 +37,9 @@ pub(super) const IN_FLIGHT_MAX: usize = 256;
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
 type Request<E> = AppendEntriesRequest<Types<E>>;
-pub(super) type Response<E> = Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>>;
 
-/// The result of one request.
-type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;
+/// The result of one request. A success names the entry up to which the peer's log is ours.
+pub(super) type Answer<E> = Result<AppendResult<Types<E>>, RPCError<Types<E>>>;
 
 /// The answers to the requests of a stream, in their order. It ends with the first that is not a
 /// full success.
@@ -82,7 +81,7 @@ struct InFlight<'s, E: RaftRuntime> {
     bytes: usize,
     /// Whether no request may follow before its answer.
     is_final: bool,
-    response: BoxFuture<'s, Response<E>>,
+    response: BoxFuture<'s, Answer<E>>,
 }
 
 impl<E: RaftRuntime> AppendStream<'_, E> {
@@ -108,9 +107,8 @@ impl<E: RaftRuntime> AppendStream<'_, E> {
                     continue;
                 }
             };
-            if let Some(answer) = self.answered(response) {
-                return Some(answer);
-            }
+            self.answered(&response);
+            return Some(response);
         }
         None
     }
@@ -141,29 +139,20 @@ impl<E: RaftRuntime> AppendStream<'_, E> {
         });
     }
 
-    /// Handles the response to the oldest request, and returns what openraft is told.
-    fn answered(&mut self, response: Response<E>) -> Option<Answer<E>> {
-        let InFlight { prev, last, .. } = self.in_flight.pop_front()?;
-        self.ended = true;
-        let response = match response {
-            Ok(response) => response,
-            Err(error) => return Some(Err(error)),
+    /// Handles the answer to the oldest request.
+    fn answered(&mut self, answer: &Answer<E>) {
+        let (Some(InFlight { prev, last, .. }), Ok(Ok(matched))) =
+            (self.in_flight.pop_front(), answer)
+        else {
+            self.ended = true;
+            return;
         };
-        let whole = match &response {
-            AppendEntriesResponse::PartialSuccess(upto) => *upto == last,
-            response => response.is_success(),
-        };
-        let result = response.into_stream_result(prev, last);
-        let Ok(matched) = &result else { return Some(Ok(result)) };
         // A stream's first request may be a new leader's probe, which must not be delayed.
         let streams = std::mem::replace(&mut self.matched, *matched).is_some();
+        let whole = *matched == last;
         self.ended = !whole;
         let is_last = self.in_flight.is_empty();
         self.spare = streams && whole && is_last && last != prev && self.peer.is_applied(last);
-        // openraft takes a success for the answer to every request that ends there. It would confirm
-        // a read by a request without entries that the peer has not seen yet.
-        let covers_next = whole && self.in_flight.front().is_some_and(|next| next.last == last);
-        (!covers_next).then_some(Ok(result))
     }
 
     async fn next_on_idle_link(&mut self) -> Option<Request<E>> {

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
 
 use super::appending::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX};
@@ -42,7 +42,7 @@ pub(super) struct Appends<'a, E: RaftRuntime> {
 /// openraft's stream of appends. It ends with the first that is refused.
 struct RaftStream<E: RaftRuntime> {
     requests: mpsc::UnboundedSender<Request<E>>,
-    results: BoxStream<'static, Result<StreamAppendResult<Types<E>>, String>>,
+    results: BoxStream<'static, Result<AppendResult<Types<E>>, String>>,
 }
 
 impl<'a, E: RaftRuntime> Appends<'a, E> {
@@ -138,8 +138,8 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
         };
         let response = match stream.results.next().await {
             Some(Ok(Ok(_))) => Response::Appended(Appended::Success),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => Response::Appended(Appended::Conflict),
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
+            Some(Ok(Err(AppendError::Conflict { .. }))) => Response::Appended(Appended::Conflict),
+            Some(Ok(Err(AppendError::HigherVote(vote)))) => {
                 Response::Appended(Appended::HigherVote(vote))
             }
             Some(Err(fatal)) => Response::Failed(fatal),

@@ -15,7 +15,7 @@ use futures::stream::Stream;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkV2};
@@ -148,15 +148,12 @@ impl<E: RaftRuntime> Peer<E> {
 
     /// Sends the end of a long probe, and all of it only if the peer lacks more. A log that has an
     /// entry has all before it, so a success holds for the whole request.
-    pub(super) async fn probe(
-        &self,
-        rpc: AppendEntriesRequest<Types<E>>,
-    ) -> appending::Response<E> {
+    pub(super) async fn probe(&self, rpc: AppendEntriesRequest<Types<E>>) -> appending::Answer<E> {
         let (skipped, entries) = rpc.entries.split_at(probe_start(&rpc.entries));
         let prev_log_id = skipped.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
         let end = AppendEntriesRequest { prev_log_id, entries: entries.to_vec(), ..rpc };
         match self.send_append(end).await? {
-            AppendEntriesResponse::Conflict => self.send_append(rpc).await,
+            Err(AppendError::Conflict { .. }) => self.send_append(rpc).await,
             response => Ok(response),
         }
     }
@@ -166,7 +163,7 @@ impl<E: RaftRuntime> Peer<E> {
     pub(super) fn send_append(
         &self,
         rpc: AppendEntriesRequest<Types<E>>,
-    ) -> BoxFuture<'_, appending::Response<E>> {
+    ) -> BoxFuture<'_, appending::Answer<E>> {
         let Some(first) = rpc.entries.first() else { return self.append(rpc).boxed() };
         if let Err(error) = self.check_reach(&rpc.vote) {
             return std::future::ready(Err(error)).boxed();
@@ -211,7 +208,7 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         &mut self,
         rpc: AppendEntriesRequest<Types<E>>,
         _: RPCOption,
-    ) -> appending::Response<E> {
+    ) -> appending::Answer<E> {
         self.send_append(rpc).await
     }
 
@@ -240,7 +237,7 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
             pre: false,
             vote: rpc.vote,
             last: rpc.last_log_id,
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
         };
         let answer = self.heartbeats.call(&request, Vec::new(), times.disk_stall()).await;
         match answer.map_err(unreachable_peer::<E>)?.0 {
@@ -296,7 +293,7 @@ impl<E: RaftRuntime> Peer<E> {
     fn append(
         &self,
         rpc: AppendEntriesRequest<Types<E>>,
-    ) -> impl Future<Output = appending::Response<E>> + Send + '_ {
+    ) -> impl Future<Output = appending::Answer<E>> + Send + '_ {
         let total = rpc.entries.len();
         let (mut heads, mut bulk, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut last = None;
@@ -332,31 +329,25 @@ impl<E: RaftRuntime> Peer<E> {
         };
         asked.map(move |answer| {
             if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
-                return Ok(AppendEntriesResponse::Success);
+                return Ok(Ok(last.or(prev)));
             }
             let (response, _) = answer.map_err(unreachable_peer::<E>)?;
             if matches!(response, Response::Appended(Appended::Success)) {
                 self.sender.note_stored(NodeId(self.target), bytes, self.env.monotonic());
             }
-            match response {
-                Response::Appended(Appended::Success) if partial => {
-                    self.confirm(vote, last);
-                    Ok(AppendEntriesResponse::PartialSuccess(last))
+            let matched = match (response, prev) {
+                (Response::Appended(Appended::Success), _) => last.or(prev),
+                (Response::Appended(Appended::Partial(upto)), _) => upto,
+                (Response::Appended(Appended::Conflict), Some(log_id)) => {
+                    return Ok(Err(AppendError::Conflict { log_id, hint: None }));
                 }
-                Response::Appended(Appended::Success) => {
-                    self.confirm(vote, last.or(prev));
-                    Ok(AppendEntriesResponse::Success)
+                (Response::Appended(Appended::HigherVote(vote)), _) => {
+                    return Ok(Err(AppendError::HigherVote(vote)));
                 }
-                Response::Appended(Appended::Partial(upto)) => {
-                    self.confirm(vote, upto);
-                    Ok(AppendEntriesResponse::PartialSuccess(upto))
-                }
-                Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
-                Response::Appended(Appended::HigherVote(vote)) => {
-                    Ok(AppendEntriesResponse::HigherVote(vote))
-                }
-                other => Err(unexpected(&other)),
-            }
+                (other, _) => return Err(unexpected(&other)),
+            };
+            self.confirm(vote, matched);
+            Ok(Ok(matched))
         })
     }
 
@@ -379,23 +370,16 @@ impl<E: RaftRuntime> Peer<E> {
 
     /// Reads the entries from disk only for a peer that answers and has confirmed everything before
     /// them. Until both are known, the request goes without them.
-    async fn append_unread(&self, rpc: AppendEntriesRequest<Types<E>>) -> appending::Response<E> {
+    async fn append_unread(&self, rpc: AppendEntriesRequest<Types<E>>) -> appending::Answer<E> {
         let is_guess = rpc.prev_log_id > self.confirmed.by(self.target, &rpc.vote);
         if is_guess || !self.link.has_answered_within(self.timeouts.current().lease()) {
-            match self.append(AppendEntriesRequest { entries: Vec::new(), ..rpc }).await? {
-                AppendEntriesResponse::Success if is_guess => {
-                    return Ok(AppendEntriesResponse::PartialSuccess(rpc.prev_log_id));
-                }
-                AppendEntriesResponse::Success => {}
-                refused => return Ok(refused),
+            let answer = self.append(AppendEntriesRequest { entries: Vec::new(), ..rpc }).await?;
+            if is_guess || answer.is_err() {
+                return Ok(answer);
             }
         }
         let entries = self.read(&rpc.entries).await?;
-        let last = entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        Ok(match self.append(AppendEntriesRequest { entries, ..rpc }).await? {
-            AppendEntriesResponse::Success => AppendEntriesResponse::PartialSuccess(last),
-            other => other,
-        })
+        self.append(AppendEntriesRequest { entries, ..rpc }).await
     }
 
     /// Reads a prefix of the placeholder entries from disk, as much as fits in one append. It stops

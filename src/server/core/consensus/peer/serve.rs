@@ -123,8 +123,8 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
                 }
             }
             Request::Vote { pre: false, vote, last, leadership_transfer } => {
-                let request = VoteRequest { leadership_transfer, ..VoteRequest::new(vote, last) };
-                elections.push(replica.answer_vote(request).map(with_id).boxed());
+                let answer = replica.answer_vote(VoteRequest::new(vote, last), leadership_transfer);
+                elections.push(answer.map(with_id).boxed());
             }
             Request::Transfer { from, to, last } => {
                 let request = TransferLeaderRequest::new(from, to, last);

@@ -38,6 +38,8 @@ impl<E: RaftRuntime> RaftTypeConfig for Types<E> {
     type Term = u64;
     type LeaderId = RaftLeaderId;
     type Vote = RaftVote;
+    type Membership = RaftMembership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Member>;
     type Payload = RaftPayload;
     type Entry = RaftEntry;
     type AsyncRuntime = E::Raft;
@@ -55,11 +57,11 @@ impl<E: RaftRuntime> RaftTypeConfig for Types<E> {
 pub(crate) type RaftLeaderId = LeaderId<u64, u64>;
 pub(crate) type RaftVote = openraft::Vote<RaftLeaderId>;
 pub(crate) type RaftLogId = openraft::LogId<RaftLeaderId>;
-pub(crate) type RaftPayload = openraft::EntryPayload<Proposal, u64, Member>;
+pub(crate) type RaftPayload = openraft::EntryPayload<Proposal, RaftMembership>;
 pub(crate) type RaftEntry = openraft::Entry<RaftLeaderId, RaftPayload>;
 pub(crate) type RaftMembership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<RaftLeaderId, u64, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<RaftLeaderId, u64, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<RaftLeaderId, RaftMembership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<RaftLeaderId, RaftMembership>;
 
 /// An encoded [`crate::core::machine::Batch`]: the same bytes on disk, on the wire and in the cache.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,14 +171,13 @@ impl Timing {
             install_snapshot_timeout: SNAPSHOT_STEP_MS,
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),
-            // A follower gets a snapshot only when the entries it needs are gone.
-            replication_lag_threshold: u64::MAX >> 1,
+
             // Both are decided by bytes, in `compaction`.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX >> 1,
-            // Several tenures in one term would otherwise begin without an election.
+            // A former leader would otherwise call an election at its start, without a poll.
             enable_leader_restore: Some(false),
-            backoff: "20ms 40ms 80ms ..500ms".to_string(),
+            backoff: Some("20ms 40ms 80ms ..500ms".to_string()),
             ..openraft::Config::default()
         };
         config.validate().map(Arc::new).map_err(|error| error.to_string())

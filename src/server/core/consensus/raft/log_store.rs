@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use crate::core::storage::{Done, Entry, LogStore, StorageError};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
+use crate::types::{EntryId, NodeId};
 
 use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
 use super::entry::{entry_id, log_id, pack, unpack, unread};
@@ -125,9 +126,9 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
     /// on disk is therefore returned as [`unread`] placeholders, which the network reads if the
     /// peer lacks them.
     ///
-    /// openraft does not wait for a deposed leader's replication before it truncates or purges, and
-    /// stops the node on any error here. So a range that is gone reads as empty: openraft takes
-    /// that as a heartbeat, sees that the leader has changed, and ends the stream.
+    /// openraft does not wait for a deposed leader's replication before it truncates, and allows
+    /// neither an error nor an empty result here. So a range that is gone reads as a placeholder that
+    /// matches no entry. openraft then sees that the leader has changed, and ends the stream.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -140,13 +141,18 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         if planted(Bug::ProbesCarryBodies) {
             on_disk = false;
         }
-        match on_disk {
-            true => Ok((start..end).map_while(|index| self.log.id(index)).map(unread).collect()),
-            false => match self.read(start, end).await {
-                Err(error) if is_absent(&error) => Ok(Vec::new()),
-                read => read,
-            },
+        let mut entries = if on_disk {
+            (start..end).map_while(|index| self.log.id(index)).map(unread).collect()
+        } else {
+            match self.read(start, end).await {
+                Err(error) if is_absent(&error) => Vec::new(),
+                read => read?,
+            }
+        };
+        if entries.is_empty() && start < end {
+            entries.push(unread(EntryId { term: u64::MAX, node: NodeId(0), index: start }));
         }
+        Ok(entries)
     }
 
     /// Reads in pieces, because a starting node may have a gigabyte to apply.

@@ -18,7 +18,6 @@ use crate::core::storage::{
 use crate::support::planted::{Bug, planted};
 use crate::types::{PayloadKey, limits};
 
-use crate::core::consensus::member::Member;
 use crate::core::consensus::payload::lookup::PayloadError;
 use crate::core::consensus::raft::config::{
     RaftLeaderId, RaftLogId, RaftMembership, RaftRuntime, SnapshotMeta, StoredMembership, Types,
@@ -32,7 +31,7 @@ const RELOCATE_KEYS: usize = 1024;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A snapshot as openraft passes it around.
-pub(crate) type RaftSnapshot = openraft::Snapshot<RaftLeaderId, u64, Member, SnapshotData>;
+pub(crate) type RaftSnapshot = openraft::Snapshot<RaftLeaderId, RaftMembership, SnapshotData>;
 
 /// A snapshot's content: held on this disk, or received and not yet installed.
 pub(crate) enum SnapshotData {

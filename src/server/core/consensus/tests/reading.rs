@@ -6,6 +6,7 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 use tokio::sync::oneshot;
 
+use crate::core::consensus::raft::entry::is_unread;
 use crate::core::consensus::raft::log_store::RaftLog;
 use crate::core::storage::{self, Done, Entry, Owner, WriterMode};
 use crate::support::env::TokioRuntime;
@@ -22,7 +23,7 @@ async fn written(start: impl FnOnce(Done)) {
     told.await.unwrap().unwrap();
 }
 
-/// openraft stops the node on any error of this read, and takes an empty answer as a heartbeat.
+/// openraft stops the node on any error of this read, and forbids an empty result.
 #[tokio::test]
 async fn truncated_and_purged_entries_are_no_error_for_replication() {
     // With the entries in memory, and on disk only.
@@ -41,7 +42,10 @@ async fn truncated_and_purged_entries_are_no_error_for_replication() {
             [(7, 10, vec![]), (0, 3, vec![]), (2, 6, vec![]), (5, 10, vec![5, 6])]
         {
             let read = reader.limited_get_log_entries(start, end).await.unwrap();
-            let indexes: Vec<u64> = read.iter().map(|entry| entry.log_id.index).collect();
+            let (stored, gone): (Vec<_>, Vec<_>) =
+                read.iter().partition(|entry| entry.log_id.leader_id.term == 1);
+            assert!(!read.is_empty() && gone.into_iter().all(is_unread));
+            let indexes: Vec<u64> = stored.iter().map(|entry| entry.log_id.index).collect();
             assert_eq!(indexes, wanted, "{start}..{end} with a tail of {tail_bytes} bytes");
         }
     }
