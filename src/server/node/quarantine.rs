@@ -67,7 +67,7 @@ pub async fn serve(
     let serving = context.serve_unavailable(listeners, refusal, identity);
     let ended = async {
         if let Some(identity) = identity {
-            let check = CopyCheck { context, identity, peer_addr: &peer_addr };
+            let check = CopyCheck { context, identity, peer_addr: &peer_addr, is_damaged: true };
             if let Some(evidence) = check.of_damaged().await {
                 return End::Copy(evidence);
             }

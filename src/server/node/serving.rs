@@ -266,7 +266,12 @@ impl RunningNode {
     }
 
     fn copy_check<'a>(&'a self, context: &'a NodeContext) -> CopyCheck<'a> {
-        CopyCheck { context, identity: self.services.identity, peer_addr: &self.member.peer_addr }
+        CopyCheck {
+            context,
+            identity: self.services.identity,
+            peer_addr: &self.member.peer_addr,
+            is_damaged: false,
+        }
     }
 
     /// This node's handle to consensus.

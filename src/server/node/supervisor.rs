@@ -66,6 +66,10 @@ enum Directory {
 }
 
 impl Directory {
+    fn is_damaged(&self) -> bool {
+        matches!(self, Directory::Opened(opened) if matches!(**opened, Opened::Quarantined { .. }))
+    }
+
     fn identity(&self) -> Option<Identity> {
         let Directory::Opened(opened) = self else { return None };
         match &**opened {
@@ -111,7 +115,8 @@ impl Supervisor {
     ) -> Result<RunOutcome, NodeError> {
         let directory = self.inspect_directory().await?;
         if let Some(identity) = directory.identity().map(|stored| self.context.presented(stored))
-            && let Some(evidence) = copy::check_advertised(&self.context, identity).await
+            && let Some(evidence) =
+                copy::check_advertised(&self.context, identity, directory.is_damaged()).await
         {
             return copy::mark::store(&self.context, &evidence).await;
         }

@@ -56,9 +56,13 @@ enum Finding {
 
 /// Calls the advertised peer address, which a cloned machine shares with its original. The node's own
 /// ports must not be bound yet. Returns the evidence if this node is a copy.
-pub async fn check_advertised(context: &NodeContext, identity: Identity) -> Option<String> {
+pub async fn check_advertised(
+    context: &NodeContext,
+    identity: Identity,
+    is_damaged: bool,
+) -> Option<String> {
     let peer_addr = context.settings.config.advertise_peer.as_deref()?;
-    let check = CopyCheck { context, identity, peer_addr };
+    let check = CopyCheck { context, identity, peer_addr, is_damaged };
     match timeout(ADVERTISED_MAX, check.at(peer_addr, false)).await {
         Ok(Finding::Copy(evidence)) => Some(evidence),
         _ => None,
@@ -77,6 +81,8 @@ pub struct CopyCheck<'a> {
     pub identity: Identity,
     /// The advertised address of this process.
     pub peer_addr: &'a str,
+    /// A quarantined process bars only a damaged one, which could otherwise have it removed.
+    pub is_damaged: bool,
 }
 
 impl CopyCheck<'_> {
@@ -93,7 +99,9 @@ impl CopyCheck<'_> {
                 Finding::Hung(addr) => {
                     let why = format!(
                         "this node may be a copy: a process at its old address {addr} accepts \
-                         connections and does not answer. If this node has moved, end that process"
+                         connections and does not answer. If this node has moved, end that process, \
+                         or block that address; or run `aqueduct cluster remove {}`, and join an empty node",
+                        self.identity.node
                     );
                     if hung_at.replace(Instant::now()).is_none() {
                         warn!("{why}");
@@ -185,7 +193,11 @@ impl CopyCheck<'_> {
         }
         let Identity { cluster, node, incarnation: own } = self.identity;
         let original = format!("node {node} of cluster {cluster}");
-        match self.probe().call(Some(node), addr).await {
+        let mut occupant = self.probe().call(Some(node), addr).await;
+        if !self.is_damaged {
+            occupant = occupant.unless_quarantined().await;
+        }
+        match occupant {
             Occupant::Node { incarnation, .. } if incarnation == own => Finding::Original,
             Occupant::Node { .. } => Finding::Copy(format!("{original}, which answered at {addr}")),
             // A node need not be able to reach its own advertised address.

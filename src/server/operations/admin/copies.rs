@@ -1,6 +1,6 @@
 //! A member's guard against processes that run on a copy of another member's data directory.
 //!
-//! The process that answers at a member's address is that member. Any other process with its id may not
+//! The process that answers at a member's address is that member, unless it is quarantined. Any other with its id may not
 //! connect as a node, change the member's addresses, or have it removed. A copy also checks itself
 //! (`src/server/node/copy/`), but one of an earlier release does not, and one may be unable to reach its original.
 
@@ -73,8 +73,12 @@ impl<N: Net> AdminContext<N> {
         if self.processes().get(member.id).incarnation == caller {
             return Ok(());
         }
-        match self.call_member(&member).await {
-            Occupant::Node { incarnation, .. } if incarnation == hello.incarnation => Ok(()),
+        let occupant = self.call_member(&member).await;
+        if matches!(occupant, Occupant::Node { incarnation, .. } if incarnation == hello.incarnation)
+        {
+            return Ok(());
+        }
+        match occupant.unless_quarantined().await {
             Occupant::Node { .. } => Err(is_copy(&member)),
             Occupant::Hung => Err(may_be_copy(&member)),
             Occupant::Absent => {
@@ -92,7 +96,7 @@ impl<N: Net> AdminContext<N> {
         if old.peer_addr == new.peer_addr && old.client_addr == new.client_addr {
             return Ok(());
         }
-        let (present, service) = match self.call_member(&old).await {
+        let (present, service) = match self.call_member(&old).await.unless_quarantined().await {
             Occupant::Node { incarnation, service } => (incarnation, service),
             Occupant::Hung => return Err(may_be_copy(&old)),
             Occupant::Absent => return Ok(()),
@@ -180,5 +184,5 @@ fn is_copy(member: &Member) -> Rejection {
 
 fn may_be_copy(member: &Member) -> Rejection {
     let message = format!("{member} seems to hang, so another process with its id may be a copy");
-    Rejection::new(Code::NoLeader, message).hint("if the node has moved, end its old process")
+    Rejection::new(Code::NoLeader, message).hint(format!("if the node has moved, end its old process; or run `aqueduct cluster remove {}`, and join an empty node", member.id))
 }

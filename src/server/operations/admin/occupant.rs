@@ -29,6 +29,20 @@ pub enum Occupant {
     Absent,
 }
 
+impl Occupant {
+    /// Takes a quarantined process for none. It serves nobody, so it must keep no other process out.
+    pub async fn unless_quarantined(self) -> Occupant {
+        if let Occupant::Node { service, .. } = &self
+            && let Ok(Ok(Ok(status))) =
+                timeout(ANSWER_MAX, service.node_status(Context::current())).await
+            && status.state.starts_with("quarantined")
+        {
+            return Occupant::Absent;
+        }
+        self
+    }
+}
+
 /// Calls the peer ports of one cluster.
 pub struct OccupantProbe<N> {
     pub net: N,
