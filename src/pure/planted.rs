@@ -120,6 +120,9 @@ bugs! {
     ShortLeaderStays, "short-leader-stays", Scenario("short-disks"),
         "A majority has room, so whoever leads may as well go on.",
         "a leader whose disk is short hands over";
+    StalledLeaderStays, "stalled-leader-stays", Simulation,
+        "A majority answers the heartbeats, so the leader works.",
+        "a leader whose entries do not commit gives way";
     GateShutsAll, "gate-shuts-all", Scenario("short-disks"),
         "Where there is no room nothing goes into the log, whatever it is.",
         "settlements go on from the reserve";

@@ -176,6 +176,9 @@ impl<N: Net> HealthSource for Health<N> {
         }
         let services = self.services()?;
         let (replica, outage) = (&services.replica, self.0.outage.lock().clone());
+        if let Some(stall) = replica.stall() {
+            return Err(stall.to_string());
+        }
         readiness(Facts {
             own: replica.member(),
             status: &replica.status(),
@@ -221,6 +224,13 @@ impl<N: Net> HealthSource for Health<N> {
 }
 
 fn timing_metrics(replica: &Replica<TokioRuntime>, sample: &mut Sample) {
+    let help = "Whether the node's disk hangs, or its entries make no progress.";
+    sample.gauge("stalled", help, replica.stall().is_some().into());
+    let latencies = replica.timeouts().latencies();
+    let help = "Time from this leader's proposal of a log entry until it is applied.";
+    sample.histogram("commit_duration_seconds", help, &latencies.commits);
+    let help = "Time that a write to the log takes, with its sync.";
+    sample.histogram("sync_duration_seconds", help, &latencies.syncs);
     let stretch = replica.times().stretch;
     let help = "The factor by which timing is stretched, for its greatest cause; otherwise 1.";
     for cause in Cause::ALL {

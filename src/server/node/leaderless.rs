@@ -32,7 +32,13 @@ pub async fn explain_outages(
             let peers = probe_all(context, voters.iter().map(|v| v.peer_addr.clone()).collect());
             let answers: Vec<_> =
                 voters.into_iter().zip(peers.await).map(|(v, p)| (v, p.1)).collect();
-            let why = explain(replica.cluster_id(), replica.member(), &answers);
+            let mut why = explain(replica.cluster_id(), replica.member(), &answers);
+            if let Some(evidence) = replica.refused_candidate() {
+                why += &format!(
+                    ". Also, {evidence}, so neither votes for the other. If no majority that agrees \
+                     can be started, run `aqueduct recover` on the node whose data is to stay"
+                );
+            }
             if why != said && leadership.peek().leader.is_none() {
                 warn!("no leader is known: {why}");
                 health.set_outage(Some(why.clone()));

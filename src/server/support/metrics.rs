@@ -1,7 +1,9 @@
-//! Collects plain values at scrape time as OpenMetrics text. The core knows nothing of metrics;
-//! it keeps plain counters.
+//! Collects plain values at scrape time as OpenMetrics text. The core keeps only plain counters
+//! and histograms.
 
 use std::fmt::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 const PREFIX: &str = "aqueduct_";
 const END: &str = "# EOF\n";
@@ -13,6 +15,29 @@ type Labels<'a> = &'a [(&'static str, &'a str)];
 enum Kind {
     Gauge,
     Counter,
+    /// The series of a histogram that have this suffix.
+    Histogram(&'static str),
+}
+
+/// The upper bounds of a histogram's buckets, in seconds.
+const BOUNDS: [f64; 16] = [
+    0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
+    5.0, 10.0,
+];
+
+/// Counts durations by their length.
+#[derive(Debug, Default)]
+pub(crate) struct Histogram {
+    counts: [AtomicU64; BOUNDS.len() + 1],
+    total_us: AtomicU64,
+}
+
+impl Histogram {
+    pub fn observe(&self, took: Duration) {
+        let bucket = BOUNDS.partition_point(|bound| *bound < took.as_secs_f64());
+        self.counts[bucket].fetch_add(1, Ordering::Relaxed);
+        self.total_us.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
+    }
 }
 
 /// One metric, whose series must follow each other in the text.
@@ -53,10 +78,24 @@ impl Sample {
         self.series(name, help, Kind::Counter, labels, value);
     }
 
+    /// Adds a histogram of seconds.
+    pub(crate) fn histogram(&mut self, name: &'static str, help: &'static str, of: &Histogram) {
+        let bounds = BOUNDS.iter().map(|bound| format!("{bound:?}")).chain(["+Inf".into()]);
+        let mut count = 0.0;
+        for (bound, bucket) in bounds.zip(&of.counts) {
+            count += bucket.load(Ordering::Relaxed) as f64;
+            self.series(name, help, Kind::Histogram("_bucket"), &[("le", &bound)], count);
+        }
+        let total_s = of.total_us.load(Ordering::Relaxed) as f64 / 1e6;
+        self.series(name, help, Kind::Histogram("_sum"), &[], total_s);
+        self.series(name, help, Kind::Histogram("_count"), &[], count);
+    }
+
     fn series(&mut self, name: &'static str, help: &str, kind: Kind, labels: Labels, value: f64) {
         let (kind, suffix) = match kind {
             Kind::Gauge => ("gauge", ""),
             Kind::Counter => ("counter", "_total"),
+            Kind::Histogram(suffix) => ("histogram", suffix),
         };
         // The metrics with many series are added last.
         let at = self.0.iter().rposition(|family| family.name == name).unwrap_or_else(|| {
@@ -126,5 +165,27 @@ aqueduct_lag{channel="a",consumer="b"} 0.25
 # EOF
 "#;
         assert_eq!(sample.into_text(), wanted);
+    }
+
+    #[test]
+    fn a_bucket_counts_all_durations_up_to_its_bound() {
+        let histogram = Histogram::default();
+        for ms in [1, 2, 20_000] {
+            histogram.observe(Duration::from_millis(ms));
+        }
+        let mut sample = Sample::default();
+        sample.histogram("wait", "Waits.", &histogram);
+        let text = sample.into_text();
+        for end in [
+            " histogram",
+            r#"_bucket{le="0.0005"} 0.0"#,
+            r#"_bucket{le="0.001"} 1.0"#,
+            r#"_bucket{le="10.0"} 2.0"#,
+            r#"_bucket{le="+Inf"} 3.0"#,
+            "_sum 20.003",
+            "_count 3.0",
+        ] {
+            assert!(text.contains(&format!("aqueduct_wait{end}\n")), "{end} in {text}");
+        }
     }
 }

@@ -60,6 +60,14 @@ impl<N: Net> AdminContext<N> {
         if self.replica().members().iter().any(|info| info.member.id == id) {
             return Ok(());
         }
+        if id.0 > self.replica().last_node() {
+            let message = format!(
+                "node {} has never admitted node {id}, so its disk may have been reverted",
+                self.me()
+            );
+            return Err(Rejection::new(Code::MembershipRefused, message)
+                .hint("see 'Reverted disks' in docs/operate/damage.md"));
+        }
         let message = format!("node {id} is not a member of cluster {}", self.cluster());
         Err(Rejection::new(Code::NotAllowed, message)
             .hint("it was removed; join again with an empty data directory"))

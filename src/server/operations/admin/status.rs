@@ -19,8 +19,10 @@ impl<N: Net> AdminContext<N> {
         let status = self.replica().status();
         let role = report::role(status.role);
         let receiving = status.snapshots.receiving;
-        let state = match (status.failure, receiving, role) {
-            (Some(failure), _, _) => format!("failed: {failure}"),
+        let failure = status.failure.map(|failure| format!("failed: {failure}"));
+        let fault = failure.or_else(|| Some(self.replica().stall()?.to_string()));
+        let state = match (fault, receiving, role) {
+            (Some(fault), _, _) => fault,
             (None, Some(percent), _) => format!("catching up: receiving a snapshot, {percent} %"),
             (None, None, Role::Learner) => "catching up".to_string(),
             (None, None, _) => match (self.local().state(), status.damage.describe()) {

@@ -1,4 +1,4 @@
-//! Detects a leader whose log contradicts what this node has committed.
+//! Detects a leader or a candidate whose log contradicts what this node has committed.
 //!
 //! Raft excludes that unless a disk forgets, so openraft takes any committed index for a match.
 //! A leader's requests are therefore checked before openraft sees them. Only two things count as
@@ -8,7 +8,11 @@
 //! - any entry of the newest leader does. A deposed leader may have entries that were overwritten.
 //!
 //! All further requests of such a leader are refused. The node stops unless it has another working
-//! leader, so the side with a majority goes on.
+//! leader, so the side with a majority goes on. Such a candidate gets no vote, so only nodes that agree
+//! elect a leader.
+//!
+//! A node whose disk is from before the others joined may be a majority in its own eyes. So it also stops
+//! when a node contradicts it whose id it has never given out.
 
 mod key_entries;
 
@@ -35,6 +39,8 @@ pub(super) struct CommittedLog {
     received: Vec<KeyEntry>,
     /// The latest leader that was refused, and the evidence.
     refused: Option<(RaftLeaderId, String)>,
+    /// The evidence against the latest candidate that was refused, until a new leader passes.
+    refused_candidate: Option<String>,
     /// The evidence for which this node has stopped.
     stopped_for: Option<String>,
 }
@@ -112,17 +118,50 @@ impl<E: RaftRuntime> Replica<E> {
         let Some(evidence) = evidence else {
             if is_newest && (known.newest != Some(leader) || !shown.keys.is_empty()) {
                 known.newest = Some(leader);
+                known.refused_candidate = None;
                 known.received = shown.keys.to_vec();
             }
             return Ok(());
         };
         known.refused = Some((leader, evidence.clone()));
         drop(known);
-        if leader == followed || !self.has_lease() {
-            self.shared().committed.lock().stopped_for.get_or_insert_with(|| evidence.clone());
-            self.stop_now();
+        if leader == followed || !self.has_lease() || self.never_admitted(leader.node_id) {
+            self.stop_for(&evidence);
         }
         Err(evidence)
+    }
+
+    /// Whether the committed entries of the candidate `node` contradict those of this node.
+    pub(super) fn is_diverged_candidate(&self, node: u64, keys: &[KeyEntry]) -> bool {
+        let last = self.last_committed().filter(|_| !planted(Bug::DivergenceIgnored));
+        let shown = LeaderLog { keys, ..LeaderLog::default() };
+        let mut known = self.shared().committed.lock();
+        let Some(found) = last.and_then(|last| known.contradiction(self.log(), last, &shown))
+        else {
+            return false;
+        };
+        let evidence = format!("node {node} {found}");
+        known.refused_candidate = Some(evidence.clone());
+        drop(known);
+        if self.never_admitted(node) {
+            self.stop_for(&evidence);
+        }
+        true
+    }
+
+    /// The evidence, if this node has refused its vote to a node with other committed entries.
+    pub(crate) fn refused_candidate(&self) -> Option<String> {
+        self.shared().committed.lock().refused_candidate.clone()
+    }
+
+    /// Whether this node leads, and its log has never given out this id. A follower may only be behind.
+    fn never_admitted(&self, node: u64) -> bool {
+        node > self.last_node() && self.leadership().peek().tenure.is_some()
+    }
+
+    fn stop_for(&self, evidence: &str) {
+        self.shared().committed.lock().stopped_for.get_or_insert_with(|| evidence.to_string());
+        self.stop_now();
     }
 
     /// Whether a candidate whose log ends at `end` cannot have all that is committed here.

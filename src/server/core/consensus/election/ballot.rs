@@ -112,7 +112,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.raft().vote(request).await
     }
 
-    fn voted(&self, granted: bool) -> Response {
+    pub(in crate::core::consensus) fn voted(&self, granted: bool) -> Response {
         Response::Voted { vote: saved_vote(self.log()), last: self.last_log_id(), granted }
     }
 

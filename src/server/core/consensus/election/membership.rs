@@ -192,15 +192,10 @@ impl<E: RaftRuntime> Replica<E> {
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
         self.check_leading()?;
         let me = self.me();
-        let lately = self.heard_within(self.patience());
-        let voters = self.members().into_iter().filter(|info| info.voter && info.member.id != me);
         let target = match to {
             Some(node) if node == me => return Ok(me),
-            Some(node) => voters.map(|info| info.member.id).find(|id| *id == node),
-            None => {
-                let fit = |info: &MemberInfo| (lately.contains(&info.member.id.0), info.matched);
-                voters.max_by_key(fit).map(|info| info.member.id)
-            }
+            Some(node) => self.membership().voter_ids().map(NodeId).find(|id| *id == node),
+            None => self.successor(),
         };
         let Some(target) = target else {
             return Err(match to {
@@ -224,6 +219,15 @@ impl<E: RaftRuntime> Replica<E> {
                 Err(MembershipError::Behind { node: target, seconds: time_max.as_secs() })
             }
         }
+    }
+
+    /// The other voter with the longest log, among those that answer if any does.
+    pub(super) fn successor(&self) -> Option<NodeId> {
+        let lately = self.heard_within(self.patience());
+        let others =
+            self.members().into_iter().filter(|info| info.voter && info.member.id != self.me());
+        let fit = |info: &MemberInfo| (lately.contains(&info.member.id.0), info.matched);
+        others.max_by_key(fit).map(|info| info.member.id)
     }
 
     async fn wait_caught_up(&self, node: NodeId) -> Result<(), MembershipError> {
@@ -255,7 +259,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// The members that have answered this leader within the last `time`.
-    fn heard_within(&self, time: Duration) -> BTreeSet<u64> {
+    pub(super) fn heard_within(&self, time: Duration) -> BTreeSet<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let heard = metrics.heartbeat.iter().flatten();
@@ -351,7 +355,7 @@ fn membership_error<E: RaftRuntime>(
         }
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MembershipError::TenureLost,
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
-            ChangeMembershipError::InProgress(_),
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
         )) => MembershipError::InProgress,
         other => MembershipError::Failed(other.to_string()),
     }

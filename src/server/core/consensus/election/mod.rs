@@ -8,5 +8,6 @@ pub mod membership;
 pub mod participation;
 pub mod preparation;
 mod samples;
+pub mod stall;
 pub mod timeouts;
 pub mod timer;

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use super::samples::Samples;
 use crate::core::consensus::raft::config::Timing;
 use crate::support::env::Runtime;
+use crate::support::metrics::Histogram;
 use crate::support::planted::{Bug, planted};
 
 /// The most by which the lease and the silence are stretched. It bounds how long a hung leader stays.
@@ -34,6 +35,9 @@ const SYNCS_PER_ELECTION: f64 = 8.0;
 const DOUBLINGS_MAX: u32 = 3;
 /// A disk that has finished nothing for this long counts as hung, at the default timing.
 const DISK_STALL_MAX: Duration = Duration::from_secs(10);
+
+/// Entries that make no progress for this long and two elections are stalled, at the default timing.
+const REPLICATION_STALL_MAX: Duration = Duration::from_secs(6);
 
 /// Why timing is stretched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,6 +134,11 @@ impl Times {
         self.scale(DISK_STALL_MAX)
     }
 
+    /// How long entries may make no progress. The time of the elections allows for slow disks.
+    pub fn replication_stall(&self) -> Duration {
+        self.scale(REPLICATION_STALL_MAX) + 2 * self.election(0)
+    }
+
     /// Adapts a limit for an exchange with a peer, which was chosen for the default timing.
     pub fn scale(&self, limit: Duration) -> Duration {
         let configured = self.timing.patience().div_duration_f64(Timing::default().patience());
@@ -211,6 +220,15 @@ struct Shared {
     timing: Timing,
     now: Box<dyn Fn() -> Duration + Send + Sync>,
     state: Mutex<State>,
+    latencies: Latencies,
+}
+
+/// The times of this node's work, for the metrics.
+#[derive(Default)]
+pub(crate) struct Latencies {
+    /// From the proposal of an entry until it is applied.
+    pub commits: Histogram,
+    pub syncs: Histogram,
 }
 
 #[derive(Default)]
@@ -229,7 +247,16 @@ impl fmt::Debug for Timeouts {
 impl Timeouts {
     pub fn new(timing: Timing, env: impl Runtime) -> Timeouts {
         let now = Box::new(move || env.monotonic());
-        Timeouts(Arc::new(Shared { timing, now, state: Mutex::default() }))
+        Timeouts(Arc::new(Shared {
+            timing,
+            now,
+            state: Mutex::default(),
+            latencies: Latencies::default(),
+        }))
+    }
+
+    pub fn latencies(&self) -> &Latencies {
+        &self.0.latencies
     }
 
     /// The limits that apply now.
@@ -289,6 +316,7 @@ impl Timeouts {
 
     /// Records the time of one sync.
     pub fn synced(&self, took: Duration) {
+        self.0.latencies.syncs.observe(took);
         self.add(took, |delays| &mut delays.syncs);
     }
 

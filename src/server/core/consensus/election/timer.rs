@@ -126,11 +126,14 @@ impl<E: RaftRuntime> ElectionTimer<E> {
         let election_ends = began + times.election(self.random);
         let silence_ends =
             self.replica.lease_renewed_at().map(|at| at + times.silence(self.random));
-        Some(match silence_ends {
+        let due = match silence_ends {
             // A leader is known, so the election that this node voted in is over.
             Some(silence_ends) if self.polled_at < silence_ends => silence_ends,
             _ => election_ends,
-        })
+        };
+        // A stalled leader has the longest log, and would win the election that is to replace it.
+        let gave_way_at = self.replica.stall_state().gave_way_at();
+        Some(gave_way_at.map_or(due, |at| due.max(at + times.replication_stall())))
     }
 
     /// Polls the voters, and calls an election if a majority would vote for this node.
@@ -203,7 +206,12 @@ impl<E: RaftRuntime> ElectionTimer<E> {
         for member in others.filter_map(|id| membership.get_node(&id)) {
             let id = member.id.0;
             let tell = tell.clone();
-            let asked = self.replica.links().get(member, LinkKind::Heartbeat).ping(request);
+            let link = self.replica.links().get(member, LinkKind::Heartbeat);
+            link.tell(&Request::Candidate {
+                node: self.replica.me().0,
+                keys: self.replica.key_entries(),
+            });
+            let asked = link.ping(request);
             self.replica.env().spawn(async move {
                 if let Ok((Response::Voted { vote, granted, .. }, _)) = asked.await {
                     let _ = tell.send((id, vote, granted));
@@ -244,7 +252,7 @@ impl<E: RaftRuntime> ElectionTimer<E> {
 }
 
 /// Whether `nodes` are a majority of each set of voters. A joint configuration has two sets.
-fn is_majority(membership: &RaftMembership, nodes: &BTreeSet<u64>) -> bool {
+pub(super) fn is_majority(membership: &RaftMembership, nodes: &BTreeSet<u64>) -> bool {
     let sets = membership.get_joint_config();
     sets.iter().all(|voters| voters.intersection(nodes).count() > voters.len() / 2)
 }

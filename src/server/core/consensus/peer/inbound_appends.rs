@@ -128,7 +128,7 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
         head.entries.is_empty()
             && head.prev <= head.held
             && has_prev
-            && !self.replica.log_activity().is_hung(self.replica.env().monotonic())
+            && self.replica.log_activity().hung_for(self.replica.env().monotonic()).is_none()
     }
 
     /// Waits for the next answers, with the ids of their requests. Cancel-safe.

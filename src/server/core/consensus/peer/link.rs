@@ -201,6 +201,11 @@ impl<E: Runtime> Link<E> {
         self.send(request, bulk, ttl, matches!(request, Request::Append(_)))
     }
 
+    /// Queues a request whose answer is not needed.
+    pub fn tell(&self, request: &Request) {
+        drop(self.queue(request, Vec::new(), self.env.monotonic()));
+    }
+
     fn send(
         &self,
         request: &Request,
@@ -429,7 +434,9 @@ async fn read_answers<S: crate::transport::ByteStream>(
                     inner.asked_at = more.then_some(now);
                     inner.answered_at = now;
                     inner.is_answering = true;
+                    let under_way = inner.window.under_way();
                     inner.window.answered(id, now);
+                    shared.peer_run.delivered(under_way - inner.window.under_way());
                 }
                 shared.peer_run.answered(now);
                 shared.room.notify_one();

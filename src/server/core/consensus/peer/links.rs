@@ -68,6 +68,11 @@ impl<E: Runtime> Links<E> {
         self.get(member, kind)
     }
 
+    /// The bytes of entries and snapshots that `peer` has read from these links.
+    pub fn delivered_bytes(&self, peer: NodeId) -> u64 {
+        self.0.peers.lock().get(&peer).map_or(0, |peer| peer.run.delivered_bytes())
+    }
+
     /// A link to `member` that is not kept.
     pub fn separate(&self, member: Member) -> Link<E> {
         (self.0.open)(PeerRun::new(), member)

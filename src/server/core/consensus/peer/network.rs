@@ -20,6 +20,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkV2};
 
+use crate::core::consensus::divergence::KeyEntry;
 use crate::support::env::Watch;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
@@ -233,6 +234,8 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         // Connects for the entries that follow a victory, or finds that the connection is dead.
         let connected = self.link.call(&Request::Room, Vec::new(), times.patience());
         self.env.spawn(connected.map(drop));
+        let node = rpc.vote.leader_id.node_id;
+        self.heartbeats.tell(&Request::Candidate { node, keys: self.key_entries() });
         let request = Request::Vote {
             pre: false,
             vote: rpc.vote,
@@ -354,9 +357,12 @@ impl<E: RaftRuntime> Peer<E> {
     /// Queues this node's key entries. The answer is not needed, because
     /// a peer whose entries differ refuses the next request too.
     fn send_key_entries(&self, vote: RaftVote) {
-        let keys = self.sender.shared.upgrade().map(|shared| shared.committed.lock().key_entries());
-        let request = Request::KeyEntries { vote, keys: keys.unwrap_or_default() };
-        drop(self.link.call(&request, Vec::new(), self.timeouts.current().patience()));
+        self.link.tell(&Request::KeyEntries { vote, keys: self.key_entries() });
+    }
+
+    fn key_entries(&self) -> Vec<KeyEntry> {
+        let shared = self.sender.shared.upgrade();
+        shared.map(|shared| shared.committed.lock().key_entries()).unwrap_or_default()
     }
 
     /// Records that the peer has everything up to `upto`. Heartbeat responses may arrive out of

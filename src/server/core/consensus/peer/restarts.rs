@@ -1,6 +1,7 @@
-//! What all connections to a peer know together: its incarnation, and its latest answer.
+//! What all connections to a peer know together: its incarnation, its latest answer, and what it has read.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,12 +17,18 @@ pub(crate) struct PeerRun {
     met: Arc<WatchSender<u64>>,
     seen: Watch<u64>,
     answered_at: Arc<Mutex<Option<Duration>>>,
+    delivered_bytes: Arc<AtomicU64>,
 }
 
 impl PeerRun {
     pub fn new() -> PeerRun {
         let (met, seen) = watch(0);
-        PeerRun { met: Arc::new(met), seen, answered_at: Arc::default() }
+        PeerRun {
+            met: Arc::new(met),
+            seen,
+            answered_at: Arc::default(),
+            delivered_bytes: Arc::default(),
+        }
     }
 
     /// Records an answer on any link.
@@ -32,6 +39,16 @@ impl PeerRun {
     /// When the peer last answered on any link.
     pub fn answered_at(&self) -> Option<Duration> {
         *self.answered_at.lock()
+    }
+
+    /// Counts bytes of entries or of a snapshot that the peer has read.
+    pub fn delivered(&self, bytes: usize) {
+        self.delivered_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// The sum of those bytes.
+    pub fn delivered_bytes(&self) -> u64 {
+        self.delivered_bytes.load(Ordering::Relaxed)
     }
 
     /// Records the incarnation that a handshake reported.

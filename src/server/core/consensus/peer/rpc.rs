@@ -35,6 +35,9 @@ const TIMINGS_SINCE: u16 = 13;
 pub(crate) const PARTS_SINCE: u16 = 14;
 /// The protocol version that introduced [`Request::KeyEntries`].
 const KEY_ENTRIES_SINCE: u16 = 15;
+/// The protocol version that introduced [`Request::Candidate`].
+const CANDIDATE_SINCE: u16 = 16;
+
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
 
@@ -98,6 +101,12 @@ pub(crate) enum Request {
         vote: RaftVote,
         keys: Vec<KeyEntry>,
     },
+    /// Committed entries of a node that asks for a vote next, on the same connection. Answered by
+    /// [`Response::Stored`].
+    Candidate {
+        node: u64,
+        keys: Vec<KeyEntry>,
+    },
 }
 
 impl Request {
@@ -109,6 +118,7 @@ impl Request {
             Request::Timings => TIMINGS_SINCE,
             Request::Part(_) => PARTS_SINCE,
             Request::KeyEntries { .. } => KEY_ENTRIES_SINCE,
+            Request::Candidate { .. } => CANDIDATE_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }

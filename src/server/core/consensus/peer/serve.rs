@@ -82,6 +82,7 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
     writer.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
     let mut parts = Assembler::default();
     let mut appends = Appends::new(replica);
+    let mut has_diverged = false;
     let mut elections = FuturesUnordered::<BoxFuture<(u64, Response)>>::new();
     loop {
         writer.flush().await?;
@@ -102,6 +103,7 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
             return Err(PeerError::Kind(frame.kind));
         }
         let (id, mut request, mut bulk) = rpc::decode(frame.body)?;
+        replica.stall_state().received(bulk.len());
         if let Request::Part(head) = request {
             match parts.add(head, &bulk) {
                 Ok(Some(whole)) => (_, request, bulk) = rpc::decode(whole)?,
@@ -121,6 +123,13 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
                 if let Some(response) = appends.take(id, &head, bodies(&head.entries, bulk)?) {
                     feed(writer, id, &response, Bytes::new())?;
                 }
+            }
+            Request::Candidate { node, keys } => {
+                has_diverged = replica.is_diverged_candidate(node, &keys);
+                feed(writer, id, &Response::Stored, Bytes::new())?;
+            }
+            Request::Vote { .. } if has_diverged => {
+                feed(writer, id, &replica.voted(false), Bytes::new())?;
             }
             Request::Vote { pre: false, vote, last, leadership_transfer } => {
                 let answer = replica.answer_vote(VoteRequest::new(vote, last), leadership_transfer);
@@ -176,9 +185,10 @@ async fn answer<E: RaftRuntime>(
     let response = match request {
         Request::Fetch { keys } => return answer_fetch(replica, keys).await,
         Request::Vote { pre: true, vote, last, .. } => replica.answer_poll(vote, last),
-        Request::Append(_) | Request::Vote { .. } | Request::Transfer { .. } => {
-            failed("this request is answered out of order".to_string())
-        }
+        Request::Append(_)
+        | Request::Candidate { .. }
+        | Request::Vote { .. }
+        | Request::Transfer { .. } => failed("this request is answered out of order".to_string()),
         Request::Inquiry { vote, standing } => match vote_and_rank(raft, replica.me()).await {
             Some((following, mine)) => {
                 replica.detector().suspect(vote);

@@ -86,6 +86,11 @@ impl Window {
         ((self.bytes as f64 * share) as usize).max(WINDOW_BYTES_MIN)
     }
 
+    /// The bytes that the peer is not known to have read.
+    pub fn under_way(&self) -> usize {
+        self.under_way
+    }
+
     /// Whether a message of `bytes` may be sent now.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.under_way == 0 || (!self.is_draining && self.under_way + bytes <= self.bytes)

@@ -73,6 +73,9 @@ pub(crate) trait EntryWriter: Send + Sync + 'static {
 
     /// The latency of the links to a majority.
     fn round_trip(&self) -> Duration;
+
+    /// Learns how long an entry took until it was applied.
+    fn applied(&self, _took: Duration) {}
 }
 
 /// A handle to the proposer's task. Cheap to clone.
@@ -395,6 +398,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         match outcome {
             EntryOutcome::Applied(replies) if replies.len() == flight.dones.len() => {
                 let took = self.env.monotonic().saturating_sub(flight.formed_at);
+                self.writer.applied(took);
                 self.depth.applied(flight.entry.len(), took, self.writer.round_trip());
                 self.applied = self.applied.max(Some(ticket));
                 self.refuse_overtaken();

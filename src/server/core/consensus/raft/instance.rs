@@ -24,6 +24,10 @@ impl<E: RaftRuntime> EntryWriter for RaftWriter<E> {
         let _ = self.0.client_write_ff(Proposal(entry), Some(callback)).await;
     }
 
+    fn applied(&self, took: Duration) {
+        self.1.latencies().commits.observe(took);
+    }
+
     fn round_trip(&self) -> Duration {
         self.1.current().round_trip
     }

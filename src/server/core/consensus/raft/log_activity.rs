@@ -71,11 +71,17 @@ impl LogActivity {
         if state.is_saving_vote { Some(now) } else { state.vote_saved_at }
     }
 
-    /// Whether the disk has work and has finished none for so long that it counts as hung.
-    pub fn is_hung(&self, now: Duration) -> bool {
+    /// Whether a write is unfinished.
+    pub fn is_writing(&self) -> bool {
+        self.0.state.lock().unfinished > 0
+    }
+
+    /// For how long the disk has had work and finished none, if that is so long that it counts as hung.
+    pub fn hung_for(&self, now: Duration) -> Option<Duration> {
         let stall_max = self.0.timeouts.current().disk_stall();
         let state = self.0.state.lock();
-        state.unfinished > 0 && now >= state.working_since + stall_max
+        let time = now.saturating_sub(state.working_since);
+        (state.unfinished > 0 && time >= stall_max).then_some(time)
     }
 
     /// Records that the log now ends before the index `end`.

@@ -15,6 +15,7 @@ use openraft::errors::{Fatal, LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, LogIdOptionExt, ServerState};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
+use crate::core::consensus::election::stall::StallState;
 use crate::core::intake::LaneTurns;
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::core::storage::{LogStore, Storage, StorageError};
@@ -83,6 +84,7 @@ struct Inner<E: RaftRuntime> {
     handover: Handover,
     preparation: Preparation,
     contact: LeaderContact,
+    stall_state: StallState,
     timings: TimingsRecorder,
     links: Links<E>,
     timeouts: Timeouts,
@@ -441,7 +443,7 @@ impl<E: RaftRuntime> Replica<E> {
             + ASK_ROUND_TRIPS * self.0.timeouts.round_trip_to(member.0)
     }
 
-    pub(super) fn timeouts(&self) -> &Timeouts {
+    pub(crate) fn timeouts(&self) -> &Timeouts {
         &self.0.timeouts
     }
 
@@ -475,6 +477,10 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.contact
     }
 
+    pub(super) fn stall_state(&self) -> &StallState {
+        &self.0.stall_state
+    }
+
     pub(super) fn detector(&self) -> &FailureDetector {
         &self.0.detector
     }
@@ -495,7 +501,8 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.env
     }
 
-    pub(super) fn last_node(&self) -> u64 {
+    /// The greatest node id that was ever a member, as far as this node has applied the log.
+    pub(crate) fn last_node(&self) -> u64 {
         self.0.shared.last_node()
     }
 

@@ -103,6 +103,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         handover: Handover::default(),
         preparation: Preparation::default(),
         contact: LeaderContact::default(),
+        stall_state: Default::default(),
         timings: TimingsRecorder::default(),
         links,
         timeouts,
@@ -112,6 +113,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     }));
     replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
     replica.run_until_stopped(replica.detector_task(dialer.clone()).run(alarms));
+    replica.run_until_stopped(replica.clone().watch_for_stalls());
     replica.spawn_maintenance(dialer.clone(), options.snapshot_log_bytes);
     replica.spawn_disk_monitor(dialer, disk, options.space, set_space, set_write_block);
     replica.run_until_stopped(scrubber.run());
