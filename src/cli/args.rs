@@ -395,6 +395,12 @@ pub enum ClusterAction {
         /// Node id of the new leader [default: any up-to-date member].
         id: Option<u64>,
     },
+    /// Set the cluster's time to the median of the nodes' clocks, also backwards
+    SetTime {
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -116,6 +116,34 @@ impl Shifted {
         .await
     }
 
+    /// Publishes an event that starts in a moment and stops in an hour, and receives it with today's date.
+    async fn takes_and_shows_true_dates(&self) {
+        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+        let [start, stop] = [200, 3_600_000].map(|ms| (now_ms + ms).to_string());
+        self.run(&["pub", "default", "x", "--start-time", &start, "--stop-time", &stop]).await;
+        let words = ["sub", "default", "--name", "work", "--max", "1", "-o", "jsonl"];
+        let received = tokio::time::timeout(SOON, self.run(&words)).await.unwrap();
+        let event = json_lines(&received).remove(0);
+        assert_eq!(event["start_ms"], now_ms + 200, "{event}");
+        let accepted = event["accepted_us"].as_f64().unwrap() / 1e6;
+        assert!(is_near(accepted, now_ms as i64 / 1000), "{event}");
+    }
+
+    /// Waits until the only schedule has fired once more.
+    async fn schedule_fires(&self) {
+        let fired = async || {
+            let list = json_lines(&self.run(&["cron", "ls", "-o", "jsonl"]).await).remove(0);
+            list["schedules"][0]["fired"].as_u64().unwrap()
+        };
+        let before = fired().await;
+        eventually(async || {
+            (fired().await > before)
+                .then_some(())
+                .ok_or(format!("it has fired only {before} times"))
+        })
+        .await
+    }
+
     /// The cluster's time minus the true one, in seconds.
     async fn time_ahead(&self) -> f64 {
         let overview = self.http(1).get("/v1/overview").await.json(200);
@@ -183,4 +211,30 @@ async fn a_change_of_leader_sets_a_time_that_is_behind() {
     assert!(warnings[0]["hint"].as_str().unwrap().contains("a change of leader"), "{warnings:?}");
     cluster.run(&["cluster", "transfer"]).await;
     assert!(cluster.offsets_are(&[0; 3]).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_time_that_is_set_holds_through_failover_and_restart() {
+    let mut cluster = Shifted::start(&[YEAR; 3]).await;
+    cluster.run(&["proxy", "create", "default", "work"]).await;
+    cluster.run(&["channel", "create", "ticks"]).await;
+    cluster.run(&["cron", "set", "ticks", "tick", "@every 1s", "tock"]).await;
+    cluster.schedule_fires().await;
+
+    (1..=3).for_each(|node| cluster.set_clock(node, 0));
+    cluster.offsets_are(&[-YEAR; 3]).await;
+    let said = both(&cluster.run(&["cluster", "set-time", "--yes"]).await);
+    assert!(said.contains("fire again"), "{said}");
+    cluster.run(&["cluster", "transfer"]).await;
+    cluster.offsets_are(&[0; 3]).await;
+    cluster.schedule_fires().await;
+    cluster.takes_and_shows_true_dates().await;
+    cluster.run(&["cron", "rm", "ticks", "tick"]).await;
+
+    // The first leader must know the offset to make up for an hour of downtime, and for no more.
+    (1..=3).for_each(|node| cluster.set_clock(node, 2 * YEAR));
+    cluster.run(&["cluster", "set-time", "--yes"]).await;
+    cluster.restart(&[2 * YEAR + HOUR; 3]).await;
+    cluster.offsets_are(&[0; 3]).await;
+    cluster.run(&["audit"]).await;
 }

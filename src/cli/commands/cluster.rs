@@ -1,13 +1,13 @@
-//! `cluster`: lists and removes members, and transfers leadership.
+//! `cluster`: lists and removes members, transfers leadership, and sets the time.
 
 use serde::Serialize;
 
 use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
-use crate::support::{connect, output};
+use crate::support::{confirm, connect, output};
 use crate::types::NodeId;
-use crate::wire::admin::{Answer, MemberEntry, Members, Transferred};
+use crate::wire::admin::{Answer, MemberEntry, Members, TimeChange, Transferred};
 
 const INIT: &str = "\
 To create a cluster, start its first node with --bootstrap:
@@ -31,6 +31,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             let answer = connect::admin(common)?.cluster().await?;
             output::result(common.output, &answer, members);
         }
+        ClusterAction::SetTime { yes } => set_time(common, *yes).await?,
         ClusterAction::Leave => {
             // Use one server only: a retry on another would make that node leave too.
             let servers: Vec<String> = common.servers.iter().take(1).cloned().collect();
@@ -56,6 +57,37 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Says what setting the time will change, asks on a terminal, and sets it.
+async fn set_time(common: &Common, yes: bool) -> Result<(), Failure> {
+    let admin = connect::admin(common)?;
+    let planned = admin.set_time(true).await?.value;
+    eprintln!("{}", time_effects(&planned));
+    if confirm::is_wanted(yes) {
+        confirm::ask("Set the time?", "the time was not set").await?;
+    }
+    let answer = admin.set_time(false).await?;
+    output::result(common.output, &answer, |answer| {
+        format!("the cluster's time is {}", output::time(answer.value.after_ms))
+    });
+    Ok(())
+}
+
+fn time_effects(change: &TimeChange) -> String {
+    let mut text = format!(
+        "The cluster's time will go from {} to {}, the median of the nodes' clocks.\n\
+         Leases, timeouts and delays keep their lengths, and so do the waits of accepted events.",
+        output::time(change.before_ms),
+        output::time(change.after_ms)
+    );
+    if let count @ 1.. = change.schedules_repeating {
+        text += &format!("\nSchedules that will fire again for times that have fired: {count}.");
+    }
+    if let count @ 1.. = change.schedules_due {
+        text += &format!("\nSchedules that will fire now, once for all skipped times: {count}.");
+    }
+    text
 }
 
 /// The output of `cluster transfer`: the new leader and the members afterwards.

@@ -1,5 +1,5 @@
 //! The schedules of channels. The machine never parses an expression: times arrive in commands, so
-//! nodes with different zone rules agree.
+//! nodes with different zone rules agree. They are dates, not times of the log.
 //!
 //! Snapshots and log entries hold these types, so they cannot change.
 

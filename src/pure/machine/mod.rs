@@ -77,6 +77,7 @@ mod state;
 mod state_hash;
 #[cfg(test)]
 mod tests;
+mod time;
 mod transaction;
 mod transaction_ids;
 mod transient;
@@ -121,6 +122,7 @@ pub use reply::{
 };
 pub use snapshot::SnapshotError;
 pub use state::Machine;
+pub use time::TimeOffset;
 pub use transaction::{
     Transact, TransactionCommitted, TransactionId, TransactionRefused, TransactionResult,
 };

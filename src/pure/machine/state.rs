@@ -21,6 +21,8 @@ use crate::types::{
 pub struct Machine {
     pub(super) applied: u64,
     pub(super) stamp: Timestamp,
+    /// `None` until the time is first set.
+    pub(super) time_offset: Option<super::TimeOffset>,
     pub(super) tenure: Tenure,
     /// The last id given to a channel or proxy.
     pub(super) last_id: u64,
@@ -72,6 +74,7 @@ impl Machine {
         let mut machine = Machine {
             applied: 0,
             stamp: Timestamp::default(),
+            time_offset: None,
             tenure: Tenure::default(),
             last_id: 0,
             channels: BTreeMap::new(),
@@ -336,6 +339,7 @@ impl Machine {
             .chain(hosts)
             .chain(webhooks)
             .chain(self.schedule_terms())
+            .chain(self.time_offset_term())
             .chain(clusters)
             .chain(member_extras)
             .chain(cluster_reports)

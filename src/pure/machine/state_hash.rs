@@ -61,6 +61,7 @@ pub(super) enum HashKind {
     Protocol = 55,
     Allowance = 56,
     Schedule = 64,
+    TimeOffset = 65,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

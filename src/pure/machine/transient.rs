@@ -74,6 +74,7 @@ impl Machine {
             && replicated.best_effort_channels().all(known)
             && self.pinned_clusters().eq(replicated.pinned_clusters())
             && self.member_clusters == replicated.member_clusters
+            && self.time_offset == replicated.time_offset
     }
 
     /// The pinned clusters of each bridge, which loop prevention needs.
@@ -85,6 +86,7 @@ impl Machine {
     /// proxies, and all bridges and member clusters.
     pub fn mirror(&mut self, replicated: &Machine) {
         self.sequence_block = replicated.sequence_block;
+        self.time_offset = replicated.time_offset;
         self.bridges = replicated.bridges.clone();
         self.member_clusters = replicated.member_clusters.clone();
         let known: Vec<ChannelId> = self.channels.keys().copied().collect();

@@ -170,6 +170,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("NodeConnections", none(), MONITOR),
         ("Remove", json!({"node": 99}), OPERATE),
         ("Transfer", json!({"to": 99}), OPERATE),
+        ("SetTime", json!({"dry_run": true}), OPERATE),
         ("BackupBegin", none(), OPERATE),
         ("BackupPlan", json!({"backup": 1}), OPERATE),
         ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),

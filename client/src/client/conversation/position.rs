@@ -23,6 +23,8 @@ pub struct ResumePosition {
     /// Received events without a start time of their own. Under a `start_delay` the server may send
     /// them again too, or report them as missed.
     untimed: SeqRanges,
+    /// The highest sequence that `untimed` has had.
+    untimed_last: Seq,
     /// When the latest of them was accepted.
     untimed_until: Timestamp,
     missed: Vec<SeqRange>,
@@ -55,6 +57,7 @@ impl ResumePosition {
             (self.seen, self.known_from) = (Some(next.saturating_sub(1)), next);
             self.known = SeqRanges::new();
             self.untimed = SeqRanges::new();
+            self.untimed_last = 0;
         }
         anew
     }
@@ -112,10 +115,17 @@ impl ResumePosition {
             }
             // A recovered cluster uses the sequence again.
             self.untimed = SeqRanges::new();
+            self.untimed_last = 0;
         }
         self.seen = Some(seq);
         self.untimed.insert(seq);
-        self.untimed_until = self.untimed_until.max(accepted);
+        // Not the greatest time, because the cluster's time can be set back.
+        if seq >= self.untimed_last {
+            self.untimed_last = seq;
+            self.untimed_until = accepted;
+        } else {
+            self.untimed_until = self.untimed_until.max(accepted);
+        }
         if self.untimed.range_count() > KNOWN_MAX
             && let Some(first) = self.untimed.first().and_then(|first| self.untimed.around(first))
         {

@@ -608,4 +608,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     priv fn cancel_subject(channel: Name, subject: String) -> Answer<SubjectCancelled> = CancelSubject {
         kind: Change, on: Leader, since: SUBJECTS, needs: AnyOf(&[Right::Publish], channel)
     }
+
+    /// Sets the cluster's time to the median of the nodes' clocks, also backwards. Leases, timeouts and
+    /// delays keep their lengths. With `dry_run`, it only reports what would change.
+    pub fn set_time(dry_run: bool) -> Answer<TimeChange> = SetTime {
+        kind: Idempotent, on: Leader, since: Some((16, "`cluster set-time`")), needs: Operator
+    }
 }}}

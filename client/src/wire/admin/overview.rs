@@ -338,6 +338,23 @@ impl ClockReport {
     }
 }
 
+/// What setting the cluster's time changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct TimeChange {
+    /// Whether the time was set. False for a dry run.
+    pub changed: bool,
+    /// The cluster's time before, in milliseconds since the Unix epoch.
+    pub before_ms: u64,
+    /// The median of the nodes' clocks at the same moment.
+    pub after_ms: u64,
+    /// How many schedules have fired for times that now come again.
+    pub schedules_repeating: u64,
+    /// How many schedules fire at once, because their next time is skipped.
+    pub schedules_due: u64,
+}
+
 /// One node's clock in a [`ClockReport`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -18,6 +18,7 @@ impl Machine {
         passed: usize,
     ) -> Result<Vec<Placement>, Rejection> {
         let now = self.stamp;
+        let offset = self.time_offset();
         let mut placements = Vec::new();
         for (i, event) in (0..).zip(events(publish)) {
             let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
@@ -31,7 +32,8 @@ impl Machine {
             let seq = channel.next_seq();
             let place = PayloadKey { position: key.position.saturating_add(i), ..key };
             let one = std::iter::once((event.len() as u32, &event[..]));
-            if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), one) {
+            if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), offset, one)
+            {
                 return Err(limit_rejection(channel, exceeded));
             }
             if let Some(dedup) = dedup {

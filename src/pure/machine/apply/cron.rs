@@ -123,7 +123,7 @@ impl Machine {
         let outdated = || changed_meanwhile(name);
         let channel = self.channel(publish.channel).ok_or_else(outdated)?;
         let schedule = self.schedule(publish.channel, name).ok_or_else(outdated)?;
-        let mut is_due = schedule.next == Some(firing.due) && firing.time <= self.stamp;
+        let mut is_due = schedule.next == Some(firing.due) && firing.time <= self.date();
         // A new expression can begin with a time that the old one fired while the change was under way.
         let mut has_fired = schedule.last.is_some_and(|(_, last)| firing.time <= last);
         if planted(Bug::ScheduleFiresAgain) {

@@ -201,6 +201,7 @@ impl Machine {
             }
             Command::RemoveSchedule { channel, name } => self.remove_schedule(*channel, name),
             Command::FireSchedule(firing) => self.fire_schedule(place.payload_key(), firing),
+            Command::SetTime { offset, next_times } => self.set_time(*offset, next_times),
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),

@@ -10,7 +10,7 @@ use crate::machine::block::Lengths;
 use crate::machine::channel::slot::ExceededLimit;
 use crate::machine::lane::seq_after;
 use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
-use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
+use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply, TimeOffset};
 use crate::planted::{Bug, planted};
 use crate::types::{
     Code, DedupKey, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
@@ -42,6 +42,7 @@ impl Machine {
             ));
         }
         let supply = self.lane_qos(channel, lane);
+        let offset = self.time_offset();
         let mut answer = Published::default();
         let repeated = repeat(lane, publish, &mut answer);
         let (Some(lane), Some(channel)) =
@@ -55,7 +56,7 @@ impl Machine {
             let key = PayloadKey { position: key.position.saturating_add(repeated), ..key };
             let place = (key, self.stamp);
             let channel = Arc::make_mut(channel);
-            accept(lane, channel, publish, repeated, (place, supply), &mut answer);
+            accept(lane, channel, publish, repeated, (place, supply), offset, &mut answer);
             if answer.runs.iter().any(|run| !run.duplicate) {
                 self.touched.insert(publish.channel);
                 self.skip_cancelled(publish.channel);
@@ -78,6 +79,7 @@ fn accept_once<'a>(
     lane: &mut Lane,
     channel: &mut Channel,
     ((key, now), supply): ((PayloadKey, Timestamp), &LaneQos),
+    offset: TimeOffset,
     events: impl Iterator<Item = (u32, &'a [u8])>,
     answer: &mut Published,
 ) {
@@ -104,7 +106,9 @@ fn accept_once<'a>(
                     channel.cross(route, now);
                 }
                 let passed = route.as_ref().map_or(0, |route| route.path.len());
-                if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), one) {
+                if let (_, Some(exceeded)) =
+                    channel.append((place, now), (supply, passed), offset, one)
+                {
                     let mut rejection = limit_rejection(channel, exceeded);
                     if matches!(exceeded, ExceededLimit::Subjects | ExceededLimit::KeptBytes) {
                         // This tells the client that only this event is concerned.
@@ -157,6 +161,7 @@ fn accept(
     publish: &Publish,
     repeated: u32,
     (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
+    offset: TimeOffset,
     answer: &mut Published,
 ) {
     let first = publish.first_sequence + u64::from(repeated);
@@ -180,10 +185,10 @@ fn accept(
         (length, publish.events.get(start..start + length as usize).unwrap_or_default())
     });
     if channel.tracks_subjects() || needs_dedup(publish) {
-        return accept_once(lane, channel, (place, &supply), events, answer);
+        return accept_once(lane, channel, (place, &supply), offset, events, answer);
     }
     let first_seq = channel.next_seq();
-    let (count, exceeded) = channel.append(place, (&supply, 0), events);
+    let (count, exceeded) = channel.append(place, (&supply, 0), offset, events);
     if count > 0 {
         lane.accepted(count, first_seq);
         let run =

@@ -32,6 +32,7 @@ use self::subjects::{EXPIRED_PER_SWEEP, SubjectCounts};
 use super::admin::Admins;
 use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
+use crate::machine::TimeOffset;
 use crate::types::{
     ChannelId, ChannelQos, ClusterId, DedupKey, EventQos, EventType, LaneId, LaneQos, Name,
     OrderKey, PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp,
@@ -342,12 +343,14 @@ impl Channel {
         &mut self,
         (key, now): (PayloadKey, Timestamp),
         (supply, passed): (&LaneQos, usize),
+        offset: TimeOffset,
         events: impl Iterator<Item = (u32, &'a [u8])>,
     ) -> (u64, Option<ExceededLimit>) {
         let (waiting, earliest) = (self.proxies.len() as u32, self.earliest_start(now));
         let arrival = |(size, bytes): (u32, &'a [u8])| Arrival {
             size,
-            mark: DeliveryAttributes::new(EventQos::read(bytes), supply, now).not_before(earliest),
+            mark: DeliveryAttributes::new(offset.log_qos(EventQos::read(bytes)), supply, now)
+                .not_before(earliest),
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
         };

@@ -13,8 +13,8 @@ pub use self::arguments::{
     FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target,
 };
 use super::{
-    Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey, Transact,
-    Unwanted, WebhookUpdate,
+    Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey,
+    TimeOffset, Transact, Unwanted, WebhookUpdate,
 };
 use crate::leases::LeaseTable;
 use crate::types::{
@@ -476,6 +476,12 @@ pub enum Command {
     },
     /// Acknowledges and publishes events, all or none.
     Transact(Box<Transact>),
+    /// Sets the offset between the log's time and the calendar. `next_times` has the first time of each
+    /// schedule after the new date, by revision. Refused with `fenced` if it lacks a schedule.
+    SetTime {
+        offset: TimeOffset,
+        next_times: BTreeMap<u64, Option<Timestamp>>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

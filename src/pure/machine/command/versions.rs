@@ -67,6 +67,7 @@ impl Command {
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
+            Command::SetTime { .. } => 16,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -155,4 +155,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &machine.transaction_ids),
         read: |machine, rest| take(rest).map(|read| machine.transaction_ids = read),
     },
+    // Protocol 16: the offset between the log's time and the calendar.
+    Section {
+        version: 24,
+        is_needed: Machine::was_time_set,
+        write: |machine, out| put(out, &machine.time_offset),
+        read: |machine, rest| take(rest).map(|read| machine.time_offset = read),
+    },
 ];

@@ -2,6 +2,7 @@
 
 use super::filters::World;
 use super::stored::sample;
+use super::time::{advance, set_time};
 use super::{batch, block};
 use crate::machine::{
     Batch, Command, Firing, Machine, Overdue, Publish, Reply, Schedule, ScheduleDefinition,
@@ -170,4 +171,30 @@ fn the_stored_entry_and_snapshot_are_read() {
     let machine = Machine::decode(&stored).unwrap();
     assert_eq!(machine.encode(), stored);
     assert_eq!(progress(&machine), (Some(5), [1, 2, 0]));
+}
+
+#[test]
+fn times_fire_again_after_the_time_is_set_back() {
+    let mut world = world();
+    advance(&mut world, 5);
+    world.apply(fire(REVISION, 1, 5000)).unwrap();
+    world.settle(1, Outcome::Acked);
+    assert_eq!(world.apply(set_time(-3, &[])), Err(Code::Fenced));
+    world.apply(set_time(-3, &[(REVISION, 2001)])).unwrap();
+    assert_eq!(world.apply(fire(REVISION, 2001, 2001)), Err(Code::Fenced));
+    advance(&mut world, 6);
+    world.apply(fire(REVISION, 2001, 2001)).unwrap();
+    assert_eq!(progress(&world.machine), (Some(2002), [2, 4999, 0]));
+}
+
+#[test]
+fn setting_the_time_drops_no_due_time_and_resumes_no_schedule() {
+    let mut world = world();
+    for offset_ms in [7, 3] {
+        world.apply(set_time(offset_ms, &[(REVISION, 9000)])).unwrap();
+        assert_eq!(progress(&world.machine).0, Some(1));
+    }
+    world.apply(pause()).unwrap();
+    world.apply(set_time(0, &[(REVISION, 10)])).unwrap();
+    assert_eq!(progress(&world.machine).0, None);
 }

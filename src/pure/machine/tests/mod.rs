@@ -23,6 +23,7 @@ mod scripts;
 mod stored;
 mod subjects;
 mod system;
+mod time;
 mod transactions;
 mod users;
 mod webhooks;

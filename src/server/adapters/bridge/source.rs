@@ -145,7 +145,15 @@ impl<C: Cluster> SourceProxy<C> {
         self.cluster.read(|machine| {
             let into = machine.channel_by_name(&self.leg.local);
             let remembers = into.is_some_and(|channel| !channel.admission().best_effort);
-            self.binding(machine).filter(|_| remembers).map_or(Start::New, ImportBinding::start)
+            match self
+                .binding(machine)
+                .filter(|_| remembers)
+                .map_or(Start::New, ImportBinding::start)
+            {
+                // The peer reads a position as a date.
+                Start::Time(ms) => Start::Time(machine.time_offset().date_ms(ms)),
+                other => other,
+            }
         })
     }
 

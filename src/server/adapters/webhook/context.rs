@@ -26,6 +26,8 @@ pub(super) trait ClusterState: Send + Sync {
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
     /// The earlier cluster that accepted an event, if this one was restored since.
     fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId>;
+    /// An event with the log's time, if its deliveries have another. Its id must outlast `set-time`.
+    fn published(&self, channel: ChannelId, seq: Seq) -> Option<Published>;
     /// How a replayed dead letter was first published. `None` for other events.
     fn first_published(
         &self,
@@ -46,6 +48,13 @@ impl<C: Cluster> ClusterState for C {
 
     fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId> {
         self.read(|machine| machine.channel(channel)?.predecessor(seq))
+    }
+
+    fn published(&self, channel: ChannelId, seq: Seq) -> Option<Published> {
+        self.read_pair(|machines| {
+            let machine = Some(machines.of(channel)).filter(|machine| machine.was_time_set())?;
+            Some(Published { seq, accepted: machine.channel(channel)?.slot(seq)?.accepted })
+        })
     }
 
     fn first_published(

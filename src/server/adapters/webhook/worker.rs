@@ -161,6 +161,7 @@ impl Worker {
                 self.is_leaving = true;
                 continue;
             };
+            let first = first.or_else(|| self.context.state.published(channel_id, delivery.seq));
             let first_seq = first.as_ref().map_or(delivery.seq, |first| first.seq);
             let predecessor = self.context.state.predecessor(channel_id, first_seq);
             source.cluster = predecessor.unwrap_or(self.context.cluster());

@@ -81,15 +81,18 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
             }
         }
         loop {
-            let now = cluster.now();
-            let mut due = cluster.read(|machine| self.find_due(machine, now));
+            let stamp = cluster.now();
+            let (now, mut due) = cluster.read(|machine| {
+                let now = machine.time_offset().date(stamp);
+                (now, self.find_due(machine, now))
+            });
             while !due.is_empty() {
                 let rest = due.split_off(due.len().min(FIRINGS_MAX));
                 self.fire(due, now).await;
                 due = rest;
             }
             *shared.blocked_schedules.lock() = Arc::new(self.blocked.clone());
-            let tick = (now.0 / SECOND_US + 1) * SECOND_US;
+            let tick = stamp.0 + SECOND_US - now.0 % SECOND_US;
             // Log time can run slower than the runtime's clock.
             while let left @ 1.. = tick.saturating_sub(cluster.now().0) {
                 self.env.sleep(Duration::from_micros(left.max(1000))).await;
@@ -99,7 +102,9 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
 
     /// The schedules to fire, the longest due first. Notes those that are blocked.
     fn find_due(&mut self, machine: &Machine, now: Timestamp) -> Vec<Due> {
-        let earlier = std::mem::take(&mut self.blocked);
+        let mut earlier = std::mem::take(&mut self.blocked);
+        // The time may have been set back since a refusal.
+        earlier.retain(|_, blocked| blocked.retry_at <= now.plus_millis(RETRY_MS));
         let mut found = Vec::new();
         for (channel, name, schedule) in machine.schedules() {
             if schedule.next.is_none_or(|next| next > now) {

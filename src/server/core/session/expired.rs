@@ -15,7 +15,7 @@ pub(super) struct Expired {
 }
 
 impl Expired {
-    /// Judges the events that begin at the lane sequence `first`. The cluster's time never goes back,
+    /// Judges the events that begin at the lane sequence `first`. Only `set-time` takes the time back,
     /// so what has expired now has also expired when it is accepted.
     pub fn of(block: &EventsBlock, first: u64, view: &impl View) -> Option<Box<Expired>> {
         let now = block.has_stop_times().then(|| view.now())?;

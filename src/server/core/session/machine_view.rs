@@ -36,7 +36,7 @@ impl View for MachineView<'_> {
     }
 
     fn now(&self) -> Timestamp {
-        self.0.stamp()
+        self.0.date()
     }
 
     fn wall(&self) -> Timestamp {
@@ -50,7 +50,8 @@ impl View for MachineView<'_> {
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {
         let Some(channel) = self.0.channel(channel) else { return 1 };
-        channel.retained_since(Timestamp(0).plus_millis(ms)).unwrap_or(channel.next_seq())
+        let since = self.0.time_offset().log_time(Timestamp(0).plus_millis(ms));
+        channel.retained_since(since).unwrap_or(channel.next_seq())
     }
 
     fn proxy(&self, channel: ChannelId, name: &Name) -> Option<ProxyView> {

@@ -20,7 +20,7 @@ pub trait View {
     /// The sequence the channel will give to its next event; 0 if it is gone.
     fn next_seq(&self, channel: ChannelId) -> Seq;
 
-    /// Replicated time.
+    /// The cluster's time, as a date.
     fn now(&self) -> Timestamp;
 
     /// This node's own clock.

@@ -15,7 +15,7 @@ use crate::core::delivery::{
     Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId,
 };
 use crate::core::dispatch;
-use crate::core::machine::Machine;
+use crate::core::machine::{Machine, TimeOffset, is_of_bridge};
 use crate::support::env::Runtime;
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
@@ -168,8 +168,18 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 message.events = message.events.into_iter().map(undated).collect();
             }
             if !message.events.is_empty() {
-                self.send_predecessors(&heads, &frame).await?;
-                self.send_backlog(&heads).await?;
+                let (earlier, offset) = self.cluster.read(|machine| {
+                    (predecessors(machine, &heads, &frame), time_offset(machine, &heads))
+                });
+                if offset != TimeOffset::ZERO {
+                    for delivery in &mut message.events {
+                        delivery.accepted = offset.date(delivery.accepted);
+                    }
+                }
+                if let Some(earlier) = earlier {
+                    self.feed(&earlier.into()).await?;
+                }
+                self.send_backlog(&heads, offset).await?;
                 self.feed(&ServerMessage::Deliver(message)).await?;
             }
             if !missing.is_empty() {
@@ -177,21 +187,6 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
         }
         Ok(())
-    }
-
-    /// Names the earlier clusters, if one of them accepted an event of the frame.
-    async fn send_predecessors(
-        &mut self,
-        heads: &Heads,
-        frame: &[dispatch::Delivery],
-    ) -> Result<(), End> {
-        let clusters = self.cluster.read(|machine| {
-            let clusters = machine.channel(heads.channel)?.predecessors();
-            let (last, _) = clusters.last()?;
-            frame.iter().any(|delivery| delivery.seq <= *last).then(|| clusters.to_vec())
-        });
-        let Some(clusters) = clusters else { return Ok(()) };
-        self.feed(&Predecessors::new(heads.consumer, clusters).into()).await
     }
 
     /// Waits for payloads from disk or from a repair, after flushing earlier frames. Answers to
@@ -215,14 +210,15 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     }
 
     /// Sends the backlog of a durable proxy.
-    async fn send_backlog(&mut self, heads: &Heads) -> Result<(), End> {
+    async fn send_backlog(&mut self, heads: &Heads, offset: TimeOffset) -> Result<(), End> {
         let Some(id) = heads.proxy.filter(|_| self.version >= ROUTES_SINCE) else { return Ok(()) };
         let (consumer, channel) = (heads.consumer, heads.channel);
         let backlog = self.cluster.read_pair(|machines| {
             let machine = machines.of(channel);
             let proxy = machine.proxy(id)?;
             let (settled_below, pending) = (proxy.floor(), machine.pending(proxy));
-            let (now, ack_wait_ms) = (self.cluster.now(), proxy.service().ack_wait_ms);
+            let now = offset.date(self.cluster.now());
+            let ack_wait_ms = proxy.service().ack_wait_ms;
             let spared_bytes = machine.spared_bytes(id);
             Some(Backlog { consumer, settled_below, pending, now, ack_wait_ms, spared_bytes })
         });
@@ -267,6 +263,34 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         let proxy = heads.proxy;
         self.delivery.ask(Request::Unreadable { consumer, proxy, sequences, bytes }).await;
         Ok(())
+    }
+}
+
+/// Names the earlier clusters, if one of them accepted an event of the frame.
+fn predecessors(
+    machine: &Machine,
+    heads: &Heads,
+    frame: &[dispatch::Delivery],
+) -> Option<Predecessors> {
+    let clusters = machine.channel(heads.channel)?.predecessors();
+    let (last, _) = clusters.last()?;
+    frame
+        .iter()
+        .any(|delivery| delivery.seq <= *last)
+        .then(|| Predecessors::new(heads.consumer, clusters.to_vec()))
+}
+
+/// The offset of the times that a consumer is told. A bridge gets the log's time, by which it
+/// recognizes repeats. A proxy that is gone may have been a bridge's.
+fn time_offset(machine: &Machine, heads: &Heads) -> TimeOffset {
+    let may_be_bridge = |id| {
+        let proxy = machine.proxy(id).or_else(|| machine.moved_proxy(id));
+        proxy.is_none_or(|proxy| is_of_bridge(proxy.name()))
+    };
+    if machine.was_time_set() && !heads.proxy.is_some_and(may_be_bridge) {
+        machine.time_offset()
+    } else {
+        TimeOffset::ZERO
     }
 }
 

@@ -145,7 +145,8 @@ impl<N: Net> AdminContext<N> {
                 let until = extras.previous.map(|(_, until)| until).filter(|until| now < *until);
                 let details = list.members.entry(member.name.clone()).or_default();
                 details.relay = extras.relay;
-                details.old_token_until_ms = until.map(|until| until.millis_since(Timestamp(0)));
+                details.old_token_until_ms =
+                    until.map(|until| machine.time_offset().date(until).millis_since(Timestamp(0)));
             }
         });
         list

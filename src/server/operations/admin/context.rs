@@ -19,7 +19,7 @@ use crate::core::access::{Access, Principal};
 use crate::core::consensus::{ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, route};
 use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Reply};
+use crate::core::machine::{Command, Reply, TimeOffset};
 use crate::core::session;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
 use crate::transport::Net;
@@ -96,6 +96,7 @@ struct Inner<N> {
     long_reads: OneAtATime,
     deployment: Deployment,
     clock_offset_ms: parking_lot::Mutex<Option<i64>>,
+    time_change: tokio::sync::RwLock<()>,
 }
 
 impl<N> Clone for AdminContext<N> {
@@ -131,6 +132,7 @@ impl<N: Net> AdminContext<N> {
             long_reads: OneAtATime::default(),
             deployment,
             clock_offset_ms: parking_lot::Mutex::default(),
+            time_change: tokio::sync::RwLock::default(),
         }));
         admin.clone().watch_leader();
         admin
@@ -179,6 +181,21 @@ impl<N: Net> AdminContext<N> {
         &self.0.clock_offset_ms
     }
 
+    /// Written while the time is set, and read while a command with a schedule's next time is under way.
+    pub(super) fn time_change(&self) -> &tokio::sync::RwLock<()> {
+        &self.0.time_change
+    }
+
+    /// What converts between the log's time and dates. It takes the machine's lock.
+    pub(super) fn time_offset(&self) -> TimeOffset {
+        self.replica().read(|machine| machine.time_offset())
+    }
+
+    /// The cluster's time, as users see it. It takes the machine's lock.
+    pub(super) fn date(&self) -> Timestamp {
+        self.time_offset().date(self.replica().now())
+    }
+
     pub(super) fn last_hour(&self) -> &parking_lot::Mutex<LastHour> {
         &self.0.last_hour
     }
@@ -212,7 +229,10 @@ impl<N: Net> AdminContext<N> {
     pub(crate) fn principal(&self, token: &TokenDigest) -> Option<Principal> {
         let now = match self.leadership().tenure {
             Some(_) => self.replica().now(),
-            None => Timestamp(self.env().wall().as_micros() as u64),
+            None => {
+                let wall = Timestamp(self.env().wall().as_micros() as u64);
+                self.replica().read(|machine| machine.time_offset().log_time(wall))
+            }
         };
         self.replica().read(|machine| Principal::of_token(machine, token, now))
     }
@@ -332,7 +352,7 @@ impl<N: Net> AdminContext<N> {
             }
             // Fall back to the age of the newest log entry.
             None => {
-                let stamp = self.replica().read(|machine| machine.stamp());
+                let stamp = self.replica().read(|machine| machine.date());
                 self.env().wall().saturating_sub(Duration::from_micros(stamp.0))
             }
         };

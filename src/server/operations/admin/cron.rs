@@ -37,10 +37,12 @@ impl<N: Net> AdminContext<N> {
         let old = self.find_schedule(channel, name).ok().map(|(_, old)| old);
         let changed = old.as_ref().is_none_or(|old| old.definition != definition);
         if changed {
+            let _same_time = self.time_change().read().await;
+
             let target = self.replica().read(|machine| {
                 find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
             })?;
-            let now = self.replica().now();
+            let now = self.date();
             let overdue = self.overdue_times(channel, name, now).await?;
             let name = name.clone();
             let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
@@ -64,12 +66,13 @@ impl<N: Net> AdminContext<N> {
         paused: bool,
     ) -> Result<ScheduleReport, Rejection> {
         let (id, schedule) = self.find_schedule(channel, name)?;
+        let _same_time = self.time_change().read().await;
         let command = if paused {
-            let overdue = self.overdue_times(channel, name, self.replica().now()).await?;
+            let overdue = self.overdue_times(channel, name, self.date()).await?;
             Command::PauseSchedule { channel: id, name: name.clone(), overdue }
         } else {
             let times = Times::of(&schedule.definition)?;
-            let now = self.replica().now();
+            let now = self.date();
             let next = off_runtime(move || times.after(now)).await?;
             Command::ResumeSchedule {
                 channel: id,
@@ -110,7 +113,7 @@ impl<N: Net> AdminContext<N> {
             let origin = self
                 .replica()
                 .read(|machine| find_channel(machine, channel).map(|found| self.origin(found)))?;
-            let time = schedule.next.unwrap_or_else(|| self.replica().now());
+            let time = schedule.next.unwrap_or_else(|| self.date());
             let event = cron::event(name, &schedule.definition, time)?;
             let defaults = CloudDefaults::in_channel(&event, 0, origin.source(Seq::MAX));
             report.cloud_event = Some(event.to_cloud_event_json(defaults));

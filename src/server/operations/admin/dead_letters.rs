@@ -255,6 +255,7 @@ fn report(
     slot: &Slot,
     now_us: u64,
 ) -> DeadLetterReport {
+    let given_up_us = machine.time_offset().date(slot.accepted).0;
     DeadLetterReport {
         seq,
         channel: machine.channel(letter.channel).map(|channel| channel.name().clone()),
@@ -264,8 +265,8 @@ fn report(
         attempts: letter.attempts,
         reason: letter.reason.clone(),
         size: slot.size,
-        given_up_us: slot.accepted.0,
-        age_ms: now_us.saturating_sub(slot.accepted.0) / 1000,
+        given_up_us,
+        age_ms: now_us.saturating_sub(given_up_us) / 1000,
     }
 }
 

@@ -174,6 +174,7 @@ impl<N: Net> Call<'_, N> {
                 admin.update_import(call.principal, (channel, proxy), update, known_as.as_ref()).await,
             RemoveImport { channel, proxy } =>
                 admin.remove_import(call.principal, &channel, &proxy).await,
+            SetTime { dry_run } => call.changed(admin.set_time(dry_run).await),
         }
     }
 }

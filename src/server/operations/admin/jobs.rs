@@ -9,7 +9,7 @@ use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Command, Machine, Proxy, RecordedOutcome};
 use crate::transport::Net;
 use crate::types::{
-    Code, JobPage, JobQuery, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, limits,
+    Code, JobPage, JobQuery, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, Timestamp, limits,
 };
 use crate::wire::admin::JobsChanged;
 
@@ -28,10 +28,17 @@ impl<N: Net> AdminContext<N> {
         let page = self
             .delivery()
             .with_dispatcher(move |dispatcher, state, now| dispatcher.jobs(state, id, query, now));
-        page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
+        let mut page = page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
             let message = format!("proxy '{name}' was removed or moved during the request");
             Rejection::new(Code::UnknownProxy, message).hint("try again")
-        })
+        })?;
+        let offset = self.time_offset();
+        let date = |us| offset.date(Timestamp(us)).0;
+        for job in &mut page.jobs {
+            job.lease_ends_us = job.lease_ends_us.map(date);
+            job.next_try_us = job.next_try_us.map(date);
+        }
+        Ok(page)
     }
 
     /// Ends the leases of jobs, or their waits for a retry. Answers when the next leader would agree.

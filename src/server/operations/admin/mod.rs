@@ -57,6 +57,7 @@ mod state;
 mod status;
 mod subjects;
 mod system;
+mod time;
 mod unavailable;
 mod users;
 mod webhooks;

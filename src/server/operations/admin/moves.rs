@@ -28,9 +28,12 @@ impl<N: Net> AdminContext<N> {
         Ok(self.replica().read(|machine| {
             // A follower may not have the channel yet.
             let channel = machine.channel_by_name(name);
-            let events =
-                seqs.iter().filter_map(|seq| Some((*seq, channel?.provenance(*seq)?.clone())));
-            Provenances::new(machine.stamp(), events.collect())
+            let events = seqs.iter().filter_map(|seq| {
+                let mut past = channel?.provenance(*seq)?.clone();
+                past.sent = machine.time_offset().date(past.sent);
+                Some((*seq, past))
+            });
+            Provenances::new(machine.date(), events.collect())
         }))
     }
 
@@ -55,7 +58,12 @@ impl<N: Net> AdminContext<N> {
         self.replica().read(|machine| {
             let channel = find_channel(machine, &source.channel)?;
             find_proxy(machine, channel, &source.proxy)?;
-            Ok(machine.move_tasks_of(channel.id(), &source.proxy))
+            let mut tasks = machine.move_tasks_of(channel.id(), &source.proxy);
+            for task in &mut tasks {
+                task.started = machine.time_offset().date(task.started);
+                task.due = machine.time_offset().date(task.due);
+            }
+            Ok(tasks)
         })
     }
 

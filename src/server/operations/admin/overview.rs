@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use self::clocks::Reading;
+pub(super) use self::clocks::median_offset_ms;
 use self::differences::ComparedNode;
 use super::context::AdminContext;
 use super::report::last_seq;
@@ -74,7 +75,7 @@ impl<N: Net> AdminContext<N> {
         overview.cluster_id = Some(self.cluster());
         overview.cluster_name = self.local().cluster_name();
         overview.time_ms = self.env().wall().as_millis() as u64;
-        overview.cluster_time_ms = self.leadership().tenure.map(|_| self.replica().now().0 / 1000);
+        overview.cluster_time_ms = self.leadership().tenure.map(|_| self.date().0 / 1000);
         overview.stretched_timing = self.replica().times().stretch.map(|stretch| {
             StretchedTiming::new(self.me(), stretch.cause.name().into(), stretch.to_string())
         });

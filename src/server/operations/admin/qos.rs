@@ -167,7 +167,7 @@ impl<N: Net> AdminContext<N> {
         {
             let next_seq = self
                 .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
-            start.check(channel, next_seq, self.replica().now())?;
+            start.check(channel, next_seq, self.date())?;
         }
         let existing = self.replica().read(|machine| {
             let proxy = machine.proxy(machine.channel(id)?.proxy(&name)?)?;

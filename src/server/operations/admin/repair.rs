@@ -82,9 +82,10 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         start: Start,
     ) -> Result<ProxyMoved, Rejection> {
-        let now = self.replica().now();
+        let now = self.date();
         let (before, warning) = self.read_proxy(channel, name, |machine, channel, proxy| {
             start.check(channel.name(), channel.next_seq(), now)?;
+            let start = machine.time_offset().log_start(start);
             Ok((report::proxy(machine, proxy), not_retained(channel, start)))
         })?;
         match self.execute(Command::Seek { proxy: before.id, start }).await? {

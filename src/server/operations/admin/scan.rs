@@ -85,6 +85,7 @@ pub(super) struct Candidates {
 
 struct Candidate {
     seq: Seq,
+    /// Its time of acceptance is a date.
     slot: Slot,
     event_type: Option<Arc<EventType>>,
     dead_letter: Option<DeadLetter>,
@@ -119,7 +120,8 @@ impl Candidates {
         let (mut events, mut bytes) = (Vec::new(), 0);
         let mut next = after(range.start).unwrap_or(range.end);
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
-            if let Some(slot) = channel.slot(next) {
+            if let Some(mut slot) = channel.slot(next) {
+                slot.accepted = machine.time_offset().date(slot.accepted);
                 let event_type = channel.event_type(slot.kind).cloned();
                 let dead_letter = dead_letter(machine, channel, next);
                 let first_seq = channel.first_seq_of_replay(next);

@@ -57,6 +57,8 @@ impl<N: Net> AdminContext<N> {
             ("new commands in its log", 15)
         } else if version < PREDECESSORS_SINCE && needs_15 {
             ("the state of a restore", PREDECESSORS_SINCE)
+        } else if version < 16 && self.replica().read(|machine| machine.was_time_set()) {
+            ("a time that was set with `cluster set-time`", 16)
         } else {
             return Ok(());
         };

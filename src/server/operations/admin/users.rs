@@ -3,15 +3,14 @@
 use super::context::AdminContext;
 use crate::core::machine::{Command, RightsChange, unknown_user};
 use crate::transport::Net;
-use crate::types::{Name, Rejection, Rights, TokenDigest};
+use crate::types::{Name, Rejection, Rights, TokenDigest, User};
 use crate::wire::admin::{UserChange, UserList, UserReport};
 
 impl<N: Net> AdminContext<N> {
     /// Lists the users, sorted by name.
     pub(crate) fn users(&self) -> UserList {
         let users: Vec<_> = self.replica().read(|machine| machine.users().cloned().collect());
-        let now = self.replica().now();
-        UserList::new(users.iter().map(|user| UserReport::new(user, now)).collect())
+        UserList::new(users.iter().map(|user| self.user_report(user)).collect())
     }
 
     /// Adds a user whose token has this digest.
@@ -66,7 +65,14 @@ impl<N: Net> AdminContext<N> {
     fn user(&self, name: &Name) -> Result<UserReport, Rejection> {
         let user = self.replica().read(|machine| machine.user(name).cloned());
         let user = user.ok_or_else(|| unknown_user(name))?;
-        Ok(UserReport::new(&user, self.replica().now()))
+        Ok(self.user_report(&user))
+    }
+
+    fn user_report(&self, user: &User) -> UserReport {
+        let mut report = UserReport::new(user, self.replica().now());
+        report.previous_token_until_ms =
+            report.previous_token_until_ms.map(|until| self.time_offset().date_ms(until));
+        report
     }
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {

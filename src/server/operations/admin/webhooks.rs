@@ -7,7 +7,7 @@ use super::qos::find_channel;
 use super::rejections::find_proxy;
 use crate::adapters::webhook::{self, State};
 use crate::core::access::Principal;
-use crate::core::machine::{Command, Machine, Proxy, WebhookUpdate, no_webhook};
+use crate::core::machine::{Command, Machine, Proxy, TimeOffset, WebhookUpdate, no_webhook};
 use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl};
 use crate::wire::admin::{
@@ -103,7 +103,7 @@ impl<N: Net> AdminContext<N> {
             let reports = asked.map(|(proxy, webhook)| {
                 let mut report = WebhookReport::new(channel.clone(), proxy.name().clone(), webhook);
                 if let Some(status) = self.webhook_handle().status(proxy.first_id()) {
-                    add_status(&mut report, status, now);
+                    add_status(&mut report, status, now, machine.time_offset());
                 }
                 add_obstacle(&mut report, machine, proxy, webhook);
                 (proxy.id(), report)
@@ -130,7 +130,9 @@ impl<N: Net> AdminContext<N> {
     ) -> Option<WebhookAnswer> {
         let id = self.proxy_id(channel, proxy).ok()?;
         let first_id = self.replica().read(|machine| machine.proxy(id).map(Proxy::first_id))?;
-        self.webhook_handle().last_failure_of(first_id, seq).map(answer)
+        self.webhook_handle()
+            .last_failure_of(first_id, seq)
+            .map(|from| answer(from, self.time_offset()))
     }
 
     /// Checks that this node would call `url`.
@@ -154,11 +156,16 @@ fn owner(caller: &Principal) -> Name {
     }
 }
 
-fn add_status(report: &mut WebhookReport, status: webhook::Status, now: Timestamp) {
+fn add_status(
+    report: &mut WebhookReport,
+    status: webhook::Status,
+    now: Timestamp,
+    offset: TimeOffset,
+) {
     (report.state, report.reason) = (status.state.as_str().into(), status.reason);
-    report.next_attempt_us = status.next_attempt.filter(|at| *at > now).map(|at| at.0);
-    report.last_answer = status.last_answer.map(answer);
-    report.last_failure = status.last_failure.map(answer);
+    report.next_attempt_us = status.next_attempt.filter(|at| *at > now).map(|at| offset.date(at).0);
+    report.last_answer = status.last_answer.map(|from| answer(from, offset));
+    report.last_failure = status.last_failure.map(|from| answer(from, offset));
     (report.delivered, report.failed) = (status.delivered, status.failed);
 }
 
@@ -185,9 +192,11 @@ fn add_obstacle(report: &mut WebhookReport, machine: &Machine, proxy: &Proxy, we
     report.next_attempt_us = None;
 }
 
-fn answer(from: webhook::Answer) -> WebhookAnswer {
+fn answer(from: webhook::Answer, offset: TimeOffset) -> WebhookAnswer {
     let mut answer = WebhookAnswer::default();
-    (answer.at_us, answer.seq, answer.took_ms) = (from.at.0, from.seq, from.took_ms);
+    answer.at_us = offset.date(from.at).0;
+    answer.seq = from.seq;
+    answer.took_ms = from.took_ms;
     (answer.status, answer.text) = (from.status, from.text);
     answer
 }

@@ -11,7 +11,7 @@ use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
-    Answer, Audit, ClusterInfo, Members, NodeReport, StatusReport, Transferred,
+    Answer, Audit, ClusterInfo, Members, NodeReport, StatusReport, TimeChange, Transferred,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -24,6 +24,7 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(remove_member))
         .routes(routes!(leave))
         .routes(routes!(transfer_leadership))
+        .routes(routes!(set_time))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -110,4 +111,18 @@ struct TransferRequest {
     responses((status = 200, description = "The new leader.", body = Answer<Transferred>)))]
 async fn transfer_leadership(caller: Caller, Json(body): Json<TransferRequest>) -> Reply {
     ok(&caller.admin().transfer(body.to).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SetTimeRequest {
+    /// Only report what would change.
+    dry_run: Option<bool>,
+}
+
+/// Set the cluster's time to the median of the nodes' clocks
+#[utoipa::path(post, path = "/v1/cluster/set-time", tag = "cluster", request_body = SetTimeRequest,
+    responses((status = 200, description = "What changes.", body = Answer<TimeChange>)))]
+async fn set_time(caller: Caller, Json(body): Json<SetTimeRequest>) -> Reply {
+    ok(&caller.admin().set_time(body.dry_run.unwrap_or(false)).await?)
 }

@@ -8,12 +8,15 @@
 //! A new leader continues from the log's time, at most a second ahead of it. If its own clock is
 //! further ahead, or it has applied nothing yet, it takes the median of the voters' clocks. Leases
 //! and timers use these timestamps.
+//!
+//! Every wall time is converted by the replicated [`TimeOffset`] before it is compared with log time.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::core::machine::TimeOffset;
 use crate::support::env::Runtime;
 use crate::types::Timestamp;
 
@@ -27,6 +30,7 @@ pub struct Clock {
     at: Duration,
     /// The newest timestamp from the log, and when it was observed.
     logged: Option<(Timestamp, Duration)>,
+    offset: TimeOffset,
 }
 
 impl Clock {
@@ -56,7 +60,7 @@ impl Clock {
 
     /// The stamp for this moment, and never less than one given or observed before.
     pub fn now(&mut self, monotonic: Duration, wall: Duration) -> Timestamp {
-        let wall = micros(wall);
+        let wall = self.offset.log_time(Timestamp(micros(wall))).0;
         if self.stamp == Timestamp(0) {
             (self.stamp, self.at) = (Timestamp(wall.max(1)), monotonic);
             return self.stamp;
@@ -106,6 +110,11 @@ impl<E: Runtime> LogClock<E> {
         Timestamp(micros(self.env.wall()))
     }
 
+    /// The log time that a wall time stands for.
+    pub(crate) fn log_time(&self, wall: Timestamp) -> Timestamp {
+        self.lock().offset.log_time(wall)
+    }
+
     /// Log time by the log alone. `None` until an entry has been applied.
     pub fn by_log(&self) -> Option<Timestamp> {
         self.lock().by_log(self.env.monotonic())
@@ -118,7 +127,7 @@ impl<E: Runtime> LogClock<E> {
 
     /// How far log time is behind the wall clock here.
     pub fn lag(&self) -> Duration {
-        Duration::from_micros(self.wall().0.saturating_sub(self.now().0))
+        Duration::from_micros(self.log_time(self.wall()).0.saturating_sub(self.now().0))
     }
 
     /// Jumps forward to `time`, if that is later than log time.
@@ -126,9 +135,11 @@ impl<E: Runtime> LogClock<E> {
         self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
     }
 
-    /// Advances the clock to at least a timestamp from the log.
-    pub fn observe(&self, stamp: Timestamp) {
-        self.lock().observe(stamp, self.env.monotonic());
+    /// Advances the clock to at least a timestamp from the log, and takes the log's offset.
+    pub fn observe(&self, stamp: Timestamp, offset: TimeOffset) {
+        let mut clock = self.lock();
+        clock.offset = offset;
+        clock.observe(stamp, self.env.monotonic());
     }
 }
 
@@ -192,6 +203,13 @@ mod tests {
             clock.hold_back(Timestamp(limit), ms(300), wrong);
             assert_eq!(clock.now(ms(300), wrong), Timestamp(time));
         }
+    }
+
+    #[test]
+    fn a_wall_clock_that_differs_by_the_offset_causes_no_slewing() {
+        let mut clock = Clock { offset: TimeOffset::ZERO.plus_millis(-4_000), ..Clock::default() };
+        clock.observe(Timestamp(5_000_000), ms(0));
+        assert_eq!(clock.now(ms(1_000), ms(2_000)), Timestamp(6_000_000));
     }
 
     proptest! {

@@ -41,10 +41,17 @@ impl<E: RaftRuntime> ClockSync<E> {
     /// nothing if the log's time is known and close to the local wall clock.
     pub async fn catch_up(&self) {
         // After a restart, the first leader may not have applied anything yet.
-        let known = match self.clock.by_log() {
-            None => self.voters_time().await,
-            known => known,
-        };
+        let logged = self.clock.by_log();
+        if logged.is_none() {
+            // The clock then starts at wall time, and not at the last entry before the restart.
+            self.clock.now();
+        }
+        let wall = self.clock.log_time(self.clock.wall());
+        if logged.is_none_or(|time| Duration::from_micros(time.0.abs_diff(wall.0)) > LAG_MAX) {
+            self.await_applied().await;
+        }
+        let voted = if logged.is_none() { self.voters_time().await } else { None };
+        let known = voted.or_else(|| self.clock.by_log());
         if let Some(time) = known {
             self.clock.hold_back(Timestamp(time.0.saturating_add(LAG_MAX.as_micros() as u64)));
         }
@@ -55,7 +62,22 @@ impl<E: RaftRuntime> ClockSync<E> {
         }
     }
 
-    /// The median of the voters' wall clocks, if a majority answers.
+    /// Waits until the whole log is applied: it may set the time, and a jump by an outdated offset
+    /// could not be taken back.
+    async fn await_applied(&self) {
+        let mut metrics = self.raft.metrics();
+        loop {
+            let is_applied = {
+                let seen = metrics.borrow_and_update();
+                seen.last_applied.map(|id| id.index) >= seen.last_log_index
+            };
+            if is_applied || metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The median of the voters' wall clocks as log time, if a majority answers.
     async fn voters_time(&self) -> Option<Timestamp> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
@@ -73,6 +95,7 @@ impl<E: RaftRuntime> ClockSync<E> {
         let answers = join_all(others.filter_map(|id| membership.get_node(&id)).map(ask)).await;
         let own = std::iter::once(self.clock.wall());
         agreed(own.chain(answers.into_iter().flatten()).collect(), voters)
+            .map(|wall| self.clock.log_time(wall))
     }
 }
 

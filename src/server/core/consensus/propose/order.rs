@@ -73,7 +73,7 @@ fn claim(machine: &Machine, waiting: &WaitingLane) -> Claim {
     };
     let ends = (timeout > 0).then(|| waiting.since.plus_millis(timeout));
     let stop = waiting.first.stop_ms;
-    let stops = (stop > 0).then(|| Timestamp(0).plus_millis(stop));
+    let stops = (stop > 0).then(|| machine.time_offset().log_time(Timestamp(0).plus_millis(stop)));
     let deadline = ends.into_iter().chain(stops).min();
     Claim { weight: supply.weight, priority: supply.urgency, deadline }
 }

@@ -50,12 +50,12 @@ impl<E: RaftRuntime> StateMachine<E> {
             batch.stamp = Timestamp(self.env.wall().as_micros() as u64);
         }
         let entry = self.shared.payloads.cache.keep(index, batch);
-        let (replies, touched, stamp) = {
+        let (replies, touched, stamp, offset) = {
             let mut machine = self.shared.write();
             let replies = machine.apply_batch(index, &entry.batch);
-            (replies, machine.take_touched(), machine.stamp())
+            (replies, machine.take_touched(), machine.stamp(), machine.time_offset())
         };
-        self.clock.observe(stamp);
+        self.clock.observe(stamp, offset);
         self.shared.audit(&replies, &self.env);
         self.shared.changes.mark(&touched);
         self.shared.grow(bytes);
@@ -66,7 +66,7 @@ impl<E: RaftRuntime> StateMachine<E> {
     /// Replaces the machine with one loaded from a snapshot.
     fn replace(&mut self, mut machine: Machine, state: SnapshotHeader) {
         let channels = machine.channels().map(|channel| channel.id()).collect();
-        self.observe(machine.stamp());
+        self.clock.observe(machine.stamp(), machine.time_offset());
         if planted(Bug::InstallKeepsOldFacts) && self.shared.read().applied() > 0 {
             machine = self.shared.read().clone();
         }
@@ -75,10 +75,6 @@ impl<E: RaftRuntime> StateMachine<E> {
         self.shared.committed.lock().install(state.last);
         self.state = state;
         self.shared.changes.mark(&channels);
-    }
-
-    fn observe(&self, stamp: Timestamp) {
-        self.clock.observe(stamp);
     }
 }
 

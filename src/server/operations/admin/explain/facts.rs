@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome, Slot};
+use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome, Slot, TimeOffset};
 use crate::types::{Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, Seq, Timestamp};
 use crate::wire::admin::DeadLetterPlace;
 
@@ -25,10 +25,17 @@ pub(super) struct ChannelFacts {
     /// Whether it is kept as the last of its subject.
     pub is_last: bool,
     pub now: Timestamp,
+    /// Turns the times of the facts into dates.
+    pub offset: TimeOffset,
 }
 
 impl ChannelFacts {
-    pub fn new(channel: &Channel, seq: Option<Seq>, now: Timestamp) -> ChannelFacts {
+    pub fn new(
+        channel: &Channel,
+        seq: Option<Seq>,
+        now: Timestamp,
+        offset: TimeOffset,
+    ) -> ChannelFacts {
         let best_effort = channel.admission().best_effort;
         ChannelFacts {
             name: channel.name().clone(),
@@ -41,6 +48,7 @@ impl ChannelFacts {
             is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),
             is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),
             now,
+            offset,
         }
     }
 }

@@ -131,7 +131,7 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
             };
             format!(
                 "Event {seq} of channel '{name}' was accepted at {}.{note}",
-                time(slot.accepted)
+                time(channel.offset.date(slot.accepted))
             )
         }
         (Some(seq), None) if seq >= next => {

@@ -116,7 +116,8 @@ impl Case<'_> {
         let mut explanation = self.say(EventState::InFlight, "in_flight", reason);
         let details = &mut explanation.details;
         (details.consumer, details.in_flight_ms) = (consumer.map(str::to_string), Some(ms));
-        (details.deliveries, details.until_us) = (Some(delivery), Some(lease_ends.0));
+        details.deliveries = Some(delivery);
+        details.until_us = Some(self.channel.offset.date(lease_ends).0);
         explanation
     }
 
@@ -127,7 +128,7 @@ impl Case<'_> {
             self.say(EventState::Waiting, cause, format!("{subject} waits for {rest}"));
         match wait {
             Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) => {
-                explanation.details.until_us = Some(at.0);
+                explanation.details.until_us = Some(self.channel.offset.date(at).0);
             }
             Wait::Key(seq) | Wait::Unreadable(seq) => explanation.details.waits_for = Some(seq),
             _ => {}
@@ -139,7 +140,8 @@ impl Case<'_> {
     fn wait_words(&self, wait: Wait) -> (&'static str, String) {
         let (channel, proxy) = (&self.channel.name, &self.proxy.name);
         let when = |at: Timestamp| {
-            format!("{}, in {}", time(at), duration(at.millis_since(self.channel.now)))
+            let date = time(self.channel.offset.date(at));
+            format!("{date}, in {}", duration(at.millis_since(self.channel.now)))
         };
         let explain = |seq| format!("`aqueduct explain {channel} {seq} --proxy {proxy}`");
         let activity = self.live.map(|live| live.activity).unwrap_or_default();

@@ -57,6 +57,7 @@ impl Facts {
             proxies: 1,
             slot: Some(slot),
             now: at(100),
+            offset: Default::default(),
         };
         let proxy = ProxyFacts {
             id: ProxyId(2),

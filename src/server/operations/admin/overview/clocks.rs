@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::types::NodeId;
+use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::{ClockOffset, ClockReport, ClockWarning, Overview};
 
 /// Clocks that differ by more than this disagree. `deploy/monitoring/alerts.yml` has the same number.
@@ -80,15 +80,40 @@ fn warnings(offsets: &[ClockOffset], leader: NodeId) -> Vec<ClockWarning> {
     of_cluster.into_iter().chain(of_nodes).collect()
 }
 
+/// The median of the offsets. Refused where one wrong clock could decide it.
+pub(crate) fn median_offset_ms(offsets: &[ClockOffset], members: usize) -> Result<i64, Rejection> {
+    let mut sorted: Vec<i64> = offsets.iter().map(|clock| clock.offset_ms).collect();
+    sorted.sort_unstable();
+    let count = sorted.len();
+    if count <= members / 2 {
+        let message = format!("only {count} of {members} nodes told their time within a second");
+        return Err(Rejection::new(Code::NotAllowed, message)
+            .hint("start the nodes that are down, and try again"));
+    }
+    let median = sorted[(count - 1) / 2];
+    let gap_ms = median.abs_diff(sorted[count / 2]);
+    if gap_ms > TOLERANCE_MS {
+        let message =
+            format!("half of the clocks are {} or more ahead of the others", span(gap_ms));
+        return Err(Rejection::new(Code::NotAllowed, message)
+            .hint("`aqueduct status` shows the clocks; set those that are wrong"));
+    }
+    Ok(median)
+}
+
 fn cluster_hint(offset_ms: i64) -> String {
     let wait_ms = offset_ms.unsigned_abs().saturating_mul(SLEW_PARTS);
     let (effect, remedy) = if offset_ms > 0 {
-        let remedy = "a change of leader or a restart of the leader sets the cluster's time";
+        let remedy = "`aqueduct cluster set-time` or a change of leader sets the cluster's time";
         ("late", remedy.to_string())
     } else if wait_ms <= WAIT_MAX_MS {
-        ("early", format!("the cluster's time runs 10 % slower, and is right in {}", span(wait_ms)))
+        let wait = span(wait_ms);
+        (
+            "early",
+            format!("run `aqueduct cluster set-time`, or the time is right in {wait} by itself"),
+        )
     } else {
-        ("early", "move to a new cluster, because the cluster's time never goes back".to_string())
+        ("early", "run `aqueduct cluster set-time`".to_string())
     };
     format!(
         "start and stop times of events pass that much too {effect}. Set any clock that is wrong. If \
@@ -137,7 +162,7 @@ mod tests {
                 &[&["time is 2 hours ahead of the clock of node 1", "in 20 hours"]],
             ),
             (&[-HOUR, -HOUR, 9 - HOUR], &[&["60 minutes ahead of the clocks of nodes 1, 2 and 3"]]),
-            (&[-8_760 * HOUR], &[&["365 days ahead", "a new cluster"]]),
+            (&[-8_760 * HOUR], &[&["365 days ahead", "set-time"]]),
             (&[7_000, 7_000], &[&["time is 7 seconds behind", "too late", "a change of leader"]]),
             (
                 &[0, 0, -3 * HOUR],
@@ -152,7 +177,7 @@ mod tests {
             ),
             (&[0, 9_000], &[&["node 2 is 9 seconds ahead of the cluster's time"]]),
             (&[i64::MIN, i64::MAX], &[&["node 1", "behind"], &["node 2", "ahead"]]),
-            (&[i64::MIN], &[&["a new cluster"]]),
+            (&[i64::MIN], &[&["set-time"]]),
         ];
         for (offsets, wanted) in cases {
             let clocks = (1..).zip(offsets).map(|(id, ms)| ClockOffset::new(NodeId(id), *ms));
@@ -162,6 +187,22 @@ mod tests {
                 let text = format!("{message}: {hint}");
                 assert!(parts.iter().all(|part| text.contains(part)), "{offsets:?}: {text}");
             }
+        }
+    }
+
+    #[test]
+    fn the_median_needs_a_majority_and_no_tie() {
+        for (offsets, members, median) in [
+            (&[7][..], 1, Some(7)),
+            (&[-90_000, 8, 7], 3, Some(7)),
+            (&[8, 7], 3, Some(7)),
+            (&[-90_000, 7], 3, None),
+            (&[7], 3, None),
+            (&[], 1, None),
+        ] {
+            let clocks: Vec<_> =
+                offsets.iter().map(|ms| ClockOffset::new(NodeId(1), *ms)).collect();
+            assert_eq!(median_offset_ms(&clocks, members).ok(), median, "{offsets:?}");
         }
     }
 }
