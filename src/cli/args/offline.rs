@@ -47,7 +47,7 @@ pub struct Backup {
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `aqueduct backup`, or `-` for stdin.
+    /// File written by `aqueduct backup`, or `-` for stdin. It may be compressed with gzip.
     pub file: PathBuf,
     /// Data directory to create, for `aqueduct node --data-dir`; must be absent or empty, like a new
     /// volume.

@@ -54,6 +54,8 @@ async fn a_backup_passes_through_every_kind_of_pipe() {
         format!("$AQ backup /dev/stdout | {restore} /dev/stdin"),
         format!("$AQ backup /dev/stdout >saved && {restore} - <saved"),
         format!("$AQ backup /dev/fd/3 3>saved >&2 && {restore} saved"),
+        format!("$AQ backup - | gzip >saved.gz && {restore} saved.gz"),
+        format!("$AQ backup - | gzip | {restore} -"),
         format!("{restore} <($AQ backup -)"),
         format!("exec 3>&1; $AQ backup >({restore} - >&3) >&2"),
         format!("mkfifo pipe; $AQ backup pipe >&2 & {restore} pipe && wait $!"),
@@ -97,6 +99,7 @@ async fn a_broken_stream_fails_clearly_and_leaves_nothing() {
         (format!("head -c 30 saved | {restore}"), "cut short"),
         (format!("head -c 2000000 saved | {restore}"), "cut short"),
         (format!("head -c $(($(wc -c <saved) - 1)) saved | {restore}"), "cut short"),
+        (format!("gzip <saved >z; head -c $(($(wc -c <z) - 1)) z | {restore}"), "cut short"),
         (format!("cat saved saved | {restore}"), "more bytes follow"),
     ];
     // More of them than a node allows at a time: each must release its snapshot.

@@ -10,13 +10,15 @@
 //! ```
 //!
 //! The head lists the length and checksum of every file, so reading a backup verifies all of it.
-//! Neither the writer nor the reader seeks, so a backup can pass through a pipe.
+//! Neither the writer nor the reader seeks, so a backup can pass through a pipe. The reader also
+//! takes one that was compressed with gzip.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Chain, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Buf;
+use flate2::read::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
 use super::OfflineError;
@@ -26,6 +28,7 @@ use crate::types::{ClusterId, NodeId};
 
 const MAGIC: &[u8; 4] = b"AQBK";
 const END_MAGIC: &[u8; 4] = b"AQBE";
+const GZIP_MAGIC: &[u8; 2] = b"\x1f\x8b";
 const VERSION: u16 = 1;
 const FIXED_BYTES: usize = 16;
 /// Upper bound of the head's length; a greater value means corruption.
@@ -184,10 +187,27 @@ impl Drop for BackupWriter {
 /// A callback for one piece of a backup: the file, the offset in it, and the bytes.
 pub type TakePiece<'a> = dyn FnMut(&FileInfo, u64, &[u8]) -> Result<(), StorageError> + 'a;
 
-/// Reads a backup whose header has been verified, and also its length if it is a regular file.
+/// A file, after the first bytes that were read from it to tell its form.
+type Peeked = Chain<Cursor<Vec<u8>>, File>;
+
+enum Input {
+    Plain(Peeked),
+    Gzip(Box<MultiGzDecoder<Peeked>>),
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Input::Plain(file) => file.read(buffer),
+            Input::Gzip(decoder) => decoder.read(buffer),
+        }
+    }
+}
+
+/// Reads a backup whose header has been verified, and also its length if it is an uncompressed file.
 pub struct BackupReader {
     name: String,
-    input: File,
+    input: Input,
     pub head: BackupHead,
 }
 
@@ -206,9 +226,18 @@ impl BackupReader {
         BackupReader::begin(name, input, None)
     }
 
-    fn begin(name: String, input: File, len: Option<u64>) -> Result<BackupReader, OfflineError> {
+    fn begin(name: String, mut file: File, len: Option<u64>) -> Result<BackupReader, OfflineError> {
         let damaged = |detail: String| StorageError::corrupt(format!("backup {name}"), detail);
-        let fixed = read_up_to(&input, FIXED_BYTES, &name)?;
+        let first = read_up_to(&mut file, GZIP_MAGIC.len(), &name)?;
+        let is_gzip = first == GZIP_MAGIC;
+        let len = len.filter(|_| !is_gzip);
+        let file = Read::chain(Cursor::new(first), file);
+        let mut input = if is_gzip {
+            Input::Gzip(Box::new(MultiGzDecoder::new(file)))
+        } else {
+            Input::Plain(file)
+        };
+        let fixed = read_up_to(&mut input, FIXED_BYTES, &name)?;
         if fixed.len() < FIXED_BYTES {
             return Err(damaged(format!("{} bytes are too few for a backup", fixed.len())).into());
         }
@@ -225,7 +254,7 @@ impl BackupReader {
         if version != VERSION || zero != 0 || head_len > HEAD_BYTES_MAX {
             return Err(damaged("its header is invalid".into()).into());
         }
-        let head = read_up_to(&input, head_len, &name)?;
+        let head = read_up_to(&mut input, head_len, &name)?;
         if head.len() < head_len {
             return Err(damaged(CUT_SHORT.into()).into());
         }
@@ -245,7 +274,7 @@ impl BackupReader {
     /// Passes every file to `take`, piece by piece and in order. A file's checksum is verified
     /// before its last piece is passed on.
     pub fn read(&mut self, take: &mut TakePiece<'_>) -> Result<(), OfflineError> {
-        let BackupReader { name, input, head } = &*self;
+        let BackupReader { name, input, head } = self;
         let damaged =
             |detail: &str| Err(StorageError::corrupt(format!("backup {name}"), detail).into());
         for file in &head.files {
@@ -275,8 +304,14 @@ impl BackupReader {
 }
 
 /// Reads `len` bytes, or fewer if the input ends before.
-fn read_up_to(input: &File, len: usize, name: &str) -> Result<Vec<u8>, StorageError> {
+fn read_up_to(input: &mut impl Read, len: usize, name: &str) -> Result<Vec<u8>, StorageError> {
     let mut bytes = Vec::with_capacity(len.min(PIECE_BYTES));
-    let read = input.take(len as u64).read_to_end(&mut bytes);
-    read.map(|_| bytes).map_err(StorageError::io(format!("reading {name}")))
+    let read = Read::take(input, len as u64).read_to_end(&mut bytes);
+    read.map(|_| bytes).map_err(|error| {
+        if error.raw_os_error().is_some() {
+            return StorageError::io(format!("reading {name}"))(error);
+        }
+        let detail = format!("its gzip data is cut short or altered ({error})");
+        StorageError::corrupt(format!("backup {name}"), detail)
+    })
 }
