@@ -113,6 +113,10 @@ pub struct Publish {
         ]
     )]
     pub cloud_event: bool,
+    /// Give events that were rescued from a diverged node a new source, so that receivers do not
+    /// take them for repeats: /clusters/… becomes /rescued/…. A publisher's own source stays.
+    #[arg(long, requires = "cloud_event")]
+    pub rescued: bool,
     /// Print only the summary, not a line per event.
     #[arg(long, short)]
     pub quiet: bool,

@@ -22,6 +22,8 @@ pub enum EventFormat {
     Body(Box<Event>),
     /// The bytes are a CloudEvent in JSON.
     CloudEvent,
+    /// The same, and a source that a cluster gave it is replaced.
+    Rescued,
 }
 
 impl EventFormat {
@@ -33,7 +35,7 @@ impl EventFormat {
     /// The format that the flags of `pub` describe.
     pub fn of(flags: &Publish) -> Result<EventFormat, Failure> {
         if flags.cloud_event {
-            return Ok(EventFormat::CloudEvent);
+            return Ok(if flags.rescued { EventFormat::Rescued } else { EventFormat::CloudEvent });
         }
         let (start_ms, stop_ms) = (flags.start_time.unwrap_or(0), flags.stop_time.unwrap_or(0));
         times::check_flags(start_ms, stop_ms)?;
@@ -77,7 +79,7 @@ impl EventFormat {
     pub fn framing(&self) -> Framing {
         match self {
             EventFormat::Body(_) => Framing::Lines,
-            EventFormat::CloudEvent => Framing::Json,
+            EventFormat::CloudEvent | EventFormat::Rescued => Framing::Json,
         }
     }
 
@@ -85,8 +87,8 @@ impl EventFormat {
     pub fn event(&self, body: Vec<u8>) -> Result<EventBytes, String> {
         let event = match self {
             EventFormat::Body(like) => Event { body: body.into(), ..(**like).clone() },
-            EventFormat::CloudEvent => Event::from_cloud_event(&body)
-                .map_err(|why| format!("this is not a CloudEvent 1.0: {why}"))?,
+            EventFormat::CloudEvent => cloud_event(&body)?,
+            EventFormat::Rescued => rescued(cloud_event(&body)?),
         };
         event.encode().map_err(|why| why.to_string())
     }
@@ -105,11 +107,60 @@ impl EventFormat {
     }
 }
 
+fn cloud_event(json: &[u8]) -> Result<Event, String> {
+    Event::from_cloud_event(json).map_err(|why| format!("this is not a CloudEvent 1.0: {why}"))
+}
+
+/// Replaces a default source, whose ids the live cluster has since given to other events.
+fn rescued(mut event: Event) -> Event {
+    let id = text_mut(&mut event.header, "id").cloned();
+    if let Some(source) = text_mut(&mut event.header, "source")
+        && let Some(rest) = source.strip_prefix("/clusters/")
+    {
+        *source = format!("/rescued/{rest}");
+        event.dedup = id.map(|id| DedupKey::of(source, &id));
+    }
+    event
+}
+
+fn text_mut<'a>(header: &'a mut Header, wanted: &str) -> Option<&'a mut String> {
+    match header.variable.iter_mut().find(|(name, _)| name == wanted) {
+        Some((_, Value::Text(text))) => Some(text),
+        _ => None,
+    }
+}
+
 /// An event can carry a name twice, but JSON objects and environment variables cannot.
 fn warn_of_repeats(kind: &str, entries: &[(String, Value)]) {
     let mut seen = BTreeSet::new();
     for (name, _) in entries.iter().filter(|(name, _)| !seen.insert(name)) {
         let name = output::escape(name);
         eprintln!("warning: {kind} '{name}' is given twice; JSON and --exec show only one value");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::{Cli, Command};
+
+    #[test]
+    fn a_rescued_event_changes_only_in_a_default_source() {
+        let cli = Cli::parse_from("aqueduct pub orders --cloud-event --rescued".split(' '));
+        let Command::Pub(flags) = cli.command else { panic!("it is another command") };
+        let format = EventFormat::of(&flags).unwrap();
+        let json = |source: &str| {
+            let rest = r#""data":{"source":"/clusters/1"},"specversion":"1.0","type":"t","id":"7""#;
+            format!(r#"{{{rest},"source":"{source}"}}"#).into_bytes()
+        };
+        for (old, new) in [("/clusters/1/channels/a", "/rescued/1/channels/a"), ("/shop", "/shop")]
+        {
+            assert_eq!(
+                format.event(json(old)).unwrap(),
+                EventFormat::CloudEvent.event(json(new)).unwrap()
+            );
+        }
     }
 }
