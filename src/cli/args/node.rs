@@ -50,7 +50,8 @@ pub struct Health {
     /// node requires TLS, the first request is plain, and the node logs its refusal.
     #[arg(long, env = "AQUEDUCT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// The node's HTTP address, if it was started with this flag [default: 127.0.0.1:7403].
+    /// The node's HTTP address, if it was started with this flag or runs elsewhere. --servers does not
+    /// choose the node [default: 127.0.0.1:7403].
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
 }

@@ -29,6 +29,14 @@ pub async fn run(common: &Common, flags: &Health) -> Result<Exit, Failure> {
     let loaded = load_settings(flags.config.as_deref(), environment()?, &overrides);
     let settings = loaded.map_err(|error| Failure::usage(error.to_string()))?.settings;
     let address = local(&settings.config.http);
+    // Not an error, because a node's container often has AQUEDUCT_SERVERS for other commands.
+    if !common.servers.is_empty() {
+        eprintln!(
+            "note: `health` does not use --servers or AQUEDUCT_SERVERS, and asks the node at {}; for \
+             another node, give its HTTP address with --http",
+            output::escape(&address)
+        );
+    }
     let path = if flags.ready { "/readyz" } else { "/livez" };
     let asking = async {
         let with_tls = settings.effective_tls_mode() == TlsMode::Required;

@@ -1,5 +1,10 @@
 //! `status` shows the cluster's state; `audit` checks that its nodes agree.
 
+mod servers;
+
+use futures::TryFutureExt;
+use futures::future::try_join;
+
 use super::bridge;
 use super::proxies::state;
 use crate::args::{Common, Format, Status};
@@ -13,7 +18,9 @@ const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
 /// Runs `status`: shows nodes, channels and ledgers, once or repeatedly.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     loop {
-        let answer = connect::admin(common)?.status_report(flags.stale).await?;
+        let admin = connect::admin(common)?;
+        let asking = admin.status_report(flags.stale).map_err(Failure::from);
+        let (answer, ()) = try_join(asking, servers::check(common)).await?;
         if flags.watch && common.output == Format::Table {
             // Clear the screen and go to its top left corner.
             print!("\x1b[2J\x1b[H");
@@ -144,7 +151,9 @@ fn channels(all: &StatusReport) -> String {
 
 /// Runs `audit`: compares the nodes at one log index, and exits with 1 unless all agree.
 pub async fn audit(common: &Common) -> Result<Exit, Failure> {
-    let answer = connect::admin(common)?.audit().await?;
+    let admin = connect::admin(common)?;
+    let asking = admin.audit().map_err(Failure::from);
+    let (answer, ()) = try_join(asking, servers::check(common)).await?;
     output::result(common.output, &answer, audit_text);
     Ok(if answer.value.equal { Exit::Ok } else { Exit::CheckFailed })
 }
