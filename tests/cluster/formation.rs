@@ -2,6 +2,7 @@
 
 mod copies;
 mod hosts;
+mod restored;
 
 use aqueduct::client::{AdminClient, AdminOptions};
 
@@ -68,6 +69,7 @@ async fn a_new_cluster_takes_no_client_until_all_founders_vote() {
     alone
         .waits(&format!("no clients until all its nodes have joined; it lacks {}", second.peer()))
         .await;
+    alone.waits("take the missing ones out of initial_cluster").await;
     for words in [&["pub", "default", "early"][..], &["channel", "create", "early"]] {
         let refused = alone.ask(&[words, &["--timeout", "1"]].concat()).await;
         assert!(!refused.status.success() && both(&refused).contains("takes no clients"));
@@ -254,4 +256,13 @@ async fn the_probe_speaks_tls_with_and_without_the_settings() {
         let health = cluster.lines(&[&["health", "--ready", "--http", http], flags].concat()).await;
         assert_eq!(health[0]["ok"], true);
     }
+}
+
+#[tokio::test]
+async fn health_says_that_it_does_not_use_the_servers() {
+    let ([mut host, other, _], _, _slot) = three().await;
+    host.start(&["--bootstrap"]);
+    host.ready().await;
+    let (code, said) = host.health(&["--servers", &other.client()]).await;
+    assert!(code == Some(0) && said.contains("does not use --servers"), "{said}");
 }

@@ -15,7 +15,7 @@ use super::copy::CopyCheck;
 use super::error::NodeError;
 use super::known_peers;
 use super::ready::Announcement;
-use super::rejoin::remove_self;
+use super::rejoin::{BY_HAND, remove_self};
 use super::sockets::Sockets;
 use super::system::announce_outage;
 use crate::core::storage::{self, Identity, StorageError, diverged};
@@ -96,6 +96,7 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
     if planted(Bug::DivergedRejoins) {
         keeps_data = false;
     }
+    // The reason for its quarantine names the operator's steps.
     if keeps_data {
         return std::future::pending().await;
     }
@@ -107,7 +108,10 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
         Some(identity) if config.rejoin == Rejoin::Auto && !servers.is_empty() => {
             remove_self(&servers, identity, context).await
         }
-        _ => std::future::pending().await,
+        _ => {
+            warn!("this node does not replace itself. {BY_HAND}");
+            std::future::pending().await
+        }
     }
 }
 

@@ -13,9 +13,10 @@
 //! before it is committed and may be deposed first. So the node reads the list, has an entry
 //! committed, and reads the list again from the same leader.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::context::NodeContext;
+use super::formation::REMIND_EVERY;
 use super::join::peer_client;
 use crate::client::{AdminClient, AdminError};
 use crate::core::storage::Identity;
@@ -31,6 +32,9 @@ use crate::wire::admin::{Answer, ClusterInfo, Members};
 const ASK_MAX: Duration = Duration::from_secs(5);
 /// Pause before the members are asked again.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How an operator ends a quarantine.
+pub const BY_HAND: &str = "To replace it by hand, run `aqueduct cluster remove ID`, move its data away, and start it \
+     empty. If no majority is left, run `aqueduct recover` on one node instead";
 
 /// Asks the members at `servers` (peer addresses) until the removal of this node is committed.
 /// Returns the peer addresses of the remaining members.
@@ -39,6 +43,7 @@ pub async fn remove_self(
     identity: Identity,
     context: &NodeContext,
 ) -> Vec<String> {
+    let mut reminded: Option<Instant> = None;
     loop {
         for server in servers {
             let client = peer_client(vec![server.clone()], context, DAMAGED_NODE, ASK_MAX);
@@ -50,6 +55,10 @@ pub async fn remove_self(
                 Ok(None) => info!(through = server, "the removal is not committed yet"),
                 Err(error) => warn!(through = server, %error, "this node could not be removed yet"),
             }
+        }
+        if reminded.is_none_or(|at| at.elapsed() > REMIND_EVERY) {
+            reminded = Some(Instant::now());
+            warn!("this node keeps its data until a majority has removed it. {BY_HAND}");
         }
         context.env.sleep(PAUSE).await;
     }

@@ -333,7 +333,11 @@ pub fn welcome(
     }
 }
 
-async fn run_admin_rpc<S: ByteStream>(connection: Connection<S>, handler: impl RequestHandler) {
+/// Answers the admin requests of a connection that has been welcomed.
+pub(super) async fn run_admin_rpc<S: ByteStream>(
+    connection: Connection<S>,
+    handler: impl RequestHandler,
+) {
     match reunite(connection.reader, connection.writer) {
         Ok(stream) => serve_requests(Box::new(stream), Arc::new(handler)).await,
         Err(error) => debug!(from = connection.from, %error, "an admin connection was lost"),

@@ -2,7 +2,7 @@
 //! down gracefully.
 //!
 //! ```text
-//! start:  rule out a copy ─► accept connections ─► register (addresses, vote) ─► announce ready
+//! start:  rule out a copy and another cluster ─► accept connections ─► register (addresses, vote) ─► announce ready
 //! stop:   stop accepting ─► end polls ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
@@ -17,6 +17,7 @@ use super::accept::{Handler, Requires};
 use super::context::{NodeContext, RunOutcome};
 use super::copy::{self, CopyCheck, GatedNetwork};
 use super::error::NodeError;
+use super::formation::restored::RestoreCheck;
 use super::formation::second_cluster;
 use super::health::Health;
 use super::http::HealthSource;
@@ -89,6 +90,8 @@ enum StopReason {
     Removed,
     /// It is the founder of a second cluster; the error if that could not be stored.
     SecondCluster(Result<(), NodeError>),
+    /// It was restored, and gives way to another cluster. The next run waits for that to end.
+    GivesWay,
     /// It is a copy of another node, by this evidence.
     Copy(String),
     Failed,
@@ -265,6 +268,28 @@ impl RunningNode {
         }
     }
 
+    /// Keeps a restored node out of service while its peers belong to another cluster. Returns how the
+    /// run ends if the node is stopped meanwhile.
+    pub async fn rule_out_other_cluster(
+        &self,
+        context: &NodeContext,
+        listeners: &Sockets,
+        http_addr: &str,
+        announce: &impl Fn(Announcement),
+    ) -> Result<Option<RunOutcome>, NodeError> {
+        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.identity) else {
+            return Ok(None);
+        };
+        // As for any node with data, the ready line waits for no other node.
+        let on_wait = || self.announce_ready(http_addr, announce);
+        let waiting = Box::pin(check.before_service(listeners, &self.health, on_wait));
+        let mut stopping = context.stopping.clone();
+        tokio::select! { biased;
+            _ = stopping.wait_for(|stop| *stop) => Ok(Some(RunOutcome::Stopped)),
+            waited = waiting => waited.map(|()| None),
+        }
+    }
+
     fn copy_check<'a>(&'a self, context: &'a NodeContext) -> CopyCheck<'a> {
         CopyCheck {
             context,
@@ -408,6 +433,7 @@ impl RunningNode {
         match reason {
             StopReason::Requested => Ok(RunOutcome::Stopped),
             StopReason::SecondCluster(stored) => stored.map(|()| RunOutcome::Restart),
+            StopReason::GivesWay => Ok(RunOutcome::Restart),
             StopReason::Copy(evidence) => copy::mark::store(context, &evidence).await,
             StopReason::Left => {
                 info!("this node has left its cluster");
@@ -449,6 +475,12 @@ impl RunningNode {
         let mut second_cluster = std::pin::pin!(second_cluster::detect(context, &self.replica));
         let check = self.copy_check(context);
         let mut copied = Box::pin(check.while_unreached(&self.replica));
+        let mut giving_way = Box::pin(async {
+            match RestoreCheck::of(context, &self.replica, self.services.identity) {
+                Some(check) => check.in_service().await,
+                None => std::future::pending().await,
+            }
+        });
         let mut confirming = Box::pin(self.services.admin_context.confirm_members());
         let mut explaining = std::pin::pin!(async {
             warn_of_other_clusters(context, self.services.identity.cluster).await;
@@ -476,6 +508,7 @@ impl RunningNode {
                 }
                 reason = &mut registering => return reason,
                 stored = &mut second_cluster => return StopReason::SecondCluster(stored),
+                () = &mut giving_way => return StopReason::GivesWay,
                 evidence = &mut copied => return StopReason::Copy(evidence),
                 never = &mut confirming => match never {},
                 never = &mut explaining => match never {},

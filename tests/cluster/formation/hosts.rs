@@ -48,6 +48,10 @@ impl Host {
         self.ports[port].local_addr().expect("a bound port").to_string()
     }
 
+    pub fn client(&self) -> String {
+        self.address(0)
+    }
+
     pub fn peer(&self) -> String {
         self.address(1)
     }

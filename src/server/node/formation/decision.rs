@@ -42,7 +42,7 @@ pub fn decide(own: &str, listed: &[String], peers: &[(String, Peer)]) -> Step {
     if !listed.iter().any(|addr| addr == own) {
         return Step::Wait(format!(
             "no node of initial_cluster belongs to a cluster, and this node cannot found one: the \
-             list ({}) lacks its advertised peer address {own}",
+             list ({}) lacks its advertised peer address {own}. Correct the list or advertise_peer",
             listed.join(", ")
         ));
     }
@@ -53,14 +53,18 @@ pub fn decide(own: &str, listed: &[String], peers: &[(String, Peer)]) -> Step {
     });
     let missing = missing.collect::<Vec<_>>().join(" and ");
     if !missing.is_empty() {
-        let why =
-            format!("waiting for {missing}. A new cluster needs all nodes of initial_cluster");
+        let why = format!(
+            "waiting for {missing}. A new cluster needs all nodes of initial_cluster: start them \
+             with the same list, or restart the others with a list that leaves them out"
+        );
         // Only a silent node can have the data of an earlier cluster.
         let may_exist = peers.iter().any(|(_, peer)| matches!(peer, Peer::Silent(_)));
         return Step::Wait(if may_exist { format!("{why}. {RECOVER}") } else { why });
     }
     match listed.first().filter(|first| *first != own) {
-        Some(first) => Step::Wait(format!("waiting for {first} to found the cluster")),
+        Some(first) => Step::Wait(format!(
+            "waiting for {first} to found the cluster; if this lasts, its log says what to do"
+        )),
         None => Step::Found,
     }
 }
@@ -114,6 +118,8 @@ mod tests {
         for (answers, wanted) in [
             (".e-", "waiting for c (refused). "),
             (".e-", "`aqueduct recover`"),
+            (".eo", "a list that leaves them out"),
+            ("eee", "Correct the list"),
             ("-o.", "waiting for a (refused) and b (it has another list)"),
             ("e.e", "waiting for a to found"),
             (".12", "but c to cluster"),

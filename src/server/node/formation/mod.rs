@@ -7,10 +7,12 @@
 //! | `join` | joins through any of these members |
 //! | `bootstrap` | founds a cluster, unless the members of one call it ([`second_cluster`]) |
 //!
-//! Meanwhile it answers on all its ports with what it waits for.
+//! Meanwhile it answers on all its ports with what it waits for. [`restored`] does the same for a
+//! restored node whose peers belong to another cluster.
 
 mod decision;
 mod probe;
+pub mod restored;
 pub mod second_cluster;
 
 use std::time::{Duration, Instant};
@@ -48,7 +50,7 @@ const ADMISSION_MIN: Duration = Duration::from_secs(30);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 /// How often a node that still waits says so in its log.
-const REMIND_EVERY: Duration = Duration::from_secs(30);
+pub const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 /// The ids to store in the empty data directory.
 pub struct Admission {
@@ -102,7 +104,12 @@ pub async fn find_cluster(
             };
             let why = match attempt {
                 Attempt::Admitted(admission) => return Ok(Some(admission)),
-                Attempt::Wait(why) => format!("joining: {why}"),
+                Attempt::Wait(why) if is_new => format!("joining: {why}"),
+                Attempt::Wait(why) => format!(
+                    "joining: {why}. This node has belonged to a cluster, and founds none unless you \
+                     move the contents of {} away",
+                    config.data_dir.display()
+                ),
             };
             if said.as_ref().is_none_or(|(old, at)| *old != why || at.elapsed() > REMIND_EVERY) {
                 warn!("{why}");
@@ -211,7 +218,10 @@ async fn join(
             Ok(Attempt::Admitted(Admission { owner, seed_peers }))
         }
         Err(error) if is_final(&error) => Err(NodeError::Join { through, error }),
-        Err(error) => Ok(Attempt::Wait(format!("cannot join through {through} yet: {error}"))),
+        Err(error) => Ok(Attempt::Wait(format!(
+            "cannot join through {through} yet: {error}. If those are not running members, start them \
+             or correct `join`. {RECOVER}"
+        ))),
     }
 }
 

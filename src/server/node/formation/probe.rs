@@ -23,7 +23,7 @@ use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
 /// Time limit of a probe, with the lookup of the name.
-const PROBE_MAX: Duration = Duration::from_secs(2);
+pub const PROBE_MAX: Duration = Duration::from_secs(2);
 const NO_CLUSTER: ClusterId = ClusterId(0);
 
 /// What is at a peer address.
@@ -111,7 +111,9 @@ impl Founding {
             return Some("has no data, and only joins an existing cluster".into());
         }
         if let Some(call) = self.calls.recent() {
-            return Some(format!("has no data, but {call}"));
+            return Some(format!(
+                "has no data, but {call}: name a node of that cluster in `join`, or stop them all"
+            ));
         }
         (Instant::now() < self.not_before).then(|| "has only just started".into())
     }

@@ -139,7 +139,13 @@ impl Run {
         let ended = async {
             let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
             node.replica().restore_key_entries(&key_entries);
-            if let Some(ended) = node.rule_out_copy(context, &listeners).await.transpose() {
+            let checked = match node.rule_out_copy(context, &listeners).await {
+                Ok(None) => {
+                    node.rule_out_other_cluster(context, &listeners, &http_addr, announce).await
+                }
+                ended => ended,
+            };
+            if let Some(ended) = checked.transpose() {
                 node.replica().shutdown().await;
                 return ended;
             }

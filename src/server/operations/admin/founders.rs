@@ -26,7 +26,9 @@ impl<N: Net> AdminContext<N> {
         let missing = founders.iter().filter(|addr| voters.iter().all(|v| v.peer_addr != **addr));
         let missing = missing.map(String::as_str).collect::<Vec<_>>().join(", ");
         let message = format!(
-            "the new cluster takes no clients until all its nodes have joined; it lacks {missing}"
+            "the new cluster takes no clients until all its nodes have joined; it lacks {missing}. \
+             To serve with fewer nodes, take the missing ones out of initial_cluster, and restart the \
+             others"
         );
         Err(Rejection::new(Code::NoLeader, message).hint("start all nodes of initial_cluster"))
     }
