@@ -90,6 +90,8 @@ const MUST_HAPPEN: &[&str] = &[
     "fault:bridge-partition",
     "fault:ring-partition",
     "fault:clients-cut-off",
+    "fault:stall-large",
+    "stalled_leaders_replaced",
     "fault:storm",
     "fault:bad-link",
     "fault:slow-disk",
@@ -182,7 +184,7 @@ mod tests {
         assert_eq!(missed(&Coverage::new(), 1), ALWAYS);
         let text = described(&coverage);
         assert!(
-            text.starts_with("2 accepted_answers") && text.contains("faults of 16 kinds"),
+            text.starts_with("2 accepted_answers") && text.contains("faults of 17 kinds"),
             "{text}"
         );
     }

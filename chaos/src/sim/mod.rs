@@ -40,6 +40,7 @@ mod recorder;
 mod run;
 mod shrink;
 mod site;
+mod stalls;
 mod stream;
 
 pub use command::{Failure, SimArgs, Summary, shown, simulate};

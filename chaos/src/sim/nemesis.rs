@@ -76,6 +76,12 @@ impl Cluster {
                 executor::sleep(ms(for_ms)).await;
                 self.fabric().unblock(links);
             }
+            Step::StallLarge { cut, for_ms } => {
+                let links = self.links(cut, &slots);
+                self.fabric().stall_large(&links);
+                executor::sleep(ms(for_ms)).await;
+                self.fabric().pass_large(&links);
+            }
             Step::Storm { weather, for_ms } => {
                 self.fabric().set_profile(weather);
                 executor::sleep(ms(for_ms)).await;
@@ -134,12 +140,13 @@ impl Cluster {
             | Step::FlipBit { who, .. }
             | Step::LoseLog { who }
             | Step::Clock { who, .. }
-            | Step::Shrink { who }
-            | Step::Partition {
-                cut: Cut::Around(who) | Cut::From(who) | Cut::To(who) | Cut::Clients(who),
-                ..
-            } => self.find(*who),
-            Step::Partition { .. } => self.slots(),
+            | Step::Shrink { who } => self.find(*who),
+            Step::Partition { cut, .. } | Step::StallLarge { cut, .. } => match cut {
+                Cut::Around(who) | Cut::From(who) | Cut::To(who) | Cut::Clients(who) => {
+                    self.find(*who)
+                }
+                Cut::BetweenFollowers | Cut::Bridge | Cut::Ring => self.slots(),
+            },
             Step::Storm { .. } | Step::Transfer | Step::Grow | Step::Edit { .. } => Vec::new(),
         }
     }
@@ -159,7 +166,7 @@ impl Cluster {
     }
 
     /// The directed links between nodes, and to clients, that a cut blocks.
-    fn links(&self, cut: Cut, slots: &[Slot]) -> Vec<Link> {
+    pub(super) fn links(&self, cut: Cut, slots: &[Slot]) -> Vec<Link> {
         let all = self.slots();
         let leader = self.leader();
         let at = |slot: &Slot| all.iter().position(|other| other == slot).unwrap_or(0);

@@ -1,5 +1,5 @@
 //! A simulated network of TCP-like streams. Each directed link between hosts can delay, lose or
-//! block traffic.
+//! block traffic, or stall large writes.
 //!
 //! A blocked link buffers its data and delivers it when unblocked. A host that crashes either
 //! resets its streams or leaves them half open. The peer of a half-open stream finds out when the
@@ -57,6 +57,8 @@ pub(super) struct State {
     pub(super) rates: BTreeMap<Link, u64>,
     /// Blocked links, and the number of blocks on each.
     blocked: BTreeMap<Link, u32>,
+    /// Links that stall large writes, and the number of such faults on each.
+    pub(super) stalling: BTreeMap<Link, u32>,
     /// Hosts that do not answer at all.
     dark: BTreeSet<String>,
     clients: BTreeSet<String>,
@@ -90,6 +92,7 @@ impl Fabric {
             local: BTreeMap::new(),
             rates: BTreeMap::new(),
             blocked: BTreeMap::new(),
+            stalling: BTreeMap::new(),
             dark: BTreeSet::new(),
             clients: BTreeSet::new(),
             public: BTreeSet::new(),
@@ -174,6 +177,33 @@ impl Fabric {
         }
         state.blocked.retain(|_, count| *count > 0);
         state.pipes.values_mut().for_each(Pipe::wake);
+    }
+
+    /// Makes each stream on these links carry nothing from its next large write on, as a wrong MTU does.
+    pub fn stall_large(&self, links: &[Link]) {
+        let mut state = self.lock();
+        for link in links {
+            *state.stalling.entry(link.clone()).or_default() += 1;
+        }
+    }
+
+    /// Takes one such fault off each of these links.
+    pub fn pass_large(&self, links: &[Link]) {
+        let mut state = self.lock();
+        let State { stalling, pipes, .. } = &mut *state;
+        stalling.retain(|link, count| {
+            *count -= u32::from(links.contains(link));
+            *count > 0
+        });
+        for pipe in pipes.values_mut().filter(|pipe| !stalling.contains_key(&pipe.link)) {
+            pipe.stalled = 0;
+            pipe.wake_reader();
+        }
+    }
+
+    /// Whether a stream on this link has stalled at a large write.
+    pub fn has_stalled(&self, link: &Link) -> bool {
+        self.lock().pipes.values().any(|pipe| pipe.stalled > 0 && pipe.link == *link)
     }
 
     /// Delays existing streams on these links, but not new ones. This models TCP's retransmission

@@ -27,6 +27,8 @@ pub(super) struct Pipe {
     pub reverse: u64,
     pub segments: VecDeque<(Duration, Bytes)>,
     pub queued: usize,
+    /// So many of the last segments wait for the end of a stall.
+    pub stalled: usize,
     pub end: Option<(Duration, End)>,
     /// The earliest arrival time of further data.
     pub last_due: Duration,
@@ -43,6 +45,7 @@ impl Pipe {
             reverse,
             segments: VecDeque::new(),
             queued: 0,
+            stalled: 0,
             end: None,
             last_due: Duration::ZERO,
             reader: None,

@@ -9,13 +9,14 @@ use super::filters::add_filters;
 use super::link_profile::LinkProfile;
 use super::placement::{Placement, place};
 use super::properties::{Properties, add_properties};
+use super::stalls::add_stalls;
 use crate::history::Definition;
 use crate::workloads::{
     Behaviour, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span,
     SupplierSpec, draw_beginning,
 };
 
-/// Faults end, and healing begins, this long after the load began.
+/// Faults end, and healing begins, this long after the load began, unless a plan has later steps.
 pub const FAULTS_FOR: Duration = Duration::from_secs(13);
 /// Load goes on this long after healing began.
 pub const HEAL_FOR: Duration = Duration::from_secs(3);
@@ -34,6 +35,14 @@ pub struct Plan {
     #[serde(default)]
     pub properties: Properties,
     pub steps: Vec<Timed>,
+}
+
+impl Plan {
+    /// The time from the beginning of the load to that of the healing.
+    pub(super) fn faults_for(&self) -> Duration {
+        let last_ms = self.steps.iter().map(|timed| timed.at_ms).max().unwrap_or(0);
+        FAULTS_FOR.max(Duration::from_millis(last_ms + 500))
+    }
 }
 
 /// The initial configuration of a cluster.
@@ -95,7 +104,7 @@ pub enum Left {
     Some,
 }
 
-/// Which links are blocked.
+/// Which links a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cut {
@@ -144,6 +153,11 @@ pub enum Step {
         for_ms: u64,
     },
     Partition {
+        cut: Cut,
+        for_ms: u64,
+    },
+    /// The links pass small writes. A stream carries nothing from its first large write on.
+    StallLarge {
         cut: Cut,
         for_ms: u64,
     },
@@ -212,6 +226,7 @@ impl Step {
             Step::CutPowerAtRemoval { .. } => "power-cut-at-removal",
             Step::Restart { .. } => "restart",
             Step::Partition { cut, .. } => cut.name(),
+            Step::StallLarge { .. } => "stall-large",
             Step::Storm { .. } => "storm",
             Step::BadLink { .. } => "bad-link",
             Step::SlowDisk { .. } => "slow-disk",
@@ -251,7 +266,7 @@ pub fn draw(seed: u64) -> Plan {
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
     };
-    place(add_properties(add_filters(Plan {
+    add_stalls(place(add_properties(add_filters(Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
@@ -261,7 +276,7 @@ pub fn draw(seed: u64) -> Plan {
         },
         properties: Properties::default(),
         steps: steps(rng),
-    })))
+    }))))
 }
 
 /// A cluster of so many nodes.

@@ -17,9 +17,10 @@ use super::env::{SharedRng, SimEnv, now};
 use super::executor;
 use super::nemesis::schedule_faults;
 use super::net::Fabric;
-use super::plan::{DRAIN_MAX, FAULTS_FOR, HEAL_FOR, Plan, Timed};
+use super::plan::{DRAIN_MAX, HEAL_FOR, Plan, Timed};
 use super::recorder::{Findings, SimRecorder};
 use super::site::Site;
+use super::stalls::watch_stalled_leader;
 use crate::history::{Phase, What};
 use crate::invariants::Rules;
 use crate::print;
@@ -189,7 +190,8 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     phase(Phase::Faults);
     schedule_faults(&cluster, &plan.steps);
     schedule_edits(&cluster, plan);
-    if violation_within(&scribe, FAULTS_FOR).await {
+    watch_stalled_leader(&cluster, plan, &scribe);
+    if violation_within(&scribe, plan.faults_for()).await {
         return Ended::Alarmed;
     }
     if let Err(what) = heal(&cluster, plan.seed.is_multiple_of(2)).await {

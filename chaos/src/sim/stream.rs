@@ -15,6 +15,8 @@ use super::pipe::End;
 
 /// The bytes that arrive together on a narrow link.
 const SEGMENT_BYTES: usize = 1_460;
+/// The largest write that passes a link which stalls large ones.
+const SMALL_WRITE_BYTES: usize = 1_400;
 
 /// One end of a stream: reads one pipe, writes the other.
 pub struct SimStream {
@@ -71,8 +73,11 @@ impl SimStream {
             return Found::Nothing;
         }
         let time = now();
+        let is_stalled = pipe.stalled > 0 && pipe.stalled == pipe.segments.len();
         match (pipe.end, pipe.segments.front_mut()) {
             (Some((due, End::Reset)), _) if due <= time => Found::Over(End::Reset),
+            (Some((due, End::Reset)), _) if is_stalled => Found::At(due),
+            _ if is_stalled => Found::Nothing,
             (_, Some((due, bytes))) if *due <= time => {
                 let taken = bytes.split_to(room.min(bytes.len()));
                 let empty = !bytes.has_remaining();
@@ -130,6 +135,7 @@ impl AsyncWrite for SimStream {
         let (link, room, last_due) = (pipe.link.clone(), pipe.has_room(), pipe.last_due);
         let (deaf, dead) = (pipe.reader_gone, pipe.writer_gone);
         let mut due = state.arrival(&link).max(last_due);
+        let stalls = bytes.len() > SMALL_WRITE_BYTES && state.stalling.contains_key(&link);
         let mut bytes = bytes;
         if let Some(rate) = state.rates.get(&link) {
             bytes = &bytes[..bytes.len().min(SEGMENT_BYTES)];
@@ -157,6 +163,9 @@ impl AsyncWrite for SimStream {
         if !room {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;
+        }
+        if stalls || pipe.stalled > 0 {
+            pipe.stalled += 1;
         }
         pipe.send(Bytes::copy_from_slice(bytes), due);
         Poll::Ready(Ok(bytes.len()))

@@ -98,8 +98,9 @@ fn plans_in<P: Simulation>(dir: &str) -> Vec<P> {
 
 #[test]
 fn plans_that_found_something_hold() {
-    let failed = run_all(&plans_in::<Plan>("regressions")).failed;
+    let Found { covered, failed, .. } = run_all(&plans_in::<Plan>("regressions"));
     assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(covered.contains_key("stalled_leaders_replaced"), "no stall was judged");
 }
 
 #[test]
