@@ -2,7 +2,7 @@
  * Loaded into a node with LD_PRELOAD: makes its disk and its wall clock misbehave as a control
  * file says, which is mapped and may change at any time.
  *
- * Syncs fail with EIO or take longer; writes to regular files below a directory fail with ENOSPC;
+ * Syncs fail with EIO, take longer or hang; writes to regular files below a directory fail with ENOSPC;
  * CLOCK_REALTIME is shifted, the monotonic clock is not. None of that allocates, locks or keeps
  * state of its own, so any thread may come by at any time, before main() too.
  *
@@ -29,7 +29,7 @@
 /* The same layout as in shim.rs. */
 struct control {
     uint32_t fail_syncs; /* so many fail; all of them if UINT32_MAX */
-    uint32_t slow_sync_ms;
+    uint32_t slow_sync_ms; /* syncs hang while it is UINT32_MAX */
     uint32_t full; /* writes fail */
     uint32_t late; /* writing back is spared: only the sync after it is slow or fails */
     int64_t clock_offset_ns;
@@ -112,7 +112,8 @@ static int spoil_sync(int fd, int only_writes_back) {
     if (!control) return 0;
     COUNT(syncs);
     if (only_writes_back && LOOK(late)) return 0;
-    uint32_t ms = LOOK(slow_sync_ms);
+    uint32_t ms;
+    while ((ms = LOOK(slow_sync_ms)) == UINT32_MAX) sleep_ms(10);
     if (ms) {
         COUNT(slowed_syncs);
         sleep_ms(ms);

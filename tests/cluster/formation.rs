@@ -2,7 +2,9 @@
 
 mod copies;
 mod hosts;
+mod hung_disk;
 mod restored;
+mod reverted;
 
 use aqueduct::client::{AdminClient, AdminOptions};
 
@@ -14,6 +16,23 @@ async fn form(hosts: &mut [Host; 3], list: &str) {
     for host in &*hosts {
         host.ready().await;
     }
+}
+
+/// Starts a node that does not hand over because the machine is busy, and waits until it is ready.
+async fn start_staying(host: &mut Host, flags: &[&str]) {
+    let mut node = host.node(flags);
+    node.env("AQUEDUCT_STAY_IF_OVERLOADED", "true");
+    host.run(node);
+    host.ready().await;
+}
+
+/// Forms a cluster of the nodes 1 to 3 in this order, which node 1 leads.
+async fn form_in_order([first, second, third]: &mut [Host; 3]) {
+    start_staying(first, &["--bootstrap"]).await;
+    for host in [second, third] {
+        start_staying(host, &["--join", &first.peer()]).await;
+    }
+    first.lines(&["cluster", "transfer", "1"]).await;
 }
 
 /// Gives the cluster an event that a consumer waits for.

@@ -11,7 +11,7 @@ use aqueduct::wire::{Hello, Service};
 use rustix::process::Signal;
 
 use super::hosts::{Host, three};
-use super::{form, publish};
+use super::{assert_kept, form, form_in_order, publish};
 use crate::support::{SOON, both};
 
 const IS_COPY: &str = "this node is a copy of node";
@@ -107,6 +107,28 @@ async fn old_and_damaged_copies_do_not_replace_an_original_that_restarts() {
     damaged.waits("quarantined").await;
     hosts[2].start(&[]);
     damaged.waits(IS_COPY).await;
+    assert_members(&hosts).await;
+}
+
+#[tokio::test]
+async fn a_quarantined_copy_does_not_keep_its_original_out() {
+    let (mut hosts, _, _slot) = three().await;
+    form_in_order(&mut hosts).await;
+    let [leader, original, third] = &mut hosts;
+    let mut copy = original.image().await;
+    third.stop().await;
+    leader.lines(&["cluster", "transfer", "1"]).await;
+    publish(leader).await;
+    original.stop().await;
+    // Without a majority, nobody tells the copy what it is before it has shown its address.
+    leader.waits("no leader").await;
+    copy.start(&[]);
+    copy.waits("quarantined").await;
+
+    original.start(&[]);
+    original.ready().await;
+    assert_kept(leader).await;
+    third.start(&[]);
     assert_members(&hosts).await;
 }
 

@@ -56,6 +56,10 @@ impl Host {
         self.address(1)
     }
 
+    pub fn http(&self) -> String {
+        self.address(3)
+    }
+
     pub fn volume(&self) -> PathBuf {
         self.dir.path().join("volume")
     }
@@ -85,6 +89,14 @@ impl Host {
         self.node.take().expect("a node runs").kill().await.expect("kill the node");
     }
 
+    /// Stops the node in order.
+    pub async fn stop(&mut self) {
+        self.signal(Signal::TERM);
+        let mut node = self.node.take().expect("a node runs");
+        let ended = tokio::time::timeout(SOON, node.wait()).await;
+        ended.expect("the node stops in time").expect("wait for the node");
+    }
+
     pub fn signal(&self, signal: Signal) {
         let id = self.node.as_ref().and_then(Child::id).expect("a node runs");
         kill_process(Pid::from_raw(id as i32).expect("a process id"), signal).expect("signal it");
@@ -105,6 +117,12 @@ impl Host {
         std::fs::remove_dir_all(self.volume()).expect("wipe the volume");
     }
 
+    /// Kills the node, and gives it the volume of `image`.
+    pub async fn revert(&mut self, image: Host) {
+        self.wipe().await;
+        std::fs::rename(image.volume(), self.volume()).expect("move the image");
+    }
+
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).expect("read the log")
     }
@@ -112,7 +130,7 @@ impl Host {
     /// The exit code and the words of `aqueduct health`.
     pub async fn health(&self, flags: &[&str]) -> (Option<i32>, String) {
         let mut health = Command::new(binary());
-        health.arg("health").args(flags).env("AQUEDUCT_HTTP", self.address(3));
+        health.arg("health").args(flags).env("AQUEDUCT_HTTP", self.http());
         let output = health.output().await.expect("run the program");
         (output.status.code(), both(&output))
     }

@@ -118,7 +118,7 @@ async fn start_from(cluster: &mut Cluster, runs: [usize; 2]) {
 /// Two runs from the same disks, with the same term and leader, give different entries the same log
 /// ids. Once snapshots cover them and the key entries are lost, only the state hash tells them apart.
 #[tokio::test]
-async fn nodes_with_different_states_are_reported_without_a_manual_audit() {
+async fn nodes_with_different_states_are_reported_and_one_of_the_majority_leads() {
     let mut cluster = secured_cluster(2, "stay_if_overloaded = true\nballast = 0\n").await;
     kill_and_save(&mut cluster, 0).await;
     let mut runs = BTreeMap::new();
@@ -148,4 +148,19 @@ async fn nodes_with_different_states_are_reported_without_a_manual_audit() {
     until_announced(&cluster, "aqueduct.node.state_differs", "2").await;
     cluster.lines(&["cluster", "transfer"]).await;
     until_leader_reports(&cluster, "aqueduct_states_differing", 2.0).await;
+
+    // A third node gets the leader's state, which is then that of a majority.
+    cluster.local.grow().await.unwrap();
+    let status = cluster.until("only one differs", |status| messages(status).len() == 1).await;
+    let differing = &status["differences"][0]["nodes"][0];
+    let handovers = || cluster.logs().matches("from that of the majority; handing over").count();
+    for _ in 0..2 {
+        let before = handovers();
+        // The command may find that the node has handed over already.
+        cluster.run(&["cluster", "transfer", &differing.to_string()]).await;
+        let has_given_way = |status: &Value| {
+            handovers() > before && status["leader"].is_u64() && status["leader"] != *differing
+        };
+        cluster.until("the node that differs hands over", has_given_way).await;
+    }
 }

@@ -104,7 +104,9 @@ async fn a_node_has_every_metric_that_is_named() {
         named.remove("aqueduct_datagrams_kernel_dropped_total");
     }
     scrape_until(&http, |series| {
-        let found = series.keys().map(|name| name.split('{').next().unwrap()).collect();
+        let names = series.keys().map(|name| name.split('{').next().unwrap());
+        // The manual names a histogram without the suffixes of its series.
+        let found = names.flat_map(|name| [name, name.trim_end_matches("_bucket")]).collect();
         let missing: Vec<_> = named.difference(&found).collect();
         (!missing.is_empty()).then(|| format!("the node has no {missing:?}"))
     })
