@@ -47,6 +47,19 @@ tests:
             exp_annotations:
               summary: "n1 runs and is not ready; its /readyz says why"
               runbook: docs/operate/alerts.md#aqueductnodenotready
+  - name: AqueductNodeStalled
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_stalled{job="aqueduct",instance="n1"}', values: 0x40 1 0 1 0x10}
+      - {series: 'aqueduct_stalled{job="aqueduct-quiet",instance="n1"}', values: 1x30 0x30}
+    alert_rule_test:
+      - alertname: AqueductNodeStalled
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations:
+              summary: "n1 has stalled: its disk hangs, or log entries do not arrive"
+              runbook: docs/operate/alerts.md#aqueductnodestalled
   - name: AqueductNoLeader
     interval: 1m
     input_series:

@@ -28,6 +28,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs and is not ready; its /readyz says why"
           runbook: docs/operate/alerts.md#aqueductnodenotready
+      # Each election interrupts a stall, so the rule does not wait for an unbroken one.
+      - alert: AqueductNodeStalled
+        expr: max_over_time(aqueduct_stalled[10m]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stalled: its disk hangs, or log entries do not arrive"
+          runbook: docs/operate/alerts.md#aqueductnodestalled
       - alert: AqueductNoLeader
         expr: sum by (job) (aqueduct_leader) != 1
         for: 30s
