@@ -256,7 +256,7 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
         })
     }
 
-    /// Completes a joint configuration left behind by an earlier leader or an expired lease. A
+    /// Completes a joint configuration left behind by a leader of release 0.3.0 or earlier. A
     /// change that is still in progress has until `joint_until` to finish by itself.
     fn finish_joint_change(&self, view: &RaftView, joint_until: &mut Duration) {
         let now = self.env.monotonic();

@@ -182,6 +182,9 @@ impl<E: RaftRuntime> Replica<E> {
             return Err(MembershipError::LastVoter(node));
         }
         self.wait_majority(voters.iter().copied().filter(|id| *id != node.0).collect()).await?;
+        // The remaining voters alone would commit the removal. Without this check, it would depend on
+        // timing whether half of the voters can remove one of the others.
+        self.linearize().await.map_err(|_| MembershipError::NotLeader { leader: None })?;
         let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
         self.change(guard, voter).await
     }
@@ -320,8 +323,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Changes the configuration in a task of its own, so that it completes even if the caller is
-    /// cancelled: a change of voters takes two entries, and openraft proposes the second from the
-    /// caller's future.
+    /// cancelled, and holds the guard until then.
     async fn change(
         &self,
         guard: ChangeGuard,

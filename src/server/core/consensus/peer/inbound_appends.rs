@@ -5,7 +5,7 @@
 //!
 //! A heartbeat is answered at once. It confirms only that this node has voted for no later leader,
 //! so slow disks delay neither reads nor the detection of a lost majority. If the disk is hung, the
-//! answer waits for it, and the leader no longer counts this node.
+//! heartbeat is refused, and the leader no longer counts this node.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -93,6 +93,9 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
             leader_commit: head.commit,
         };
         if is_current && self.needs_no_disk(head) {
+            if replica.log_activity().hung_for(replica.env().monotonic()).is_some() {
+                return Some(Response::Failed("its disk hangs".into()));
+            }
             // openraft still learns the vote and the commit index.
             let raft = replica.raft().clone();
             replica.env().spawn(async move { drop(raft.append_entries(request).await) });
@@ -125,10 +128,7 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
     fn needs_no_disk(&self, head: &AppendHead) -> bool {
         let log = self.replica.log();
         let has_prev = head.prev.is_none_or(|prev| log.id(prev.index) == Some(entry_id(&prev)));
-        head.entries.is_empty()
-            && head.prev <= head.held
-            && has_prev
-            && self.replica.log_activity().hung_for(self.replica.env().monotonic()).is_none()
+        head.entries.is_empty() && head.prev <= head.held && has_prev
     }
 
     /// Waits for the next answers, with the ids of their requests. Cancel-safe.

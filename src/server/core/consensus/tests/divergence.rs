@@ -105,12 +105,30 @@ async fn uncommitted_entries_of_a_deposed_leader_are_no_evidence() {
 #[tokio::test]
 async fn a_working_majority_refuses_a_diverged_leader_and_goes_on() {
     let (rig, node, last) = single_node().await;
-    let prev = Some(log_id(EntryId { term: 50, node: NodeId(9), ..last }));
-    let other = vote(50, NodeId(9), true);
+    let admitted = node.admit(super::rig::member(2)).await.unwrap();
+    let prev = Some(log_id(EntryId { term: 50, node: admitted, ..last }));
+    let other = vote(50, admitted, true);
     assert!(node.lacks_committed(prev) && !node.lacks_committed(Some(log_id(last))));
     node.check_leader(&other, LeaderLog { prev, ..LeaderLog::default() }).unwrap_err();
     node.check_leader(&other, LeaderLog::default()).expect_err("its heartbeats are refused too");
     publish(&rig, 1).await;
     assert_eq!(node.divergence(), None);
     rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_stops_when_a_node_that_it_never_admitted_contradicts_it() {
+    for is_candidate in [false, true] {
+        let (rig, node, last) = single_node().await;
+        let keys = [EntryId { term: 50, node: NodeId(9), ..last }.into()];
+        if is_candidate {
+            assert!(!node.is_diverged_candidate(9, &node.key_entries()));
+            assert!(node.is_diverged_candidate(9, &keys));
+        } else {
+            let shown = LeaderLog { keys: &keys, ..LeaderLog::default() };
+            node.check_leader(&vote(50, NodeId(9), true), shown).unwrap_err();
+        }
+        assert!(node.divergence().is_some());
+        rig.stop().await;
+    }
 }
