@@ -15,6 +15,7 @@ mod properties;
 mod protection;
 mod random;
 mod random_filters;
+mod random_jobs;
 mod random_users;
 mod random_webhooks;
 mod restored;

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::batch;
-use super::model::{Model, ProxyModel};
+use super::model::{ChannelModel, Model, ProxyModel};
 use super::outcomes::assert_is_true;
 use super::random::{Op, op, released_op};
+use super::random_jobs::{job_op, preparation};
 use super::random_users::{TOKENS, token};
 use crate::machine::{
     Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Proxy, Reply,
 };
 use crate::types::{
-    ChannelId, ClusterId, EventType, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange, Side,
-    Tenure, Timestamp,
+    ChannelId, ClusterId, EventType, MoveState, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange,
+    Side, Tenure, Timestamp,
 };
 
 /// One entry of the log to come.
@@ -38,6 +39,14 @@ fn entry_of(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Entry> {
     let late = prop::bool::weighted(0.03);
     let parts = (prop::collection::vec(op, 1..5), late, minutes, prop::bool::weighted(0.15));
     parts.prop_map(|(ops, late, minutes, restart)| Entry { ops, late, minutes, restart })
+}
+
+/// A history in which subjects, transactions, schedules and move tasks often meet.
+fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
+    let entry = entry_of(prop_oneof![3 => job_op().prop_map(Op::Job), 1 => op()]);
+    let alone = |op| Entry { ops: vec![op], late: false, minutes: 1, restart: false };
+    prop::collection::vec(entry, 1..60)
+        .prop_map(move |entries| preparation().into_iter().map(alone).chain(entries).collect())
 }
 
 fn wordless(rejection: Rejection) -> Rejection {
@@ -77,6 +86,10 @@ fn plain(reply: Reply) -> Reply {
             settled.already = singly.collect();
             Reply::Settled(settled)
         }
+        Reply::Transacted(Err(mut refused)) => {
+            refused.rejection = wordless(refused.rejection);
+            Reply::Transacted(Err(refused))
+        }
         Reply::Letters(runs) => Reply::Letters(runs.into_iter().flat_map(singly).collect()),
         Reply::Checkpoint { index, .. } => Reply::Checkpoint { index, hash: 0 },
         other => other,
@@ -109,6 +122,14 @@ fn compare(machine: &Machine, model: &Model) {
     let clusters = clusters.map(|member| (member.name.clone(), (member.token, member.cluster)));
     assert_eq!(clusters.collect::<BTreeMap<_, _>>(), model.clusters);
     compare_users(machine, model);
+    assert_eq!(*machine.schedules, model.schedules);
+    let mut moves = machine.move_tasks.to_vec();
+    for task in &mut moves {
+        if let MoveState::Failed(why) = &mut task.state {
+            why.clear();
+        }
+    }
+    assert_eq!(moves, model.moves);
     assert_eq!(*machine.hosts, model.hosts);
     let webhooks: Vec<_> = machine.webhooks.iter().map(|(id, webhook)| (*id, &**webhook)).collect();
     let expected = model.proxies.iter().filter_map(|(id, of)| Some((*id, of.webhook.as_ref()?)));
@@ -141,6 +162,8 @@ fn compare_channel(machine: &Machine, model: &Model, id: ChannelId) {
     assert_eq!(channel.expired_proxies(), expected.expired_proxies);
     assert_eq!(channel.history_start(), expected.history_start());
     assert_eq!(channel.pending(), model.pending(id));
+    assert_eq!(channel.queued(), model.queued(id));
+    compare_subjects(channel, expected);
     assert_eq!(channel.retained().events, retained.len() as u64);
     assert_eq!(channel.dead_letter_counts(), &expected.counts);
     let offered = channel.offered_types().map(|(_, name, count)| ((**name).clone(), count));
@@ -154,9 +177,23 @@ fn compare_channel(machine: &Machine, model: &Model, id: ChannelId) {
             assert_eq!((slot.mark.priority, slot.mark.stop), *mark, "event {seq} of channel {id}");
         }
         assert_eq!(channel.dead_letter(seq), expected.letters.get(&seq));
+        if slot.is_some() {
+            let failed_in = channel.provenance(seq).and_then(|past| past.failed_in.as_ref());
+            assert_eq!(failed_in, expected.failed_in.get(&seq));
+        }
         let kind = channel.slot(seq).and_then(|slot| channel.event_type(slot.kind));
         let known = retained.get(&seq).map(|_| &expected.types[seq as usize - 1]);
         assert_eq!(kind.map(|kind| &**kind), known.filter(|kind| **kind != EventType::default()));
+    }
+}
+
+fn compare_subjects(channel: &Channel, expected: &ChannelModel) {
+    let subjects = &expected.subjects;
+    let latest = channel.slots.subjects.entries().map(|entry| (entry.seq, entry.subject));
+    assert_eq!(latest.collect::<BTreeMap<_, _>>(), subjects.latest);
+    for seq in expected.retained().into_keys() {
+        assert_eq!(channel.is_last_of_subject(seq), subjects.kept.contains(&seq), "event {seq}");
+        assert_eq!(channel.is_cancelled(seq), subjects.cancelled.contains(&seq), "event {seq}");
     }
 }
 
@@ -204,7 +241,7 @@ fn compare_filters(machine: &Machine, proxy: &Proxy, expected: &ProxyModel) {
     let found = proxy.content_filter().map(|of| (of.revision, of.watermark, of.on_error));
     assert_eq!(found, filter.is_set().then_some((filter.revision, filter.watermark, on_error)));
     assert_eq!(proxy.filter_errors(), &filter.errors);
-    assert_eq!(proxy.first_id(), expected.first_id.unwrap_or(proxy.id()));
+    assert_eq!(proxy.first_id(), expected.former_ids.first().copied().unwrap_or(proxy.id()));
     for seq in 0..expected.start + machine.offered(proxy) + 2 {
         let outcome = expected.outcomes.get(&seq).copied();
         assert_is_true(machine.recorded_outcome(proxy, seq), outcome, seq >= filter.since);
@@ -233,7 +270,7 @@ fn run(entries: &[Entry]) -> Machine {
         let replies: Vec<Reply> =
             machine.apply_batch(index, &batch).into_iter().map(plain).collect();
         let expected: Vec<Reply> = model.apply(index, &batch).into_iter().map(plain).collect();
-        assert_eq!(replies, expected);
+        assert_eq!(replies, expected, "{batch:?}");
         compare(&machine, &model);
         assert_eq!(twin.hash(), before, "a clone changed with its origin");
         twin.apply_batch(index, &batch);
@@ -274,6 +311,11 @@ proptest! {
     #[test]
     fn behaves_like_the_naive_model(entries in prop::collection::vec(entry(), 1..80)) {
         run(&entries);
+    }
+
+    #[test]
+    fn jobs_behave_like_the_naive_model(entries in job_entries(), nth in 1usize..7) {
+        give_up(&mut run(&entries), 0, nth);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use proptest::sample::select;
 
 use super::model::Model;
 use super::random_filters::{FilterOp, filter_op};
+use super::random_jobs::{JobOp, job_op};
 use super::random_users::{token, user_command, user_name};
 use super::random_webhooks::{WebhookOp, webhook_op};
 use super::{block, typed_block};
@@ -131,6 +132,7 @@ pub enum Op {
         value: u8,
     },
     Filter(FilterOp),
+    Job(JobOp),
     Webhook(WebhookOp),
     User(Command),
     Host(Command),
@@ -186,6 +188,7 @@ pub fn op() -> impl Strategy<Value = Op> {
         1 => user_command().prop_map(Op::User),
         1 => super::hosts::host_command().prop_map(Op::Host),
         1 => owned,
+        2 => job_op().prop_map(Op::Job),
     ]
 }
 
@@ -467,6 +470,7 @@ impl Op {
                 Command::DropLetters { channel, sequences }
             }
             Op::Filter(op) => op.command(model),
+            Op::Job(op) => op.command(model),
             Op::Webhook(op) => op.command(model),
             Op::User(command) | Op::Host(command) => command.clone(),
             Op::OpenOwnedLane { open, owner, takes_over } => {

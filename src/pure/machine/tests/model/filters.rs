@@ -9,7 +9,7 @@ use crate::types::{
     limits,
 };
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FilterModel {
     /// What selected the proxy's events after the last command.
     pub selection: Option<(Interest, OnFilterError)>,
@@ -147,6 +147,7 @@ impl Model {
         let start_seq = position.min(old.floor());
         let skipped =
             (start_seq..next).filter(|seq| *seq < position || !retained.contains_key(seq));
+        let waited = self.waited(old.channel);
         let old = self.proxies.remove(&id).unwrap();
         let proxy = ProxyModel {
             holder: None,
@@ -157,12 +158,12 @@ impl Model {
             outcomes: skipped.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
-            first_id: old.first_id.or(Some(id)),
+            former_ids: [&old.former_ids[..], &[id]].concat(),
             filter: FilterModel::default(),
             ..old
         };
         let new = ProxyId(self.next_id());
-        self.proxies.insert(new, proxy);
+        self.add_proxy(new, proxy, &waited);
         let letters = self.channels.values_mut().flat_map(|channel| channel.letters.values_mut());
         letters.filter(|letter| letter.proxy == id).for_each(|letter| letter.proxy = new);
         Ok(Reply::ProxyReady { proxy: new, revision: 1, start_seq, created: true })

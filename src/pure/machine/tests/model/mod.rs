@@ -1,31 +1,40 @@
 //! A naive reference model of the machine, written without regard to cost.
 
+mod append;
 mod filters;
 mod hosts;
+mod moves;
+mod schedules;
+mod subjects;
+mod transactions;
 mod users;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::filters::FilterModel;
-use crate::machine::block::publishes;
+use self::subjects::SubjectModel;
+use self::transactions::Answers;
 use crate::machine::{
     Batch, Command, DeadLetter, DeadLetterCounts, DeadLetterEffect, DeadLetterRun, LaneTarget,
-    Publish, PublishRun, Published, ReplayTo, Reply, Settle, Settled, Tally, Target, events,
+    Publish, PublishRun, Published, ReplayTo, Reply, Schedule, Settle, Settled, Tally, Target,
+    events,
 };
 use crate::types::{
     ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId, Level,
-    MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosKey, QosSetting,
-    Rejection, Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TokenDigest, TypePattern, TypeRef, User, Webhook, limits,
+    MemberCluster, MoveTask, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosKey,
+    QosSetting, QueueName, Rejection, Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription,
+    Tenure, Timestamp, TokenDigest, TypePattern, User, Webhook, limits,
 };
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Model {
     pub stamp: Timestamp,
     applied: u64,
     /// Whether a command of protocol version 14 was applied.
     has_version_14: bool,
+    /// Whether the rules of that version have begun.
+    has_version_15: bool,
     pub tenure: Tenure,
     last_id: u64,
     pub channels: BTreeMap<ChannelId, ChannelModel>,
@@ -35,9 +44,12 @@ pub struct Model {
     pub clusters: BTreeMap<Name, (TokenDigest, Option<ClusterId>)>,
     pub users: BTreeMap<Name, User>,
     pub hosts: BTreeMap<Name, crate::machine::Host>,
+    pub schedules: BTreeMap<(ChannelId, Name), Schedule>,
+    pub moves: Vec<MoveTask>,
+    transactions: BTreeMap<Name, Answers>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ChannelModel {
     pub name: Name,
     pub qos: Qos,
@@ -65,6 +77,13 @@ pub struct ChannelModel {
     /// Those that are kept.
     pub letters: BTreeMap<Seq, DeadLetter>,
     pub counts: DeadLetterCounts,
+    pub subjects: SubjectModel,
+    /// The start times of published events.
+    starts: BTreeMap<Seq, Timestamp>,
+    /// Events that are pending only since a proxy started in the history. They take no room.
+    allowance: BTreeSet<Seq>,
+    /// The proxy that gave up each forwarded dead letter.
+    pub failed_in: BTreeMap<Seq, QueueName>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -129,10 +148,10 @@ impl CrossingModel {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ProxyModel {
     pub channel: ChannelId,
-    name: Name,
+    pub name: Name,
     pub admin: Name,
     pub qos: Qos,
     pub suspended: bool,
@@ -147,12 +166,13 @@ pub struct ProxyModel {
     pub attempts: BTreeMap<Seq, u32>,
     /// Also of events that are settled by now.
     pub delays: BTreeMap<Seq, Delay>,
-    pub first_id: Option<ProxyId>,
+    /// Its ids before each seek.
+    pub former_ids: Vec<ProxyId>,
     pub filter: FilterModel,
     pub webhook: Option<Webhook>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct LaneModel {
     pub channel: ChannelId,
     name: Option<Name>,
@@ -203,6 +223,10 @@ impl ChannelModel {
             expired_proxies: 0,
             letters: BTreeMap::new(),
             counts: DeadLetterCounts::default(),
+            subjects: SubjectModel::default(),
+            starts: BTreeMap::new(),
+            allowance: BTreeSet::new(),
+            failed_in: BTreeMap::new(),
         }
     }
 
@@ -268,7 +292,7 @@ impl ChannelModel {
             if self.takes_type(kind) {
                 break;
             }
-            if !waited(seq) && !self.letters.contains_key(&seq) {
+            if !waited(seq) && !self.keeps(seq) {
                 self.gone.insert(seq);
                 if self.takes_type(kind) {
                     self.history_start = self.history_start.max(seq + 1);
@@ -311,12 +335,24 @@ impl ChannelModel {
         }
     }
 
+    fn keeps(&self, seq: Seq) -> bool {
+        self.letters.contains_key(&seq) || self.subjects.kept.contains(&seq)
+    }
+
+    fn is_ordinary(&self) -> bool {
+        !self.is_dead_letters() && !self.is_best_effort()
+    }
+
     pub fn is_dead_letters(&self) -> bool {
         self.name.as_str().ends_with(".dead")
     }
 }
 
 impl ProxyModel {
+    pub fn waits_for(&self, seq: Seq) -> bool {
+        self.start <= seq && !self.outcomes.contains_key(&seq)
+    }
+
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -362,7 +398,7 @@ impl Model {
 
     pub fn waiting(&self, channel: ChannelId, seq: Seq) -> usize {
         let here = self.proxies.values().filter(|proxy| proxy.channel == channel);
-        here.filter(|proxy| proxy.start <= seq && !proxy.outcomes.contains_key(&seq)).count()
+        here.filter(|proxy| proxy.waits_for(seq)).count()
     }
 
     pub fn pending(&self, id: ChannelId) -> Tally {
@@ -384,16 +420,20 @@ impl Model {
         (1..self.channels[&id].next_seq()).filter(|seq| self.waiting(id, *seq) > 0).collect()
     }
 
-    /// What is neither waited for nor history, and no letter, is gone for good.
+    /// What is neither waited for nor history, nor kept, is gone for good.
     fn forget(&mut self) {
         let ids: Vec<ChannelId> = self.channels.keys().copied().collect();
-        for id in ids {
-            let start = self.channels[&id].history_start();
-            let letters = &self.channels[&id].letters;
-            let free = |seq: &Seq| self.waiting(id, *seq) == 0 && !letters.contains_key(seq);
-            let gone: Vec<Seq> = (1..start).filter(free).collect();
-            self.channels.get_mut(&id).unwrap().gone.extend(gone);
-        }
+        ids.into_iter().for_each(|id| self.forget_in(id));
+    }
+
+    fn forget_in(&mut self, id: ChannelId) {
+        let waited = self.waited(id);
+        let channel = self.channels.get_mut(&id).unwrap();
+        let is_free = |seq: &Seq| !waited.contains(seq) && !channel.keeps(*seq);
+        let gone: Vec<Seq> = (1..channel.history_start).filter(is_free).collect();
+        channel.gone.extend(gone);
+        channel.allowance.retain(|seq| waited.contains(seq));
+        channel.subjects.latest.retain(|seq, _| !channel.gone.contains(seq));
     }
 
     pub fn apply(&mut self, index: u64, batch: &Batch) -> Vec<Reply> {
@@ -405,14 +445,22 @@ impl Model {
             return batch.commands.iter().map(|_| refused.clone()).collect();
         }
         self.stamp = self.stamp.max(batch.stamp);
-        let mut bases = publishes(batch).map(|(base, _)| base);
+        self.forget_transactions();
+        let mut base = 0;
         let mut replies = Vec::new();
         for (i, command) in batch.commands.iter().enumerate() {
-            let base = if let Command::Publish(_) = command { bases.next().unwrap() } else { 0 };
             let place =
                 (LaneId { index, position: i as u32 }, PayloadKey { index, position: base });
             let answer = self.step(place, command);
-            self.has_version_14 |= answer.is_ok() && command.since() == 14;
+            self.has_version_14 |= answer.is_ok() && command.since() >= 14;
+            let begins = matches!(
+                command,
+                Command::BeginProtocol15
+                    | Command::CreateChannel { .. }
+                    | Command::ChangeQos { .. }
+            );
+            self.has_version_15 |= answer.is_ok() && begins && command.since() >= 15;
+            base += command.publishes().map(|publish| publish.count).sum::<u32>();
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             self.forget();
             self.revise_filters();
@@ -446,7 +494,7 @@ impl Model {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
@@ -515,25 +563,37 @@ impl Model {
             | Command::PermitRelay { .. }
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
-            Command::SetDeadLetterChannel { .. }
-            | Command::BeginProtocol15
-            | Command::SetTime { .. }
+            Command::SetDeadLetterChannel { proxy, channel, settings } => {
+                self.set_dead_letter_channel(*proxy, channel, settings)
+            }
+            Command::StartMove { channel, end, spec } => self.start_move(*channel, *end, spec),
+            Command::AdvanceMove { channel, id } => Ok(self.advance_move(*channel, *id)),
+            Command::CancelMove { channel, id } => Ok(self.cancel_move(*channel, *id)),
+            Command::Transact(transact) => Ok(Reply::Transacted(self.transact(place.1, transact))),
+            Command::SetSchedule { channel, name, definition, next, overdue } => {
+                self.set_schedule(place.0, (*channel, name.clone()), definition, *next, *overdue)
+            }
+            Command::PauseSchedule { channel, name, overdue } => {
+                self.pause_schedule(&(*channel, name.clone()), *overdue)
+            }
+            Command::ResumeSchedule { channel, name, revision, next } => {
+                self.resume_schedule(&(*channel, name.clone()), *revision, *next)
+            }
+            Command::RemoveSchedule { channel, name } => {
+                self.remove_schedule(&(*channel, name.clone()))
+            }
+            Command::FireSchedule(firing) => self.fire_schedule(place.1, firing),
+            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
+            Command::SetTime { .. }
             | Command::EndDelays { .. }
-            | Command::Transact(_)
             | Command::ChangeLabels { .. }
-            | Command::StartMove { .. }
-            | Command::AdvanceMove { .. }
-            | Command::CancelMove { .. }
-            | Command::SetSchedule { .. }
-            | Command::PauseSchedule { .. }
-            | Command::ResumeSchedule { .. }
-            | Command::RemoveSchedule { .. }
-            | Command::FireSchedule(_)
-            | Command::CancelSubject { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),
             Command::TrimHistory { channels } => {
-                channels.iter().for_each(|id| self.trim(*id));
+                for id in channels {
+                    self.trim(*id);
+                    self.expire_last(*id, usize::MAX);
+                }
                 Ok(Reply::Done)
             }
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.0.index, hash: 0 }),
@@ -600,6 +660,7 @@ impl Model {
         self.channels.remove(&id);
         self.proxies.retain(|_, proxy| proxy.channel != id);
         self.lanes.retain(|_, lane| lane.channel != id);
+        self.schedules.retain(|(channel, _), _| *channel != id);
         Ok(Reply::Done)
     }
 
@@ -667,13 +728,25 @@ impl Model {
             outcomes: holes.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
-            first_id: None,
+            former_ids: Vec::new(),
             filter: FilterModel::default(),
             webhook: None,
         };
         let id = ProxyId(self.next_id());
-        self.proxies.insert(id, proxy);
+        self.add_proxy(id, proxy, &self.waited(channel));
         Ok(Reply::ProxyReady { proxy: id, revision: 1, start_seq, created: true })
+    }
+
+    /// `waited` has the events that were pending before.
+    fn add_proxy(&mut self, id: ProxyId, mut proxy: ProxyModel, waited: &BTreeSet<Seq>) {
+        let channel = self.channels.get_mut(&proxy.channel).unwrap();
+        let cancelled = channel.subjects.cancelled.range(proxy.start..);
+        proxy.outcomes.extend(cancelled.map(|seq| (*seq, Outcome::Skipped)));
+        if self.has_version_15 {
+            let history = (1..channel.next_seq()).filter(|seq| !waited.contains(seq));
+            channel.allowance.extend(history.filter(|seq| proxy.waits_for(*seq)));
+        }
+        self.proxies.insert(id, proxy);
     }
 
     fn create_admin(
@@ -722,6 +795,7 @@ impl Model {
         if !asked.errors(level).is_empty() {
             return Err(refuse(Code::InvalidQos));
         }
+
         let before = self.inactivities(id);
         let channel = self.channels.get_mut(&id).unwrap();
         use Property::*;
@@ -746,7 +820,8 @@ impl Model {
                 )
             )
         };
-        let touches = changes.iter().any(of_suppliers);
+        let touches =
+            changes.iter().any(|change| of_suppliers(change) || subjects::KEYS.contains(&change.0));
         if level == Level::Channel && channel.is_dead_letters() && touches {
             return Err(refuse(Code::InvalidQos));
         }
@@ -756,10 +831,12 @@ impl Model {
             let proxies = self.proxies.values().any(|proxy| proxy.channel == id);
             let lanes = self.lanes.values().any(|lane| lane.channel == id);
             let will = Qos::resolve(&[&wanted], Property::EventReliability) == 1;
-            if will != is && (channel.next_seq() > 1 || proxies || lanes) {
+            let schedules = self.schedules.keys().any(|(channel, _)| *channel == id);
+            if will != is && (channel.next_seq() > 1 || proxies || lanes || schedules) {
                 return Err(refuse(Code::NotAllowed));
             }
         }
+        self.check_subject_settings(id, target, changes)?;
         let channel = self.channels.get_mut(&id).unwrap();
         let qos = match target {
             Target::Channel(_) => &mut channel.qos,
@@ -1028,6 +1105,7 @@ impl Model {
                 }
             }
         }
+        self.skip_cancelled(publish.channel);
         Ok(Reply::Published(answer))
     }
 
@@ -1038,10 +1116,6 @@ impl Model {
         key: PayloadKey,
         event: &[u8],
     ) -> Result<(Seq, bool), Rejection> {
-        let size = event.len() as u32;
-        let interested = self.interested(publish.channel);
-        let pending = self.pending(publish.channel);
-        let waited = self.waited(publish.channel);
         let lane = self.lanes.get_mut(&publish.lane).unwrap();
         let channel = self.channels.get_mut(&publish.channel).unwrap();
         if sequence < lane.next {
@@ -1062,44 +1136,22 @@ impl Model {
             lane.results.insert(sequence, Some(0));
             return Ok((0, true));
         }
-        let dedup = DedupKey::read(event);
-        let window = Qos::resolve(&[&channel.qos], Property::DedupWindow) as u64;
-        let same = channel.keys.iter().rev().find(|(known, ..)| Some(*known) == dedup);
-        let seen = same.filter(|(.., accepted)| accepted.plus_millis(window) > self.stamp);
-        if let Some((_, seq, _)) = seen.copied() {
-            route.iter().for_each(|route| channel.cross(route, self.stamp));
-            lane.next += 1;
-            lane.results.insert(sequence, Some(seq));
-            return Ok((seq, true));
-        }
+        let supply = [lane.qos.clone(), admin];
         let passed = route.as_ref().map_or(0, |route| route.path.len());
-        if interested && channel.is_full(pending, size, passed) {
-            let alone = pending.events == 0;
-            return Err(refuse(if alone { Code::EventTooLarge } else { Code::ChannelFull }));
-        }
-        let kind: EventType = TypeRef::read(event).into();
-        channel.make_way(&kind, |seq| waited.contains(&seq));
-        if !channel.takes_type(&kind) {
-            return Err(refuse(Code::TooManyTypes));
-        }
+        let original = self.original(publish.channel, event);
+        let seq = match original {
+            Some(seq) => seq,
+            None if self.exceeds_subjects(publish.channel, event) => {
+                return Err(Rejection { expected: Some(sequence), ..refuse(Code::ChannelFull) });
+            }
+            None => self.append(publish.channel, key, event, &supply, passed)?,
+        };
+        let channel = self.channels.get_mut(&publish.channel).unwrap();
         route.iter().for_each(|route| channel.cross(route, self.stamp));
-        let seq = channel.next_seq();
-        let says = |property| Qos::resolve(&[&lane.qos, &admin, &channel.qos], property);
-        let timeout = says(Property::Timeout) as u64;
-        let stop = if timeout > 0 { self.stamp.plus_millis(timeout) } else { Timestamp(0) };
-        channel.marks.insert(seq, (says(Property::Priority) as i16, stop));
-        channel.accept((key, size), kind, self.stamp);
-        channel.trim(self.stamp);
-        // Where no window is set nothing is remembered, for when one is.
-        let remembered = dedup.filter(|_| window > 0);
-        channel.keys.extend(remembered.map(|dedup| (dedup, seq, self.stamp)));
-        channel
-            .keys
-            .retain(|(.., accepted)| dedup.is_none() || accepted.plus_millis(window) > self.stamp);
-        channel.no_interest += u64::from(!interested);
+        let lane = self.lanes.get_mut(&publish.lane).unwrap();
         lane.next += 1;
         lane.results.insert(sequence, Some(seq));
-        Ok((seq, false))
+        Ok((seq, original.is_some()))
     }
 
     fn skip(&mut self, lane: LaneId, epoch: u32, through: u64) -> Answer {
@@ -1166,6 +1218,7 @@ impl Model {
                 }
             }
         }
+        letters.retain(|letter| !self.forward(letter));
         answer.dead_letters = self.append_letters(channel, letters);
         Ok(Reply::Settled(answer))
     }
@@ -1282,27 +1335,11 @@ impl Model {
         if to == ReplayTo::Proxy && !self.proxies.contains_key(&letter.proxy) {
             return Err(refuse(Code::UnknownProxy));
         }
-        let event = self.channels[&dead].events[seq as usize - 1];
-        let kind = self.channels[&dead].types[seq as usize - 1].clone();
-        let interested = self.interested(letter.channel);
-        let origin = self.channel(letter.channel)?;
-        if !interested {
+        self.channel(letter.channel)?;
+        if !self.interested(letter.channel) {
             return Err(refuse(Code::NotAllowed));
         }
-        let first = origin.next_seq();
-        let pending = self.pending(letter.channel);
-        if self.channels[&letter.channel].is_full(pending, event.1, 0) {
-            let alone = pending.events == 0;
-            return Err(refuse(if alone { Code::EventTooLarge } else { Code::ChannelFull }));
-        }
-        let now = self.stamp;
-        let waited = self.waited(letter.channel);
-        let origin = self.channel(letter.channel)?;
-        origin.make_way(&kind, |seq| waited.contains(&seq));
-        if !origin.takes_type(&kind) {
-            return Err(refuse(Code::TooManyTypes));
-        }
-        origin.accept(event, kind, now);
+        let first = self.append_copy(dead, seq, letter.channel)?;
         self.trim(letter.channel);
         if to == ReplayTo::Proxy {
             self.end_for_all(letter.channel, first, Outcome::Skipped, Some(letter.proxy));

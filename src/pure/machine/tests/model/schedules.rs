@@ -1,0 +1,106 @@
+//! The reference model of schedules.
+
+use super::{Answer, Model, refuse};
+use crate::machine::{Firing, Overdue, Reply, Schedule, ScheduleDefinition};
+use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Timestamp};
+
+type Key = (ChannelId, Name);
+
+/// Gives a schedule another next time. The times that were due are missed.
+fn leave_times(schedule: &mut Schedule, overdue: Option<Overdue>, next: Option<Timestamp>) {
+    schedule.missed += overdue.filter(|of| Some(of.due) == schedule.next).map_or(0, |of| of.count);
+    schedule.next = next;
+}
+
+impl Model {
+    pub(super) fn set_schedule(
+        &mut self,
+        lane: LaneId,
+        key: Key,
+        definition: &ScheduleDefinition,
+        next: Timestamp,
+        overdue: Option<Overdue>,
+    ) -> Answer {
+        if !self.channel(key.0)?.is_ordinary() {
+            return Err(refuse(Code::NotAllowed));
+        }
+        let definition = definition.clone();
+        let schedule = match self.schedules.remove(&key) {
+            Some(old) if old.definition == definition => old,
+            Some(mut old) => {
+                let times = |of: &ScheduleDefinition| (of.expression.clone(), of.zone.clone());
+                if !old.paused && times(&old.definition) != times(&definition) {
+                    leave_times(&mut old, overdue, Some(next));
+                }
+                Schedule { definition, revision: self.next_id(), ..old }
+            }
+            None => Schedule {
+                definition,
+                revision: self.next_id(),
+                lane,
+                paused: false,
+                since: next,
+                next: Some(next),
+                last: None,
+                fired: 0,
+                missed: 0,
+                overlapped: 0,
+            },
+        };
+        self.schedules.insert(key, schedule);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn pause_schedule(&mut self, key: &Key, overdue: Option<Overdue>) -> Answer {
+        let schedule = self.schedules.get_mut(key).ok_or(refuse(Code::BadRequest))?;
+        leave_times(schedule, overdue, None);
+        schedule.paused = true;
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn resume_schedule(
+        &mut self,
+        key: &Key,
+        revision: u64,
+        next: Option<Timestamp>,
+    ) -> Answer {
+        let schedule = self.schedules.get_mut(key).ok_or(refuse(Code::BadRequest))?;
+        if revision != schedule.revision {
+            return Err(refuse(Code::Fenced));
+        }
+        if std::mem::take(&mut schedule.paused) {
+            schedule.next = next;
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn remove_schedule(&mut self, key: &Key) -> Answer {
+        self.schedules.remove(key).map(|_| Reply::Done).ok_or(refuse(Code::BadRequest))
+    }
+
+    pub(super) fn fire_schedule(&mut self, payload: PayloadKey, firing: &Firing) -> Answer {
+        let key = (firing.publish.channel, firing.name.clone());
+        let is_due = |of: &Schedule| {
+            (of.revision, of.next) == (firing.revision, Some(firing.due))
+                && firing.time <= self.stamp
+        };
+        let mut schedule =
+            self.schedules.get(&key).cloned().filter(is_due).ok_or(refuse(Code::Fenced))?;
+        schedule.next = firing.next;
+        if schedule.last.is_none_or(|(_, time)| time < firing.time) {
+            schedule.missed += firing.missed;
+            let is_running = schedule.last.is_some_and(|(seq, _)| self.waiting(key.0, seq) > 0);
+            let seq = self.channels[&key.0].next_seq();
+            if (schedule.definition.no_overlap && is_running)
+                || self.place(payload, &firing.publish, 0)?.duplicate
+            {
+                schedule.overlapped += 1;
+            } else {
+                schedule.fired += 1;
+                schedule.last = Some((seq, firing.time));
+            }
+        }
+        self.schedules.insert(key, schedule);
+        Ok(Reply::Done)
+    }
+}
