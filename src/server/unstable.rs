@@ -46,8 +46,8 @@ pub mod http {
 
 pub mod machine {
     pub use crate::core::machine::{
-        Batch, Bridge, Channel, Command, Machine, Proxy, Reply, SubjectKey, Target, USERS_MAX,
-        WEBHOOKS_MAX,
+        Batch, Bridge, Channel, Command, Machine, Proxy, RecordedOutcome, Reply, SubjectKey,
+        Target, USERS_MAX, WEBHOOKS_MAX,
     };
 
     /// Whether some chunk has dropped the slots that nobody waits for.

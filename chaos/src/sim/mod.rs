@@ -42,6 +42,7 @@ mod shrink;
 mod site;
 mod stalls;
 mod stream;
+mod unique;
 
 pub use command::{Failure, SimArgs, Summary, shown, simulate};
 pub use global::{Plan as WorldPlan, draw as draw_world};

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
 use super::properties::diverted_letters;
+use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
 use crate::workloads::{keys, once};
 
@@ -79,7 +80,11 @@ impl Cluster {
             self.note("settlements_joined", "");
         }
         for (proxy, cause, seqs) in batch.commands.iter().flat_map(drops) {
-            let name = |machine: &Machine| Some(machine.proxy(proxy)?.name().to_string());
+            let name = |machine: &Machine| {
+                let proxy = machine.proxy(proxy)?;
+                let channel = machine.channel(proxy.channel())?.name();
+                (!unique::has_channel(channel.as_str())).then(|| proxy.name().to_string())
+            };
             let Some(consumer) = replica.read(name) else { continue };
             let what = match cause {
                 Cause::Policy(judgement) => {
@@ -145,6 +150,7 @@ impl Cluster {
             let (event, digest, problem) = match found {
                 // Their events have no `Publish` record to compare them with.
                 Ok(_) if channel == keys::CHANNEL || once::has_channel(&channel) => continue,
+                Ok(_) if unique::has_channel(&channel) => continue,
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

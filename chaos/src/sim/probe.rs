@@ -9,6 +9,7 @@ use aqueduct::unstable::machine::{Channel, Machine, Proxy};
 
 use super::cluster::Cluster;
 use super::executor;
+use super::unique;
 use crate::history::{ChannelView, ClusterView, Outcome, ProxyView, What};
 use crate::workloads::Probe;
 
@@ -67,7 +68,9 @@ fn proxies(machine: &Machine) -> BTreeMap<(String, String), ProxyId> {
 }
 
 fn channels(machine: &Machine) -> Vec<ChannelView> {
-    machine.channels().map(|channel| view(machine, channel)).collect()
+    // The history has no records of unique jobs, which could explain their ledgers.
+    let recorded = machine.channels().filter(|of| !unique::has_channel(of.name().as_str()));
+    recorded.map(|channel| view(machine, channel)).collect()
 }
 
 fn view(machine: &Machine, channel: &Channel) -> ChannelView {

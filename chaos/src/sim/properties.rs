@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
 use super::plan::{Plan, pick};
+use super::unique::SubjectMode;
 use crate::workloads::keys::{self, KeysSpec};
 
 /// The channel of the load, and the `dead_letter_channel` of its consumers.
@@ -27,10 +28,12 @@ pub struct Properties {
     pub start_delay_ms: u32,
     /// The consumers that have a `dead_letter_channel`.
     pub diverting: Vec<String>,
+    /// The `on_same_subject` of a further channel, with unique jobs.
+    pub unique: Option<SubjectMode>,
 }
 
-/// Gives each property to a quarter of the seeds, and jobs with keys to a fifth. Uses separate random numbers, so the rest of the plan
-/// is unaffected.
+/// Gives each property to a quarter of the seeds, and jobs with keys and unique jobs to a fifth each.
+/// Uses separate random numbers, so the rest of the plan is unaffected.
 pub fn add_properties(mut plan: Plan) -> Plan {
     let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0x9e_0b_e7_15);
     if rng.u8(..4) == 0 {
@@ -43,6 +46,7 @@ pub fn add_properties(mut plan: Plan) -> Plan {
         let names = plan.load.consumers.iter().map(|consumer| consumer.name.clone());
         plan.properties.diverting = names.filter(|_| rng.u8(..4) > 0).collect();
     }
+    plan.properties.unique = SubjectMode::of_seed(plan.seed, 5, 4);
     if plan.seed % 5 == 1 {
         plan.load.keys = Some(KeysSpec { fair: rng.u8(..4) > 0, limit: rng.u32(2..4) });
     }

@@ -21,6 +21,7 @@ use super::plan::{DRAIN_MAX, HEAL_FOR, Plan, Timed};
 use super::recorder::{Findings, SimRecorder};
 use super::site::Site;
 use super::stalls::watch_stalled_leader;
+use super::unique::UniqueJobs;
 use crate::history::{Phase, What};
 use crate::invariants::Rules;
 use crate::print;
@@ -183,6 +184,10 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
         Ok(running) => running,
         Err(error) => return Ended::Stuck(format!("the load did not begin: {error:#}")),
     };
+    let unique = match begin_unique(plan, &cluster, &scribe).await {
+        Ok(unique) => unique,
+        Err(error) => return Ended::Stuck(format!("the unique jobs did not begin: {error:#}")),
+    };
     let slots: Vec<u64> = Vec::new();
     let probe_and_control = Arc::new(cluster.clone());
     running.watch(&probe_and_control, &slots, ASK_EVERY, ASK_EVERY);
@@ -202,7 +207,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
         return Ended::Alarmed;
     }
     phase(Phase::Drain);
-    let ended = settle(&cluster, &mut running).await;
+    let ended = settle(&cluster, &mut running, unique.as_deref()).await;
     if scribe.has_violation() {
         return Ended::Alarmed;
     }
@@ -240,6 +245,18 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
     plan.properties.set_on_consumers(cluster).await?;
     running.begin_once(&Arc::new(cluster.clone())).await?;
     Ok(running)
+}
+
+async fn begin_unique(
+    plan: &Plan,
+    cluster: &Cluster,
+    scribe: &SimRecorder,
+) -> anyhow::Result<Option<Arc<UniqueJobs>>> {
+    let Some(mode) = plan.properties.unique else { return Ok(None) };
+    let net = |of: &Cluster| of.fabric().client_host("c-unique".to_string()).aliased(of.aliases());
+    let jobs = UniqueJobs::begin(cluster, scribe, mode, net).await?;
+    jobs.supply().await?;
+    Ok(Some(jobs))
 }
 
 async fn look(cluster: Cluster) {
@@ -288,13 +305,23 @@ async fn heal(cluster: &Cluster, reads_damage: bool) -> Result<(), String> {
     Ok(())
 }
 
-async fn settle(cluster: &Cluster, running: &mut Loaded) -> Result<(), String> {
+async fn settle(
+    cluster: &Cluster,
+    running: &mut Loaded,
+    unique: Option<&UniqueJobs>,
+) -> Result<(), String> {
+    if let Some(jobs) = unique {
+        jobs.quiet();
+    }
     let drain_max = cluster.allow(DRAIN_MAX, DRAIN_COMMITS);
     if !running.quiet(drain_max).await {
         return Err("suppliers do not end".into());
     }
     if !running.drain(drain_max, cluster).await {
         return Err(format!("events stay pending: {}", cluster.describe()));
+    }
+    if let Some(jobs) = unique {
+        jobs.judge(drain_max).await.map_err(|error| error.to_string())?;
     }
     if !until(converge_max(cluster), || cluster.agrees()).await {
         return Err(format!("members do not agree: {}", cluster.describe()));

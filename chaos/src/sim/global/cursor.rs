@@ -53,7 +53,9 @@ impl Cursors {
         let mut legs = Vec::new();
         for number in 1..world.clusters.len() {
             let bridge = world.bridge(number);
-            legs.extend(bridge.spec().legs.iter().map(|leg| {
+            let of_traffic =
+                bridge.spec().legs.iter().filter(|leg| leg.local == Name::default_channel());
+            legs.extend(of_traffic.map(|leg| {
                 let (from, to) =
                     if leg.way == Direction::Export { (number, 0) } else { (0, number) };
                 let (proxy, channel) = (bridge.proxy_name(leg), leg.source().clone());

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::global::traffic::is_rare;
 use crate::sim::link_profile::LinkProfile;
 use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, pick};
+use crate::sim::unique::SubjectMode;
 
 /// Faults end, and healing begins, this long after the load began.
 pub const FAULTS_FOR_MS: u64 = 10_000;
@@ -22,6 +23,9 @@ pub struct Plan {
     /// Where leaders hang before the other faults begin. Events must keep crossing meanwhile.
     #[serde(default)]
     pub hang: Option<Place>,
+    /// The `on_same_subject` of a channel with unique jobs, which the first member exports.
+    #[serde(default)]
+    pub unique: Option<SubjectMode>,
 }
 
 /// One cluster and its traffic.
@@ -143,7 +147,7 @@ pub fn draw(seed: u64, members: Option<u16>) -> Plan {
     };
     let steps = steps(rng);
     let hang = rng.bool().then(|| place(rng));
-    Plan { seed, weather, clusters, steps, hang }
+    Plan { seed, weather, clusters, steps, hang, unique: SubjectMode::of_seed(seed, 3, 1) }
 }
 
 fn few(rng: &mut fastrand::Rng) -> Vec<Member> {

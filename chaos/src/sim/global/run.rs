@@ -83,6 +83,9 @@ impl Simulation for Plan {
         if !traffic.quiet().await {
             return Ended::Stuck("suppliers do not end".into());
         }
+        if let Err(error) = judge_unique(&world).await {
+            return Ended::Stuck(error.to_string());
+        }
         traffic.arrive(self, &scribe).await;
         for number in 1..world.clusters.len() {
             let progress = world.progress(number).unwrap_or_default();
@@ -107,6 +110,15 @@ impl Simulation for Plan {
         }
         if scribe.has_violation() { Ended::Alarmed } else { Ended::Drained }
     }
+}
+
+/// Drains and judges the unique jobs at both ends of their bridge.
+async fn judge_unique(world: &World) -> anyhow::Result<()> {
+    let Some([source, destination]) = &world.unique else { return Ok(()) };
+    source.quiet();
+    let sent = source.judge(ARRIVE_MAX).await?;
+    source.judge_last(&sent, &destination.judge(ARRIVE_MAX).await?);
+    Ok(())
 }
 
 /// Starts polling all nodes and cursors.

@@ -1,5 +1,6 @@
 //! Sets up the simulated clusters and the bridges between them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, Options};
@@ -18,6 +19,7 @@ use crate::sim::env::{SharedRng, SimEnv};
 use crate::sim::net::Fabric;
 use crate::sim::recorder::SimRecorder;
 use crate::sim::site::Site;
+use crate::sim::unique::{self, SubjectMode, UniqueJobs};
 
 /// The name of every member's bridge.
 const BRIDGE: &str = "up";
@@ -30,6 +32,8 @@ pub struct World {
     pub clusters: Vec<Cluster>,
     /// As they were defined, by member.
     bridges: Vec<Bridge>,
+    /// The unique jobs of the first member, and their copies in the global cluster.
+    pub unique: Option<[Arc<UniqueJobs>; 2]>,
 }
 
 /// What a cluster is called.
@@ -56,8 +60,11 @@ impl World {
             }
             clusters.push(cluster);
         }
-        let mut world = World { clusters, bridges: Vec::new() };
+        let mut world = World { clusters, bridges: Vec::new(), unique: None };
         world.check_isolation().await?;
+        if let Some(mode) = plan.unique {
+            world.begin_unique(mode, scribe).await.map_err(|error| error.to_string())?;
+        }
         for (cluster, member) in world.clusters.iter().zip(&plan.clusters) {
             let channel = cluster.slots().into_iter().find_map(|slot| {
                 cluster
@@ -81,7 +88,22 @@ impl World {
         if !until(SETUP_MAX, joined).await {
             return Err("the bridges do not reach the global cluster".into());
         }
+        if let Some([source, _]) = &world.unique {
+            source.supply().await.map_err(|error| error.to_string())?;
+        }
         Ok(world)
+    }
+
+    async fn begin_unique(
+        &mut self,
+        mode: SubjectMode,
+        scribe: &SimRecorder,
+    ) -> anyhow::Result<()> {
+        let net = |of: &Cluster| of.fabric().host(of.site().host("c-unique"));
+        let source = UniqueJobs::begin(&self.clusters[1], scribe, mode, net).await?;
+        let destination = UniqueJobs::begin(&self.clusters[0], scribe, mode, net).await?;
+        self.unique = Some([source, destination]);
+        Ok(())
     }
 
     /// Verifies that members can reach the global cluster, and that no other cross-cluster
@@ -109,10 +131,17 @@ impl World {
             Some(Leg { way, local, remote, types: Subscription::from_iter(patterns) })
         };
         let legs = [leg(Direction::Export, member.exports), leg(Direction::Import, member.imports)];
+        let jobs = Name::new(unique::CHANNEL).ok().filter(|_| number == 1 && self.unique.is_some());
+        let jobs = jobs.map(|name| Leg {
+            way: Direction::Export,
+            local: name.clone(),
+            remote: name,
+            types: Subscription::default(),
+        });
         let wish = BridgeSpec {
             tag: number as u64,
             servers: self.clusters[0].servers(),
-            legs: legs.into_iter().flatten().collect(),
+            legs: legs.into_iter().flatten().chain(jobs).collect(),
             ..BridgeSpec::default()
         };
         let name = Name::new(BRIDGE).map_err(|error| error.to_string())?;
