@@ -23,15 +23,32 @@ pub enum ProtocolLevel {
     /// Replayed history takes no room from suppliers, and dead letters keep their provenance. The state
     /// hash includes this level, and none of the lower ones.
     V15,
+    /// Subjects, transactions and schedules follow the rules of version 16. The state hash includes it.
+    V16,
+}
+
+impl ProtocolLevel {
+    /// The protocol version that a node must speak to follow it.
+    pub fn version(self) -> u16 {
+        match self {
+            ProtocolLevel::V12 => 12,
+            ProtocolLevel::V13 => 13,
+            ProtocolLevel::V14 => 14,
+            ProtocolLevel::V15 => 15,
+            ProtocolLevel::V16 => 16,
+        }
+    }
 }
 
 impl Command {
     /// The level that the machine has at least, once it has not rejected this command. A refused
     /// transaction counts, as it does on the nodes of release 0.3.0.
-    pub(super) fn level(&self) -> ProtocolLevel {
+    pub fn level(&self) -> ProtocolLevel {
         match self.since() {
             ..13 => ProtocolLevel::V12,
             13 => ProtocolLevel::V13,
+            // The offset of the time is state of its own, and changes no rule.
+            16.. if !matches!(self, Command::SetTime { .. }) => ProtocolLevel::V16,
             15.. if self.begins_version_15() => ProtocolLevel::V15,
             _ => ProtocolLevel::V14,
         }
@@ -56,8 +73,18 @@ impl Command {
         }
     }
 
+    /// Whether [`Machine::begin_before`] can have an answer. It spares other commands a read of the state.
+    pub fn changes_with_level(&self) -> bool {
+        self.changes_with_version_15() || self.changes_with_version_16()
+    }
+
+    /// Whether its effect can depend on [`ProtocolLevel::V16`].
+    fn changes_with_version_16(&self) -> bool {
+        matches!(self, Command::Transact(_) | Command::FireSchedule(_))
+    }
+
     /// Whether its effect can depend on [`ProtocolLevel::V15`].
-    pub fn changes_with_version_15(&self) -> bool {
+    fn changes_with_version_15(&self) -> bool {
         match self {
             Command::CreateProxy { start, .. }
             | Command::CreateWebhookProxy { start, .. }
@@ -98,8 +125,17 @@ impl Machine {
         self.level < ProtocolLevel::V14 && self.channels().any(gains)
     }
 
+    /// The command that should precede `command`, so that it has its newest effect.
+    pub fn begin_before(&self, command: &Command) -> Option<Command> {
+        if command.changes_with_version_16() {
+            return (self.level < ProtocolLevel::V16).then_some(Command::BeginProtocol16);
+        }
+        (command.changes_with_version_15() && self.gains_from_version_15(command))
+            .then_some(Command::BeginProtocol15)
+    }
+
     /// Whether `BeginProtocol15` should precede a command that changes with that version.
-    pub fn gains_from_version_15(&self, command: &Command) -> bool {
+    fn gains_from_version_15(&self, command: &Command) -> bool {
         let channel = match command {
             Command::CreateProxy { channel, .. } | Command::CreateWebhookProxy { channel, .. } => {
                 self.channel(*channel)

@@ -347,8 +347,9 @@ impl Machine {
             .chain([self.move_tasks_hash()])
             .chain(spared)
             .chain(
-                (self.level >= ProtocolLevel::V15)
-                    .then(|| state_hash::of_words(HashKind::Protocol, [15])),
+                (self.level >= ProtocolLevel::V15).then(|| {
+                    state_hash::of_words(HashKind::Protocol, [self.level.version().into()])
+                }),
             )
             .chain(self.channels().flat_map(Channel::predecessor_terms))
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)

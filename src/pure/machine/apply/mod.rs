@@ -185,7 +185,9 @@ impl Machine {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 | Command::BeginProtocol16 => {
+                Ok(Reply::Done)
+            }
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }

@@ -482,6 +482,8 @@ pub enum Command {
         offset: TimeOffset,
         next_times: BTreeMap<u64, Option<Timestamp>>,
     },
+    /// From here on, older commands have the effects of protocol version 16.
+    BeginProtocol16,
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -67,7 +67,7 @@ impl Command {
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
-            Command::SetTime { .. } => 16,
+            Command::SetTime { .. } | Command::BeginProtocol16 => 16,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

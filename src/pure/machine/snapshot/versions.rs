@@ -162,4 +162,16 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &machine.time_offset),
         read: |machine, rest| take(rest).map(|read| machine.time_offset = read),
     },
+    // Whether the level is 16.
+    Section {
+        version: 25,
+        is_needed: |machine| machine.level >= ProtocolLevel::V16,
+        write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V16)),
+        read: |machine, rest| {
+            if take::<bool>(rest)? {
+                machine.level = ProtocolLevel::V16;
+            }
+            Ok(())
+        },
+    },
 ];

@@ -5,7 +5,7 @@ use std::future::Future;
 
 use super::cluster::{Changes, Cluster, Done};
 use crate::core::consensus::{self, Prepare, ProposeError, RaftRuntime, Replica};
-use crate::core::machine::{Command, Machine};
+use crate::core::machine::{Command, Machine, ProtocolLevel};
 use crate::types::{
     ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits,
 };
@@ -27,7 +27,7 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
     }
 
     fn may_record_leases(&self) -> bool {
-        self.may_log_version_14()
+        self.may_log(ProtocolLevel::V14)
     }
 
     fn before_handover(&self, prepare: Prepare) {

@@ -8,7 +8,8 @@ use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
 use super::report::dead_letter_ledger;
 use super::scan::off_runtime;
 use crate::core::machine::{
-    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
+    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ProtocolLevel,
+    ReplayTo, Reply, Slot,
 };
 use crate::support::env::Runtime;
 use crate::transport::Net;
@@ -112,7 +113,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
-        let command = match self.replica().may_log_version_14() {
+        let command = match self.replica().may_log(ProtocolLevel::V14) {
             true => Command::ReplayLettersWithIds { channel, sequences, to },
             false => Command::ReplayLetters { channel, sequences, to },
         };

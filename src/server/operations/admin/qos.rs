@@ -10,7 +10,7 @@ use super::context::{AdminContext, after_change};
 use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
-use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
+use crate::core::machine::{self, Channel, Command, Machine, ProtocolLevel, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
@@ -152,7 +152,7 @@ impl<N: Net> AdminContext<N> {
         self.check_filter_of(&types)?;
         // SQS sets this unasked, which must not lock out an older member that is down.
         if settings.iter().any(|entry| entry.key() == QosKey::FAIR_BY_KEY)
-            && !self.replica().may_log_version_15()
+            && !self.replica().may_log(ProtocolLevel::V15)
         {
             let message =
                 "fair_by_key cannot be used yet: the leader does not know every member's version";

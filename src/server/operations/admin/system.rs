@@ -53,8 +53,8 @@ impl<N: Net> AdminContext<N> {
             ("the channel '@system'", SYSTEM_SINCE)
         } else if version < RECORDED_LEASES_SINCE && level >= ProtocolLevel::V14 {
             ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
-        } else if version < 15 && level >= ProtocolLevel::V15 {
-            ("new commands in its log", 15)
+        } else if version < level.version() && level >= ProtocolLevel::V15 {
+            ("new commands in its log", level.version())
         } else if version < PREDECESSORS_SINCE && needs_15 {
             ("the state of a restore", PREDECESSORS_SINCE)
         } else if version < 16 && self.replica().read(|machine| machine.was_time_set()) {

@@ -517,6 +517,7 @@ impl Model {
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::SetDeadLetterChannel { .. }
             | Command::BeginProtocol15
+            | Command::BeginProtocol16
             | Command::SetTime { .. }
             | Command::EndDelays { .. }
             | Command::Transact(_)

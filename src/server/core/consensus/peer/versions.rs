@@ -71,7 +71,7 @@ impl Versions {
     /// `members` is called only if the command is newer than some peer.
     ///
     /// Members never contacted are ignored: one that is down must not stop an operator's change. So
-    /// for a command that nobody asked for, a leader first asks `Replica::may_log_version_14`.
+    /// for a command that nobody asked for, a leader first asks `Replica::may_log`.
     pub fn check_command(
         &self,
         command: &Command,

@@ -165,12 +165,12 @@ impl<E: RaftRuntime> Replica<E> {
         if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
-        if command.changes_with_version_15()
-            && self.read(|machine| machine.gains_from_version_15(&command))
-            && self.may_log_version_15()
+        if command.changes_with_level()
+            && let Some(begin) = self.read(|machine| machine.begin_before(&command))
+            && self.may_log(begin.level())
         {
             // The commands of one source keep their order.
-            self.0.proposer.submit(source, Command::BeginProtocol15, Box::new(|_| ()));
+            self.0.proposer.submit(source, begin, Box::new(|_| ()));
         }
         self.0.proposer.submit(source, command, done);
     }
@@ -209,17 +209,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
     }
 
-    /// Whether every member can read the commands of protocol version 14. A member that this node has
-    /// not met may be older, unless the log has such commands already.
-    pub(crate) fn may_log_version_14(&self) -> bool {
-        self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
-            && (self.read(Machine::level) >= ProtocolLevel::V14 || self.has_met_all())
-    }
-
-    /// The same for protocol version 15.
-    pub(crate) fn may_log_version_15(&self) -> bool {
-        self.common_version() >= 15
-            && (self.read(Machine::level) >= ProtocolLevel::V15 || self.has_met_all())
+    /// Whether every member can read the commands of `level`. A member that this node has not met may
+    /// be older, unless the log has such commands already.
+    pub(crate) fn may_log(&self, level: ProtocolLevel) -> bool {
+        self.common_version() >= level.version()
+            && (self.read(Machine::level) >= level || self.has_met_all())
     }
 
     fn has_met_all(&self) -> bool {
