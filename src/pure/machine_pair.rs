@@ -8,7 +8,7 @@ use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Sl
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
-    Scheduling, Seq, SeqRange, Side, Timestamp, TypeId,
+    Scheduling, Seq, SeqRange, SeqRanges, Side, Timestamp, TypeId,
 };
 
 /// A consistent view of the replicated machine and the leader's in-memory one.
@@ -114,6 +114,37 @@ impl StateView for MachinePair<'_> {
         self.channel(channel).map_or(0, Channel::cancellations)
     }
 
+    fn keeps_first(&self, channel: ChannelId) -> bool {
+        self.channel(channel).is_some_and(Channel::keeps_first)
+    }
+
+    fn keeps_latest(&self, channel: ChannelId) -> bool {
+        self.channel(channel).is_some_and(Channel::keeps_latest)
+    }
+
+    fn skipping_proxies(&self, channel: ChannelId) -> Vec<ProxyId> {
+        let Some(found) = self.channel(channel).filter(|of| of.has_subjects()) else {
+            return Vec::new();
+        };
+        let may_skip = |proxy: &&Proxy| {
+            !proxy.obsolete.is_empty()
+                || (found.keeps_latest() && self.replicated.pending(proxy) > 0)
+        };
+        self.replicated.proxies(channel).filter(may_skip).map(Proxy::id).collect()
+    }
+
+    fn obsolete(&self, proxy: ProxyId) -> Option<&SeqRanges> {
+        Some(&self.replicated.proxy(proxy)?.obsolete).filter(|events| !events.is_empty())
+    }
+
+    fn superseded_by(&self, proxy: ProxyId, newer: Seq) -> impl Iterator<Item = Seq> {
+        self.replicated.superseded_by(proxy, newer)
+    }
+
+    fn superseding(&self, proxy: ProxyId, older: Seq) -> impl Iterator<Item = Seq> {
+        self.replicated.superseding(proxy, older)
+    }
+
     fn last_events_end(&self, channel: ChannelId, from: Seq) -> Seq {
         let channel = self.channel(channel).filter(|channel| channel.keeps_last());
         channel.filter(|channel| channel.first_retained() == from).map_or(0, Channel::history_start)
@@ -209,7 +240,9 @@ impl StateView for MachinePair<'_> {
     fn is_scarce(&self, channel: ChannelId) -> bool {
         self.channel(channel).is_some_and(|channel| {
             let rules = channel.admission();
-            rules.max_queue_length > 0 || channel.pending().bytes > rules.max_queue_bytes / 2
+            rules.max_queue_length > 0
+                || channel.pending().bytes > rules.max_queue_bytes / 2
+                || channel.keeps_first()
         })
     }
 

@@ -206,13 +206,13 @@ impl Qos {
 
     /// The protocol version that a node must speak to read these properties; 0 if any will do.
     pub fn since(&self) -> u16 {
-        self.all().map(|entry| entry.key().since()).max().unwrap_or(0)
+        self.all().map(|entry| entry.key().since_with(entry.setting().1)).max().unwrap_or(0)
     }
 
     /// Removes the properties that a build of protocol `version` does not know.
     #[doc(hidden)]
     pub fn retain_known(&mut self, version: u16) {
-        self.numbers.retain(|key, _| key.since() <= version);
+        self.numbers.retain(|key, value| key.since_with(Some(*value)) <= version);
         self.dead_letter_channel.take_if(|_| QosKey::DEAD_LETTER_CHANNEL.since() > version);
     }
 

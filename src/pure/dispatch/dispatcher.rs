@@ -651,6 +651,7 @@ impl Dispatcher {
         let records = queue.records.propose(now);
         self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));
         self.lease_actions.deferred.append(&mut queue.records.deferred);
+        queue.hold_acks(view, index, now);
         queue.flush(now, out);
         queue.resume_batching(index);
         out.extend(queue.propose_holder(now));

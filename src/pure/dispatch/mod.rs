@@ -19,6 +19,7 @@
 //! - An event that has expired (stop time or timeout) or was discarded is not delivered; if it is
 //!   in flight at that moment, it is left to its consumer. No event is delivered before its start
 //!   time.
+//! - The same holds for an event that is cancelled, or superseded by one that the proxy selects.
 //! - With ordering by key, an event is delivered only once the replicated state shows all earlier
 //!   events of its key as settled. Only a pull that asks for batches gets several together.
 //! - A key at its limit blocks no other key. With `fair_by_key`, keys take turns within a rank: see

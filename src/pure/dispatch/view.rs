@@ -85,7 +85,7 @@ pub trait StateView {
     /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
     fn on_filter_error(&self, channel: ChannelId) -> OnFilterError;
 
-    /// Whether the channel's limits require `filtered` settlements to be proposed at once.
+    /// Whether the channel's limits or unique subjects require `filtered` settlements to be proposed at once.
     fn is_scarce(&self, channel: ChannelId) -> bool;
 
     /// The sequence that the channel's next event will get; `None` if there is no such channel.
@@ -138,6 +138,36 @@ pub trait StateView {
 
     /// A number that changes whenever an event of the channel is cancelled.
     fn cancellations(&self, channel: ChannelId) -> u64;
+
+    /// Whether the channel has `on_same_subject=keep_first`.
+    fn keeps_first(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    /// Whether the channel has `on_same_subject=keep_latest`.
+    fn keeps_latest(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    /// The proxies of a channel that may have superseded or obsolete events.
+    fn skipping_proxies(&self, _channel: ChannelId) -> Vec<ProxyId> {
+        Vec::new()
+    }
+
+    /// The pending events of a proxy that were cancelled, or whose successor it has settled, if it has any.
+    fn obsolete(&self, _proxy: ProxyId) -> Option<&SeqRanges> {
+        None
+    }
+
+    /// The pending events of a proxy that `newer` supersedes if the proxy selects it, descending.
+    fn superseded_by(&self, _proxy: ProxyId, _newer: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
+
+    /// The pending events of a proxy that supersede `older` if the proxy selects them, ascending.
+    fn superseding(&self, _proxy: ProxyId, _older: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
 
     /// For a new subscriber that begins at `from` with the last events of all subjects: the sequence at
     /// which the history follows them. Otherwise 0.

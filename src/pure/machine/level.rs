@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::channel::subjects::uses_subjects;
 use super::{Channel, Command, FilterResults, Machine, Settle};
 use crate::types::{Outcome, Start};
 
@@ -80,7 +81,15 @@ impl Command {
 
     /// Whether its effect can depend on [`ProtocolLevel::V16`].
     fn changes_with_version_16(&self) -> bool {
-        matches!(self, Command::Transact(_) | Command::FireSchedule(_))
+        match self {
+            Command::Transact(_) | Command::FireSchedule(_) => true,
+            // The publishes that follow depend on it, and are too many to ask.
+            Command::CreateChannel { qos, .. } => uses_subjects(qos),
+            Command::ChangeQos { settings, .. } => {
+                uses_subjects(&settings.iter().copied().collect())
+            }
+            _ => false,
+        }
     }
 
     /// Whether its effect can depend on [`ProtocolLevel::V15`].
@@ -108,7 +117,18 @@ impl Machine {
         if self.level < ProtocolLevel::V14 && level >= ProtocolLevel::V14 {
             self.allow_thinning();
         }
+        if self.level < ProtocolLevel::V16 && level >= ProtocolLevel::V16 {
+            self.channels
+                .values_mut()
+                .for_each(|channel| Arc::make_mut(channel).begin_subject_order());
+        }
         self.level = self.level.max(level);
+    }
+
+    /// Whether a channel that an older release gave subjects waits for `BeginProtocol16`.
+    pub fn gains_from_version_16(&self) -> bool {
+        self.level < ProtocolLevel::V16
+            && self.channels().any(|channel| uses_subjects(channel.qos()))
     }
 
     pub(super) fn allow_thinning(&mut self) {

@@ -75,6 +75,7 @@ mod shared;
 mod snapshot;
 mod state;
 mod state_hash;
+mod subjects;
 #[cfg(test)]
 mod tests;
 mod time;

@@ -382,6 +382,9 @@ impl Machine {
         if self.level >= ProtocolLevel::V14 {
             channel.slots.allow_thinning();
         }
+        if self.level >= ProtocolLevel::V16 {
+            channel.begin_subject_order();
+        }
         self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);
         self.resolve(id);

@@ -60,6 +60,8 @@ pub(super) enum HashKind {
     MoveTask = 54,
     Protocol = 55,
     Allowance = 56,
+    SubjectOrder = 57,
+    Obsolete = 58,
     Schedule = 64,
     TimeOffset = 65,
     TransactionIds = 90,

@@ -31,6 +31,13 @@ impl QosKey {
         self.definition().since
     }
 
+    /// Like [`since`](QosKey::since), for one value, which may be newer than its property.
+    #[doc(hidden)]
+    pub fn since_with(self, value: Option<i64>) -> u16 {
+        let is_keep_latest = self == QosKey::ON_SAME_SUBJECT && value == Some(3);
+        if is_keep_latest { 16 } else { self.since() }
+    }
+
     /// The greatest [`since`](QosKey::since) of the named properties. Unknown names count as 0.
     pub fn since_of<'a>(names: impl IntoIterator<Item = &'a String>) -> u16 {
         let keys = names.into_iter().filter_map(|name| name.parse().ok());

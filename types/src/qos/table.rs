@@ -181,8 +181,8 @@ table! {
         "whether the key with the fewest events in flight is served first";
     MAX_IN_FLIGHT_PER_KEY = 45, since 15, "max_in_flight_per_key" "MaxInFlightPerKey", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,
         "maximum number of events of one key in flight, across all clients of the proxy; 0: no limit";
-    ON_SAME_SUBJECT = 46, since 15, "on_same_subject" "OnSameSubject", Domain::Word(&["keep_all", "keep_first", "replace"]), default 0, CHANNEL,
-        "keep_first: an event is a duplicate while one of its subject is pending; replace: it cancels its subject's delayed event";
+    ON_SAME_SUBJECT = 46, since 15, "on_same_subject" "OnSameSubject", Domain::Word(&["keep_all", "keep_first", "replace", "keep_latest"]), default 0, CHANNEL,
+        "keep_first: an event is a duplicate while one of its subject is pending; replace: it cancels its subject's delayed event; keep_latest: it supersedes those that are not in flight";
     KEEP_LAST = 47, since 15, "keep_last" "KeepLast", Domain::Flag, default 0, CHANNEL,
         "whether each subject's last event is retained";
     KEEP_LAST_AGE = 48, since 15, "keep_last_age" "KeepLastAge", number(0, AGE_MS, "ms"), default 0, CHANNEL,

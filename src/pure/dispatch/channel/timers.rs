@@ -98,6 +98,11 @@ impl Dispatcher {
             }
         }
         self.notify_filters(view, channel, next, now);
+        for id in view.skipping_proxies(channel) {
+            if self.queue(view, id).is_ok() {
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
         if self.indexes.get(&channel).is_some_and(|index| !index.filters.is_empty()) {
             self.filter_work.wake(channel);
         }
@@ -269,7 +274,7 @@ impl Dispatcher {
         events.iter().any(any)
     }
 
-    /// Defers a channel's discards at the start of a tenure, if its pending events may be in flight.
+    /// Defers a channel's discards and skips at the start of a tenure, if its pending events may be in flight.
     /// Young leases have no record, so only their claims tell.
     pub(crate) fn defer_discards(
         &mut self,
@@ -277,11 +282,13 @@ impl Dispatcher {
         channel: ChannelId,
         now: Timestamp,
     ) {
-        let has_limit = |id: ProxyId| {
+        let may_drop = |id: ProxyId| {
             view.overflow(channel).is_some()
+                || view.keeps_latest(channel)
+                || view.obsolete(id).is_some()
                 || view.proxy(id).is_some_and(|of| of.service.max_events > 0)
         };
-        if view.proxies(channel).into_iter().any(|id| view.pending(id) > 0 && has_limit(id)) {
+        if view.proxies(channel).into_iter().any(|id| view.pending(id) > 0 && may_drop(id)) {
             let index = self.indexes.entry(channel).or_default();
             let before = index.next_due();
             index.claims_until = Some(now.plus_millis(limits::CLAIM_WAIT_MS));

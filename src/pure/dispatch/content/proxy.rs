@@ -179,12 +179,13 @@ impl Queue {
     }
 
     /// Whether delivery must wait for evaluation. In priority or deadline order any event can be the
-    /// next, so all that were accepted before the demand must be evaluated first.
+    /// next, so all that were accepted before the demand must be evaluated first. The same holds where any
+    /// event can supersede the next.
     pub fn awaits_evaluation(&mut self, view: &impl StateView, has_demand: bool) -> bool {
         let Some(filter) = &mut self.filter else { return false };
         let is_ranked = self.definition.service.order != Order::Fifo;
         let barrier = filter.barrier.or_else(|| view.next_seq(self.definition.channel));
-        filter.barrier = barrier.filter(|_| is_ranked && has_demand);
+        filter.barrier = barrier.filter(|_| (is_ranked || self.subjects.may_skip) && has_demand);
         filter.awaits_barrier()
     }
 

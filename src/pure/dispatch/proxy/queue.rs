@@ -15,6 +15,7 @@ use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::flow::rate::Rate;
 use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
+use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
 use crate::dispatch::{Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey};
 use crate::fairness::{Claim, RoundRobin};
@@ -56,6 +57,7 @@ pub(crate) struct Queue {
     pub(crate) seek_end: Seq,
     /// The channel's count of cancellations when the window was last checked for them.
     cancellations: u64,
+    pub(crate) subjects: Subjects,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
     pub(crate) passed: PassedEvents,
@@ -128,6 +130,7 @@ impl Queue {
             records: Records::default(),
             seek_end: 0,
             cancellations: 0,
+            subjects: Subjects::default(),
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),
             reads_left: limits::DISPATCH_EVENTS_MAX,
@@ -185,6 +188,7 @@ impl Queue {
             && self.holder_state.is_idle()
             && !self.definition.acts_alone()
             && self.filter.is_none()
+            && !self.subjects.may_skip
             && self.unproposed.is_empty()
             && self.proposals.is_empty()
             && self.records.is_idle()
@@ -651,7 +655,7 @@ impl Queue {
         let holder_state = self.holder_state.next_due(!self.attached.is_empty());
         let report = self.filter.as_ref().and_then(|filter| filter.next_due());
         let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
-        let own = own.into_iter().chain([self.records.next_due()]);
+        let own = own.into_iter().chain([self.records.next_due(), self.subjects.ack_check]);
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
         let awaits_filter = self.filter.as_ref().is_some_and(|filter| filter.awaits_barrier());
@@ -721,9 +725,12 @@ impl Queue {
         if self.proposals.pause.lasts(now) {
             return;
         }
-        match self.unproposed.only_filters() && !self.type_filter.is_due(&self.unproposed) {
-            true => self.proposals.make_attempts(&mut self.unproposed, self.id, out),
-            false => self.flush_all(out),
+        let is_batching =
+            self.unproposed.only_filters() && !self.type_filter.is_due(&self.unproposed);
+        if is_batching || self.subjects.ack_check.is_some() {
+            self.proposals.make_attempts(&mut self.unproposed, self.id, out);
+        } else {
+            self.flush_all(out);
         }
     }
 

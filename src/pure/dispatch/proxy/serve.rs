@@ -297,6 +297,10 @@ impl Queue {
             }
             return None;
         }
+        if self.must_skip(view, context.index, seq) {
+            self.end(view, SeqRange::one(seq), Outcome::Skipped);
+            return None;
+        }
         // The index releases the event at its start time. One that was already delivered is
         // redelivered regardless.
         let early = self.definition.service.start_time_supported && slot.start > context.now;

@@ -26,10 +26,11 @@ impl Queue {
             self.reorder(view);
         }
         let unfiltered = self.apply_filter(view, index);
+        let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
         let timeouts = self.expire_old(view, now);
         let excess = self.discard_excess(view, index);
-        unfiltered || timeouts || excess
+        unfiltered || unscanned || timeouts || excess
     }
 
     /// Switches to the order of the current definition. Delivered events keep their state; all
@@ -103,7 +104,7 @@ impl Queue {
         !self.definition.selects_by_type || index.interests.wants(Owner::Proxy(self.id), slot.kind)
     }
 
-    /// Settles returned events that expired or stopped matching the filter while they were in
+    /// Settles returned events that expired, were superseded or stopped matching the filter while they were in
     /// flight or being settled.
     fn end_given_back(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) {
         for range in std::mem::take(&mut self.given_back).iter() {
@@ -121,6 +122,9 @@ impl Queue {
                 match self.wants(index, &slot) {
                     false if place.is_some() => self.filter_out(seq),
                     false => {}
+                    true if self.must_skip(view, index, seq) => {
+                        self.end_pending(view, SeqRange::one(seq), Outcome::Skipped);
+                    }
                     true if self.has_ended(&slot, now) => ended.insert(seq),
                     // The proxy's timeout may have been raised.
                     true => self.timed_out = self.timed_out.min(seq),

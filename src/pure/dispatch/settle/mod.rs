@@ -5,4 +5,5 @@ pub mod expiry;
 pub mod pause;
 pub mod pending;
 pub mod proposals;
+pub mod subjects;
 pub mod type_filter;

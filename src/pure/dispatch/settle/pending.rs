@@ -12,7 +12,7 @@ const REASONS_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct PendingSettlements {
     acked: SeqRanges,
-    /// Policy settlements: filtered, expired or discarded.
+    /// Policy settlements: filtered, expired, discarded or skipped.
     by_policy: BTreeMap<Outcome, SeqRanges>,
     /// The earliest revision of the proxy's definition under which they were made.
     policy_revision: Option<u64>,
@@ -127,6 +127,11 @@ impl PendingSettlements {
     /// Whether acknowledgements wait.
     pub fn has_acks(&self) -> bool {
         !self.acked.is_empty()
+    }
+
+    /// Whether one of them is for `first` or a later event.
+    pub fn has_acks_from(&self, first: Seq) -> bool {
+        self.acked.next_from(first).is_some()
     }
 
     /// Whether delays wait.

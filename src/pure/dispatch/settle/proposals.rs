@@ -31,7 +31,7 @@ impl Proposal {
     /// Whether it contains a policy settlement.
     fn has_policy_outcome(&self) -> bool {
         let parts = if let Proposal::Settle { parts, .. } = self { parts.as_slice() } else { &[] };
-        parts.iter().any(|part| is_policy_outcome(part.outcome))
+        parts.iter().any(|part| is_policy_outcome(part.outcome) || part.outcome == Outcome::Skipped)
     }
 
     /// What it settles.

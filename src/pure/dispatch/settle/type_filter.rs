@@ -140,7 +140,7 @@ impl Queue {
     }
 
     /// Whether so many settlements are outstanding that the scan must wait.
-    fn is_settling_much(&self) -> bool {
+    pub fn is_settling_much(&self) -> bool {
         self.settling.range_count() >= limits::SETTLING_RANGES_MAX / 2
     }
 

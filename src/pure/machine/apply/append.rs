@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::publish::limit_rejection;
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Admin, Channel, Machine, Publish, events};
-use crate::types::{Code, DedupKey, LaneQos, Name, PayloadKey, Placement, Qos, Rejection, Side};
+use crate::machine::{Admin, Channel, Machine, ProtocolLevel, Publish, events};
+use crate::types::{
+    Code, DedupKey, LaneQos, Name, PayloadKey, Placement, ProxyId, Qos, Rejection, Seq, Side,
+};
 
 impl Machine {
     /// Appends the events that are no duplicates, with the room of events that have passed `passed`
@@ -17,6 +19,18 @@ impl Machine {
         supply: &LaneQos,
         passed: usize,
     ) -> Result<Vec<Placement>, Rejection> {
+        self.append_successors(key, publish, (supply, passed), &[])
+    }
+
+    /// The same for a transaction with these `acks`, whose events do not hold their subjects against it.
+    pub(super) fn append_successors(
+        &mut self,
+        key: PayloadKey,
+        publish: &Publish,
+        (supply, passed): (&LaneQos, usize),
+        acks: &[(ProxyId, Seq, u64)],
+    ) -> Result<Vec<Placement>, Rejection> {
+        let acks = if self.level >= ProtocolLevel::V16 { acks } else { &[] };
         let now = self.stamp;
         let offset = self.time_offset();
         let mut placements = Vec::new();
@@ -24,7 +38,12 @@ impl Machine {
             let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
             let dedup = DedupKey::read(&event);
             let seen = dedup.and_then(|dedup| channel.seen(dedup, now));
-            if let Some(seq) = seen.or_else(|| channel.pending_of_subject(&event)) {
+            let is_here =
+                |id| self.proxies.get(id).is_some_and(|of| of.channel() == publish.channel);
+            let is_acked =
+                |seq| acks.iter().any(|(proxy, acked, _)| *acked == seq && is_here(proxy));
+            let pending = || channel.pending_of_subject(&event).filter(|seq| !is_acked(*seq));
+            if let Some(seq) = seen.or_else(pending) {
                 placements.push(Placement::new(seq, true));
                 continue;
             }

@@ -208,7 +208,12 @@ impl Machine {
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
-            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
+            Command::CancelSubject { channel, subject } => {
+                self.cancel_subject(*channel, *subject, false)
+            }
+            Command::CancelPending { channel, subject } => {
+                self.cancel_subject(*channel, *subject, true)
+            }
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
             Command::ChangeUser { name, change } => self.change_user(name, change, None),

@@ -23,6 +23,11 @@ pub(super) type Letter = (Slot, Arc<EventType>, DeadLetter, Option<Provenance>);
 impl Machine {
     pub(in crate::machine) fn settle(&mut self, settle: &Settle) -> Answer {
         check_fencing(self.proxy(settle.proxy).ok_or_else(unknown_proxy)?, settle)?;
+        for part in &settle.parts {
+            if matches!(part.outcome, Outcome::Acked | Outcome::DeadLettered) {
+                self.supersede(settle.proxy, &part.sequences);
+            }
+        }
         self.settle_parts(settle).map(Reply::Settled)
     }
 

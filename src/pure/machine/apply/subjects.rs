@@ -1,17 +1,27 @@
-//! Cancels the event of a subject, and refuses the settings that contradict subjects.
+//! Cancels and supersedes the events of a subject, and refuses the settings that contradict subjects.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::step::Answer;
-use crate::machine::channel::subjects::uses_subjects;
+use crate::machine::channel::subjects::{LateEvent, uses_subjects};
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Cancellation, Channel, Machine, Reply, SubjectKey, Target, is_of_bridge};
+use crate::machine::{
+    Cancellation, Channel, Machine, Proxy, Reply, SubjectKey, Target, is_of_bridge,
+};
 use crate::types::{
-    ChannelId, ChannelQos, Code, Name, Outcome, Qos, QosKey, QosSetting, Rejection, Side, Timestamp,
+    ChannelId, ChannelQos, Code, Name, Outcome, ProxyId, Qos, QosKey, QosSetting, Rejection, Seq,
+    SeqRanges, Side, Timestamp,
 };
 
 impl Machine {
-    pub(super) fn cancel_subject(&mut self, id: ChannelId, subject: SubjectKey) -> Answer {
+    /// With `pending`, it also cancels the events that are due.
+    pub(super) fn cancel_subject(
+        &mut self,
+        id: ChannelId,
+        subject: SubjectKey,
+        pending: bool,
+    ) -> Answer {
         let has_early_proxy = self.proxies(id).any(|proxy| !proxy.service().start_time_supported);
         let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if !uses_subjects(channel.qos()) {
@@ -22,21 +32,92 @@ impl Machine {
         }
         let channel = Arc::make_mut(channel);
         let latest = channel.slots.subjects.latest(subject);
-        let start = latest.and_then(|seq| channel.cancel_if_delayed(seq, self.stamp));
+        // The leader may not have skipped a superseded event yet, which must not take the place of the latest.
+        let events: Vec<Seq> = if pending || channel.keeps_latest() {
+            channel.slots.subjects.events(subject).collect()
+        } else {
+            latest.into_iter().collect()
+        };
+        let delayed = |seq| Some((seq, channel.cancel_if_delayed(seq, self.stamp)?));
+        let mut cancelled: Vec<(Seq, Timestamp)> = events.into_iter().filter_map(delayed).collect();
         let forgotten = latest.filter(|seq| channel.forget_last(*seq));
         self.skip_cancelled(id);
+        if pending {
+            cancelled.extend(self.cancel_due(id, subject).map(|seq| (seq, Timestamp(0))));
+        }
+        let start = cancelled.iter().map(|(_, start)| *start).min();
         Ok(Reply::Cancelled(Cancellation {
-            cancelled: start.and(latest),
+            cancelled: cancelled.iter().map(|(seq, _)| *seq).max(),
             forgotten,
             deliverable_from: start.filter(|_| !has_early_proxy).unwrap_or(Timestamp(0)),
         }))
+    }
+
+    /// Cancels the pending events of a subject, which may be in flight. Returns the last of them.
+    fn cancel_due(&mut self, id: ChannelId, subject: SubjectKey) -> Option<Seq> {
+        let mut events: Vec<Seq> = self.pending_events(id, subject).collect();
+        let channel = Arc::make_mut(self.channels.get_mut(&id)?);
+        events.retain(|seq| !channel.is_cancelled(*seq));
+        events.iter().for_each(|seq| channel.slots.subjects.cancel(*seq));
+        let proxies: Vec<ProxyId> = self.proxies(id).map(Proxy::id).collect();
+        for proxy in proxies {
+            events.iter().for_each(|seq| self.make_obsolete(proxy, *seq));
+        }
+        events.pop()
+    }
+
+    fn make_obsolete(&mut self, id: ProxyId, seq: Seq) {
+        if self.is_pending(id, seq)
+            && let Some(proxy) = self.proxies.get_mut(&id)
+        {
+            Arc::make_mut(proxy).obsolete.insert(seq);
+            self.touched.insert(proxy.channel());
+        }
+    }
+
+    /// Marks the events that are superseded by those which a consumer is about to settle.
+    pub(super) fn supersede(&mut self, id: ProxyId, settled: &SeqRanges) {
+        let channel = self.proxy(id).and_then(|proxy| self.channel(proxy.channel()));
+        if !channel.is_some_and(Channel::keeps_latest) {
+            return;
+        }
+        let mut superseded = BTreeSet::new();
+        for range in settled.iter() {
+            let mut from = range.first;
+            while let Some(newer) = self.next_unsettled(id, from).filter(|seq| *seq <= range.last) {
+                for seq in self.superseded_by(id, newer) {
+                    if !superseded.insert(seq) {
+                        break;
+                    }
+                }
+                from = newer + 1;
+            }
+        }
+        superseded.into_iter().for_each(|seq| self.make_obsolete(id, seq));
+    }
+
+    /// Marks a late event at the proxies that are known to select the newer one.
+    fn supersede_late(&mut self, id: ChannelId, late: &LateEvent) {
+        let selects = |proxy: &&Proxy| match proxy.content_filter() {
+            Some(filter) => {
+                late.newer < filter.watermark && self.is_pending(proxy.id(), late.newer)
+            }
+            None => {
+                proxy.start_seq() <= late.newer
+                    && proxy.selection.interest.wants(late.newer_type.borrow())
+            }
+        };
+        let proxies: Vec<ProxyId> = self.proxies(id).filter(selects).map(Proxy::id).collect();
+        proxies.into_iter().for_each(|proxy| self.make_obsolete(proxy, late.seq));
     }
 
     /// Settles the events that this command has cancelled or replaced as `skipped`. Every command that
     /// appends events calls it.
     pub(super) fn skip_cancelled(&mut self, id: ChannelId) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        let cancelled = Arc::make_mut(channel).take_cancelled();
+        let channel = Arc::make_mut(channel);
+        let cancelled = channel.take_cancelled();
+        channel.take_late().iter().for_each(|late| self.supersede_late(id, late));
         if !cancelled.is_empty() {
             self.skip(id, &cancelled, Outcome::Skipped, |_| true);
             self.touched.insert(id);

@@ -156,13 +156,14 @@ impl Machine {
             let proxy = acks[0].0;
             let mut sequences = SeqRanges::new();
             acks.iter().for_each(|(_, seq, _)| sequences.insert(*seq));
+            self.supersede(proxy, &sequences);
             let part = SettlePart { outcome: Outcome::Acked, sequences, reason: String::new() };
             self.settle_unfenced(proxy, vec![part])?;
         }
         let mut accepted: Vec<Placement> = Vec::with_capacity(transact.publishes.len());
         for (i, publish) in transact.publishes.iter().enumerate() {
             let to = &destinations[&publish.channel];
-            match self.append_without_lane(key, publish, &to.supply, to.passed) {
+            match self.append_successors(key, publish, (&to.supply, to.passed), &transact.acks) {
                 Ok(placements) => accepted.extend(placements),
                 Err(why) => {
                     let before = transact.publishes.iter().zip(&accepted);

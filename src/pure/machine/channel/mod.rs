@@ -27,7 +27,6 @@ use self::extras::Extras;
 use self::redefined::Redefined;
 use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use self::slots::Slots;
-use self::subjects::table::SubjectKey;
 use self::subjects::{EXPIRED_PER_SWEEP, SubjectCounts};
 use super::admin::Admins;
 use super::federation::hop_dedup::HopDedup;
@@ -356,8 +355,7 @@ impl Channel {
         };
         let room = self.room(passed);
         let (count, exceeded) = if self.tracks_subjects() {
-            let mut arrivals =
-                events.map(|(size, bytes)| (arrival((size, bytes)), SubjectKey::read(bytes)));
+            let mut arrivals = events.map(|(size, bytes)| (arrival((size, bytes)), bytes));
             self.append_by_subject(key, now, room, &mut arrivals)
         } else {
             self.slots.append((key, now), waiting, room, events.map(arrival))

@@ -1,14 +1,17 @@
 //! What a channel does with events of one subject: `on_same_subject` and `keep_last`.
 //!
-//! Only a subject's latest event is known. Replayed and forwarded dead letters take no part, because the
-//! machine does not have their bytes.
+//! Replayed and forwarded dead letters take no part, because the machine does not have their bytes.
 
+pub mod order;
 pub mod table;
 
+use std::sync::Arc;
+
+use self::order::{Record, RemotePlaces};
 use self::table::{Entry, SubjectKey};
 use super::Channel;
 use super::slot::{Arrival, ExceededLimit, QueueLimit, Tally};
-use crate::types::{PayloadKey, Qos, QosKey, Seq, SeqRanges, Timestamp};
+use crate::types::{EventType, PayloadKey, Qos, QosKey, Seq, SeqRanges, Timestamp};
 
 /// Expired last events that one new event removes. This and the next number decide what the replicated
 /// state is: they cannot change without a protocol version.
@@ -19,6 +22,7 @@ pub(super) const EXPIRED_PER_SWEEP: usize = 16_384;
 /// The values of `on_same_subject`.
 const KEEP_FIRST: u64 = 1;
 const REPLACE: u64 = 2;
+const KEEP_LATEST: u64 = 3;
 
 /// A channel's state about subjects that is neither stored nor hashed.
 #[derive(Debug, Clone, Default)]
@@ -29,6 +33,18 @@ pub(super) struct SubjectCounts {
     cancellations: u64,
     /// Events that the current command has cancelled, and has yet to settle.
     unsettled: Vec<Seq>,
+    /// Events that the current command has appended, and has yet to mark as obsolete.
+    late: Vec<LateEvent>,
+    /// Whether the machine has protocol level 16.
+    records_order: bool,
+}
+
+/// An event that crossed a bridge after the one that supersedes it.
+#[derive(Debug, Clone)]
+pub(in crate::machine) struct LateEvent {
+    pub seq: Seq,
+    pub newer: Seq,
+    pub newer_type: Arc<EventType>,
 }
 
 /// Whether a channel with this QoS records the subjects of new events.
@@ -57,6 +73,27 @@ impl Channel {
         self.setting(QosKey::KEEP_LAST) != 0
     }
 
+    pub(crate) fn keeps_first(&self) -> bool {
+        self.setting(QosKey::ON_SAME_SUBJECT) == KEEP_FIRST
+    }
+
+    pub(crate) fn keeps_latest(&self) -> bool {
+        self.setting(QosKey::ON_SAME_SUBJECT) == KEEP_LATEST
+    }
+
+    /// Records the order of each subject's events from now on.
+    pub(in crate::machine) fn begin_subject_order(&mut self) {
+        self.subject_counts.records_order = true;
+    }
+
+    /// With `keep_latest`, the subject whose earlier events this one supersedes.
+    pub(in crate::machine) fn subject_superseded_by(&self, seq: Seq) -> Option<SubjectKey> {
+        self.slots
+            .subjects
+            .subject_of(seq)
+            .filter(|_| self.keeps_latest() && !self.is_cancelled(seq))
+    }
+
     /// The kept last event of a subject.
     pub fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
         self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))
@@ -72,7 +109,7 @@ impl Channel {
         self.slots.kept().first_from(from).filter(|_| self.has_subjects())
     }
 
-    /// Whether a retained event was cancelled or replaced before its start time.
+    /// Whether a retained event was cancelled or replaced.
     pub fn is_cancelled(&self, seq: Seq) -> bool {
         self.slots.subjects.cancelled().contains(seq)
     }
@@ -101,24 +138,25 @@ impl Channel {
 
     /// With `keep_first`, the pending event of which this one is a duplicate.
     pub(in crate::machine) fn pending_of_subject(&self, event: &[u8]) -> Option<Seq> {
-        if self.setting(QosKey::ON_SAME_SUBJECT) != KEEP_FIRST {
+        if !self.keeps_first() {
             return None;
         }
         let seq = self.slots.subjects.latest(SubjectKey::read(event)?)?;
-        (self.slot(seq)?.waiting > 0).then_some(seq)
+        (self.slot(seq)?.waiting > 0 && !self.is_cancelled(seq)).then_some(seq)
     }
 
     /// Like `Slots::append`, and applies the rules and limits of subjects to each event.
-    pub(super) fn append_by_subject(
+    pub(super) fn append_by_subject<'a>(
         &mut self,
         mut key: PayloadKey,
         now: Timestamp,
         room: QueueLimit,
-        arrivals: &mut dyn Iterator<Item = (Arrival<'_>, Option<SubjectKey>)>,
+        arrivals: &mut dyn Iterator<Item = (Arrival<'a>, &'a [u8])>,
     ) -> (u64, Option<ExceededLimit>) {
         let waiting = self.proxies.len() as u32;
         let mut count = 0;
-        for (arrival, subject) in arrivals {
+        for (arrival, event) in arrivals {
+            let subject = SubjectKey::read(event);
             let exceeded = subject
                 .and_then(|subject| self.exceeded_by_subject(subject, arrival.size))
                 .or_else(|| {
@@ -128,7 +166,7 @@ impl Channel {
                 return (count, exceeded);
             }
             if let Some(subject) = subject {
-                self.record_subject(subject, arrival.size, now);
+                self.record_subject(subject, (arrival.size, event), now);
             }
             key.position = key.position.saturating_add(1);
             count += 1;
@@ -160,17 +198,34 @@ impl Channel {
             .then_some(ExceededLimit::KeptBytes)
     }
 
-    /// Makes the event that was just appended the latest of its subject.
-    fn record_subject(&mut self, subject: SubjectKey, size: u32, now: Timestamp) {
+    /// Makes the event that was just appended the latest of its subject, unless it came late.
+    fn record_subject(&mut self, subject: SubjectKey, (size, event): (u32, &[u8]), now: Timestamp) {
+        let seq = self.next_seq() - 1;
+        let records_order = self.subject_counts.records_order && uses_subjects(&self.qos);
+        let needs_places = records_order && (self.keeps_last() || self.keeps_latest());
+        let places = RemotePlaces::read(event).filter(|_| needs_places);
         if let Some(earlier) = self.slots.subjects.latest(subject) {
+            if let Some(Record::Bridged(known)) = self.slots.subjects.order.get(earlier)
+                && places.is_some_and(|places| places.precedes(&known))
+            {
+                return self.record_late(seq, subject, earlier);
+            }
             if self.setting(QosKey::ON_SAME_SUBJECT) == REPLACE {
                 self.cancel_if_delayed(earlier, now);
+            }
+            self.slots.subjects.order.remove(earlier);
+            let is_pending = self.slot(earlier).is_some_and(|slot| slot.waiting > 0);
+            // With `keep_latest` a settled event is recorded too, because a seek can make it pending.
+            if records_order && (is_pending || self.keeps_latest()) && !self.is_cancelled(earlier) {
+                self.slots.subjects.order.insert(earlier, Record::Earlier(subject));
             }
             if self.slots.subjects.remove(earlier).is_some_and(|entry| entry.is_kept) {
                 self.release_kept(earlier);
             }
         }
-        let seq = self.next_seq() - 1;
+        if let Some(places) = places {
+            self.slots.subjects.order.insert(seq, Record::Bridged(places));
+        }
         let is_kept = self.keeps_last();
         if uses_subjects(&self.qos) {
             self.slots.subjects.insert(Entry { seq, subject, is_kept });
@@ -180,6 +235,19 @@ impl Channel {
             self.subject_counts.kept.add(size);
         }
         self.expire_last(now, EXPIRED_PER_EVENT);
+    }
+
+    fn record_late(&mut self, seq: Seq, subject: SubjectKey, newer: Seq) {
+        self.slots.subjects.order.insert(seq, Record::Late(subject));
+        if let Some(slot) = self.subject_superseded_by(newer).and(self.slot(newer)) {
+            let newer_type = self.type_of(&slot);
+            self.subject_counts.late.push(LateEvent { seq, newer, newer_type });
+        }
+    }
+
+    /// The superseded events that came late since the last call.
+    pub(in crate::machine) fn take_late(&mut self) -> Vec<LateEvent> {
+        std::mem::take(&mut self.subject_counts.late)
     }
 
     /// Cancels an event whose start time has not come, and returns that time. The caller settles it with
@@ -255,7 +323,7 @@ impl Channel {
         tally
     }
 
-    /// The ledger's check: each subject has one retained event, and no cancelled event is pending.
+    /// The ledger's check: each subject has one latest event, and the table names only retained events.
     pub(in crate::machine) fn check_subjects(&self) -> Result<(), String> {
         let name = self.name();
         let table = &self.slots.subjects;
@@ -266,9 +334,10 @@ impl Channel {
                 ));
             }
         }
-        for seq in table.cancelled().runs().flat_map(|run| run.first..=run.last) {
-            if self.slot(seq).is_none_or(|slot| slot.waiting > 0) {
-                return Err(format!("channel {name}: cancelled event {seq} is gone or pending"));
+        let cancelled = table.cancelled().runs().flat_map(|run| run.first..=run.last);
+        for seq in cancelled.chain(table.order.records().map(|(seq, _)| seq)) {
+            if self.slot(seq).is_none() {
+                return Err(format!("channel {name}: event {seq} of a subject is gone"));
             }
         }
         let counted = self.subject_counts.kept;

@@ -484,6 +484,12 @@ pub enum Command {
     },
     /// From here on, older commands have the effects of protocol version 16.
     BeginProtocol16,
+    /// Like `CancelSubject`, for every pending event of the subject. The leader skips those that are due
+    /// once they are not in flight.
+    CancelPending {
+        channel: ChannelId,
+        subject: SubjectKey,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -15,13 +15,13 @@ impl Command {
                 spec.legs.iter().map(|leg| leg.types.since()).fold(spec.qos.since(), u16::max)
             }
             Command::ChangeQos { settings, .. } => {
-                settings.iter().map(|(key, _)| key.since()).fold(13, u16::max)
+                settings.iter().map(|(key, value)| key.since_with(*value)).fold(13, u16::max)
             }
             Command::CreateWebhookProxy { qos, types, .. } => {
                 qos.since().max(types.since()).max(13)
             }
             Command::SetDeadLetterChannel { settings, .. } => {
-                settings.iter().map(|(key, _)| key.since()).fold(14, u16::max)
+                settings.iter().map(|(key, value)| key.since_with(*value)).fold(14, u16::max)
             }
             Command::SetFilter { .. }
             | Command::SettleFiltered(_)
@@ -67,7 +67,9 @@ impl Command {
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
-            Command::SetTime { .. } | Command::BeginProtocol16 => 16,
+            Command::SetTime { .. } | Command::BeginProtocol16 | Command::CancelPending { .. } => {
+                16
+            }
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

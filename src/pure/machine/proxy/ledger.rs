@@ -31,6 +31,7 @@ impl Machine {
         for proxy in self.proxies(channel.id()) {
             self.check_proxy(channel, proxy, &mut waits)?;
             check_filter(channel, proxy)?;
+            self.check_obsolete(channel, proxy)?;
         }
         check_slots(channel, waits)
     }

@@ -17,7 +17,7 @@ use super::state_hash::{self, HashKind, HashSum};
 use crate::leases::LeaseTable;
 use crate::types::{
     ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
-    Subscription, Timestamp,
+    SeqRanges, Subscription, Timestamp,
 };
 
 /// A durable proxy of a channel.
@@ -76,6 +76,10 @@ pub struct Proxy {
     /// before protocol version 14 lack.
     #[serde(skip)]
     pub(super) leases: LeaseTable,
+    /// Pending events that the leader skips once they are not in flight. Serialized in a separate snapshot
+    /// section, which builds before protocol version 16 lack.
+    #[serde(skip)]
+    pub(crate) obsolete: SeqRanges,
     /// Not replicated: the seeks that this process has applied.
     #[serde(skip)]
     pub(super) seeks: Seeks,
@@ -123,6 +127,7 @@ impl Proxy {
             filter: FilterState::default(),
             first_id: None,
             leases: LeaseTable::default(),
+            obsolete: SeqRanges::new(),
             seeks: Seeks::default(),
         }
     }
@@ -277,9 +282,13 @@ impl Proxy {
         self.attempts_sum.add(attempts_term(self.id, seq, *count));
     }
 
-    /// Forgets attempts, delays and leases of events that were just settled.
+    /// Forgets what is on record about events that were just settled.
     pub(super) fn drop_attempts(&mut self, ranges: impl IntoIterator<Item = SeqRange>) {
-        if self.attempts.is_empty() && self.delays.is_empty() && self.leases.is_empty() {
+        if self.attempts.is_empty()
+            && self.delays.is_empty()
+            && self.leases.is_empty()
+            && self.obsolete.is_empty()
+        {
             return;
         }
         for range in ranges.into_iter().filter(|range| !range.is_empty()) {
@@ -291,6 +300,7 @@ impl Proxy {
                 self.delays.remove(&seq);
             }
             self.leases.remove(range);
+            self.obsolete.remove_range(range);
         }
     }
 
@@ -316,8 +326,12 @@ impl Proxy {
             |first: ProxyId| state_hash::of_words(HashKind::FirstId, [self.id.0, first.0]);
         let leases =
             self.leases.iter().map(|run| state_hash::of_value(HashKind::Lease, &(self.id, run)));
+        let obsolete = self
+            .obsolete
+            .iter()
+            .map(|run| state_hash::of_words(HashKind::Obsolete, [self.id.0, run.first, run.last]));
         state_hash::of_value(HashKind::ProxyDefinition, &definition)
-            .wrapping_add(leases.collect::<HashSum>().value())
+            .wrapping_add(leases.chain(obsolete).collect::<HashSum>().value())
             .wrapping_add(hold)
             .wrapping_add(activity)
             .wrapping_add(state_hash::of_value(HashKind::ProxyQos, &qos))

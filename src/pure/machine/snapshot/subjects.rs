@@ -1,4 +1,4 @@
-//! The section of subjects. Data directories hold it, so it cannot change.
+//! The sections of subjects. Data directories hold them, so they cannot change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::SnapshotError;
 use crate::machine::Machine;
+use crate::machine::channel::subjects::order::SubjectOrder;
 use crate::machine::channel::subjects::table::SubjectTable;
-use crate::types::ChannelId;
+use crate::types::{ChannelId, ProxyId, SeqRanges};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct SubjectSection(BTreeMap<ChannelId, SubjectTable>);
@@ -32,5 +33,40 @@ impl SubjectSection {
             Arc::make_mut(channel).slots.subjects = table;
         }
         Ok(())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct OrderSection {
+    orders: BTreeMap<ChannelId, SubjectOrder>,
+    obsolete: BTreeMap<ProxyId, SeqRanges>,
+}
+
+impl OrderSection {
+    pub fn of(machine: &Machine) -> OrderSection {
+        let channels = machine.channels().filter(|of| !of.slots.subjects.order.is_empty());
+        let proxies = machine.proxies.values().filter(|of| !of.obsolete.is_empty());
+        OrderSection {
+            orders: channels.map(|of| (of.id(), of.slots.subjects.order.clone())).collect(),
+            obsolete: proxies.map(|of| (of.id(), of.obsolete.clone())).collect(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.orders.is_empty() && self.obsolete.is_empty()
+    }
+
+    /// Entries without a channel or proxy are dropped, which the hash check then detects.
+    pub fn restore(self, machine: &mut Machine) {
+        for (id, order) in self.orders {
+            if let Some(channel) = machine.channels.get_mut(&id) {
+                Arc::make_mut(channel).slots.subjects.order = order;
+            }
+        }
+        for (id, obsolete) in self.obsolete {
+            if let Some(proxy) = machine.proxies.get_mut(&id) {
+                Arc::make_mut(proxy).obsolete = obsolete.iter().collect();
+            }
+        }
     }
 }

@@ -12,7 +12,7 @@ use super::sections::{
     BridgeSection, DatedSection, LabelSection, LearnedSection, LeaseSection, PredecessorSection,
     RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
-use super::subjects::SubjectSection;
+use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
 
@@ -169,9 +169,16 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V16)),
         read: |machine, rest| {
             if take::<bool>(rest)? {
-                machine.level = ProtocolLevel::V16;
+                machine.raise_level(ProtocolLevel::V16);
             }
             Ok(())
         },
+    },
+    // The order of each subject's events, and obsolete events.
+    Section {
+        version: 26,
+        is_needed: |machine| !OrderSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &OrderSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: OrderSection| read.restore(machine)),
     },
 ];

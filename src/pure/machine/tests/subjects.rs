@@ -1,5 +1,7 @@
 //! `on_same_subject`, `keep_last` and cancellations against a model, and their limits and formats.
 
+mod delivery;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -9,16 +11,18 @@ use super::filters::{PROXY, World};
 use super::stored::sample;
 use crate::machine::{
     Batch, Cancellation, Channel, Command, Machine, Publish, Published, Reply, SubjectKey, Target,
+    Transact, TransactionId,
 };
 use crate::types::{
-    ChannelId, Code, Event, Header, LaneId, Name, Outcome, Qos, QosKey, Seq, SeqRange, Side, Start,
-    Subscription, Tenure, Timestamp,
+    ChannelId, Code, Event, Header, LaneId, Name, Outcome, ProxyId, Qos, QosKey, Route, Seq,
+    SeqRange, Side, Start, Subscription, Tenure, Timestamp,
 };
 
 const CHANNEL: ChannelId = ChannelId(2);
 const LANE: LaneId = LaneId { index: 3, position: 0 };
 const KEEP_FIRST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 1);
 const REPLACE: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 2);
+const KEEP_LATEST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 3);
 const KEEP_LAST: (QosKey, i64) = (QosKey::KEEP_LAST, 1);
 const NO_HISTORY: (QosKey, i64) = (QosKey::HISTORY_EVENTS, 0);
 
@@ -310,4 +314,103 @@ fn the_stored_entry_and_snapshot_with_subjects_are_read() {
     world.machine = Machine::decode(&stored).unwrap();
     assert_eq!([last(&world, "a"), last(&world, "b")], [None, Some(2)]);
     assert!(channel(&world).is_cancelled(1));
+}
+
+fn cancel_pending(subject: &str) -> Command {
+    Command::CancelPending { channel: CHANNEL, subject: SubjectKey::of(subject) }
+}
+
+fn add_proxy(world: &mut World, types: Subscription) -> ProxyId {
+    let name = Name::new("other").unwrap();
+    let qos = Qos::default();
+    match world.apply(Command::CreateProxy {
+        channel: CHANNEL,
+        name,
+        start: Start::New,
+        admin: None,
+        qos,
+        types,
+    }) {
+        Ok(Reply::ProxyReady { proxy, .. }) => proxy,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Publishes an event of subject `a`, which had this sequence in another cluster.
+fn cross(world: &mut World, cluster: u64, seq: Seq) {
+    let route = Route { accepted: Timestamp(seq), ..Route::plain(&[cluster], 1, seq) };
+    let event = event("a", 0).encode().unwrap().routed(&route);
+    let events = [&(event.len() as u32).to_le_bytes()[..], &event.as_bytes()[..]].concat().into();
+    let publish = Publish { count: 1, events, ..next_publish(world, &[]) };
+    world.apply(Command::Publish(publish)).unwrap();
+}
+
+#[test]
+fn from_level_16_a_job_publishes_one_successor_while_another_proxy_has_it() {
+    for (begin, stored) in [(Command::BeginProtocol15, 1), (Command::BeginProtocol16, 2)] {
+        let mut world = world_with(&[KEEP_FIRST]);
+        world.apply(begin).unwrap();
+        let other = add_proxy(&mut world, Subscription::default());
+        publish(&mut world, &[event("a", 0)]);
+        let mut run = |proxy: ProxyId| {
+            let id =
+                TransactionId { user: Name::new("u").unwrap(), number: proxy.0.into(), digest: 0 };
+            let publishes = vec![next_publish(&world, &[event("a", 0)])];
+            let transact = Transact { id, acks: vec![(proxy, 1, 0)], publishes };
+            world.apply(Command::Transact(Box::new(transact))).unwrap();
+            channel(&world).accepted()
+        };
+        assert_eq!([run(PROXY), run(other)], [stored, 2]);
+    }
+}
+
+#[test]
+fn from_level_16_an_event_that_crosses_late_is_not_the_last() {
+    for (begin, expected) in [(Command::BeginProtocol15, 2), (Command::BeginProtocol16, 1)] {
+        let mut world = world_with(&[KEEP_LAST]);
+        world.apply(begin).unwrap();
+        cross(&mut world, 7, 9);
+        world.machine = Machine::decode(&world.machine.encode()).unwrap();
+        cross(&mut world, 7, 8);
+        assert_eq!((last(&world, "a"), channel(&world).pending().events), (Some(expected), 2));
+        cross(&mut world, 6, 1);
+        assert_eq!(last(&world, "a"), Some(3));
+    }
+}
+
+#[test]
+fn a_cancelled_job_frees_its_subject_and_no_seek_brings_it_back() {
+    let mut world = world_with(&[KEEP_FIRST]);
+    publish(&mut world, &[event("a", 0)]);
+    world.apply(cancel_pending("a")).unwrap();
+    assert!(!publish(&mut world, &[event("a", 0)]).runs[0].duplicate);
+    world.apply(Command::Seek { proxy: PROXY, start: Start::All }).unwrap();
+    assert_eq!(world.proxy().floor(), 2);
+}
+
+#[test]
+fn the_stored_entry_and_snapshots_of_level_16_are_read() {
+    let commands = vec![
+        Command::BeginProtocol16,
+        set(Target::Channel(CHANNEL), &[KEEP_LATEST]),
+        cancel_pending("a"),
+    ];
+    assert!(commands.iter().all(|command| command.since() == 16));
+    let entry = batch(Tenure(0), Timestamp(0), commands);
+    assert_eq!(Batch::decode(sample("entry-cancel-pending", &entry.encode()).into()), Ok(entry));
+    let reload = |world: &mut World, version: u8| {
+        let stored = sample(&format!("machine-version-{version}"), &world.machine.encode());
+        assert_eq!(stored[4], version);
+        world.machine = Machine::decode(&stored).unwrap();
+    };
+    let mut world = world_with(&[KEEP_LATEST, NO_HISTORY]);
+    reload(&mut world, 25);
+    for seq in [1, 3, 2] {
+        cross(&mut world, 7, seq);
+    }
+    reload(&mut world, 26);
+    assert!(world.machine.superseding(PROXY, 1).eq([2]));
+    assert!(world.proxy().obsolete.contains(3));
+    settle_upto(&mut world, 3);
+    assert_eq!(world.machine.encode()[4], 25);
 }

@@ -4,12 +4,14 @@
 //! Clones share the entries.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::types::unstable::read_subject;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::order::{Record, SubjectOrder};
 use crate::machine::channel::dedup::index::Index;
 use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::shared;
@@ -27,6 +29,10 @@ impl SubjectKey {
     /// Hashes a subject.
     pub fn of(subject: &str) -> SubjectKey {
         SubjectKey(DedupKey(xxh3_128(subject.as_bytes())))
+    }
+
+    pub(super) fn shard(self) -> u8 {
+        self.0.0 as u8
     }
 
     /// The key of an encoded event, if it has a subject.
@@ -63,6 +69,9 @@ pub struct SubjectTable {
     #[serde(with = "shared")]
     blocks: BTreeMap<u64, Arc<Vec<Entry>>>,
     cancelled: SeqSet,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub order: SubjectOrder,
     #[serde(skip)]
     pub(in crate::machine::channel) index: Index,
     #[serde(skip)]
@@ -74,7 +83,7 @@ pub struct SubjectTable {
 impl SubjectTable {
     /// Whether it has neither subjects nor cancelled events.
     pub fn is_empty(&self) -> bool {
-        self.blocks.is_empty() && self.cancelled.is_empty()
+        self.blocks.is_empty() && self.cancelled.is_empty() && self.order.is_empty()
     }
 
     /// The number of subjects.
@@ -84,6 +93,33 @@ impl SubjectTable {
 
     pub fn latest(&self, subject: SubjectKey) -> Option<Seq> {
         self.index.get(subject.0)
+    }
+
+    /// The subject of an event that is or was its latest.
+    pub fn subject_of(&self, seq: Seq) -> Option<SubjectKey> {
+        if let Some(Record::Earlier(subject)) = self.order.get(seq) {
+            return Some(subject);
+        }
+        let block = self.blocks.get(&(seq / BLOCK_SEQS))?;
+        Some(block[block.binary_search_by_key(&seq, |entry| entry.seq).ok()?].subject)
+    }
+
+    /// The first known event of a subject in a range.
+    pub fn first_in(&self, subject: SubjectKey, range: RangeInclusive<Seq>) -> Option<Seq> {
+        let latest = self.latest(subject).filter(|seq| range.contains(seq));
+        self.order.events(subject, &range).take(1).chain(latest).min()
+    }
+
+    /// The last known event of a subject in a range.
+    pub fn last_in(&self, subject: SubjectKey, range: RangeInclusive<Seq>) -> Option<Seq> {
+        let latest = self.latest(subject).filter(|seq| range.contains(seq));
+        self.order.events(subject, &range).next_back().max(latest)
+    }
+
+    /// The known events of a subject, ascending.
+    pub fn events(&self, subject: SubjectKey) -> impl Iterator<Item = Seq> {
+        let after = move |seq: &Seq| self.first_in(subject, seq.checked_add(1)?..=Seq::MAX);
+        std::iter::successors(after(&0), after)
     }
 
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
@@ -133,6 +169,7 @@ impl SubjectTable {
             return;
         }
         self.remove(seq);
+        self.order.remove(seq);
         if self.cancelled.contains(seq) {
             self.cancelled.remove(SeqRange::one(seq));
             self.sum.remove(cancelled_term(seq));
@@ -141,6 +178,7 @@ impl SubjectTable {
 
     /// Recomputes the derived fields, as after decoding.
     pub fn resum(&mut self) {
+        self.order.resum();
         self.index = self.entries().map(|entry| (entry.subject.0, entry.seq)).collect();
         self.len = self.entries().count() as u64;
         let cancelled = self.cancelled.runs().flat_map(|run| run.first..=run.last);
@@ -161,6 +199,9 @@ impl SubjectTable {
         if self.is_empty() {
             return 0;
         }
-        state_hash::of_words(HashKind::Subject, [channel.0, self.sum.value()])
+        state_hash::of_words(
+            HashKind::Subject,
+            [channel.0, self.sum.value().wrapping_add(self.order.sum.value())],
+        )
     }
 }

@@ -531,6 +531,7 @@ impl Model {
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
             | Command::CancelSubject { .. }
+            | Command::CancelPending { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),
             Command::TrimHistory { channels } => {

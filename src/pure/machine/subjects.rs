@@ -1,0 +1,85 @@
+//! Which events of a subject are pending at a proxy, and which of them supersede others.
+//!
+//! Only the leader knows what is in flight and what a filter selects, so it skips superseded events. While
+//! the newer event is pending, the leader finds it here. When a consumer settles it, the earlier ones that
+//! are still pending become *obsolete* at that proxy. So do events that are cancelled when they are due.
+
+use std::iter::successors;
+
+use super::channel::subjects::order::Record;
+use super::{Channel, Machine, Proxy, SubjectKey};
+use crate::types::{ChannelId, ProxyId, Seq};
+
+impl Machine {
+    /// The known events of a subject that are pending at a proxy which wants their type, ascending.
+    pub fn pending_events(
+        &self,
+        channel: ChannelId,
+        subject: SubjectKey,
+    ) -> impl Iterator<Item = Seq> {
+        let events =
+            self.channel(channel).into_iter().flat_map(move |of| of.slots.subjects.events(subject));
+        events.filter(move |seq| self.waiting_proxies(channel, *seq).next().is_some())
+    }
+
+    /// The proxies that have an event pending, and want its type.
+    pub fn waiting_proxies(&self, channel: ChannelId, seq: Seq) -> impl Iterator<Item = &Proxy> {
+        let kind = self
+            .channel(channel)
+            .and_then(|of| Some(of.type_of(&of.slot(seq)?)))
+            .unwrap_or_default();
+        self.proxies(channel).filter(move |proxy| {
+            self.is_pending(proxy.id(), seq) && proxy.selection.interest.wants(kind.borrow())
+        })
+    }
+
+    /// The pending events of a proxy that `newer` supersedes if the proxy selects it, descending.
+    pub(crate) fn superseded_by(&self, proxy: ProxyId, newer: Seq) -> impl Iterator<Item = Seq> {
+        let before = move |seq: &Seq| {
+            let channel = self.channel(self.proxy(proxy)?.channel())?;
+            let subject = channel.subject_superseded_by(newer)?;
+            let mut upto = seq.checked_sub(1)?;
+            // Each set skips ahead in the other, so the smaller one bounds the work.
+            loop {
+                let found = channel.slots.subjects.last_in(subject, 0..=upto)?;
+                upto = self.last_unsettled(proxy, found)?;
+                if upto == found {
+                    return Some(found);
+                }
+            }
+        };
+        successors(before(&newer), before)
+    }
+
+    /// The pending events of a proxy that supersede `older` if the proxy selects them, ascending.
+    pub(crate) fn superseding(&self, proxy: ProxyId, older: Seq) -> impl Iterator<Item = Seq> {
+        let after = move |seq: &Seq| {
+            let channel =
+                self.channel(self.proxy(proxy)?.channel()).filter(|of| of.keeps_latest())?;
+            let subject = channel.slots.subjects.order.get(older).and_then(Record::subject)?;
+            let mut found = *seq;
+            loop {
+                let from = self.next_unsettled(proxy, found.checked_add(1)?)?;
+                found = channel.slots.subjects.first_in(subject, from..=Seq::MAX)?;
+                if self.is_pending(proxy, found) && channel.subject_superseded_by(found).is_some() {
+                    return Some(found);
+                }
+            }
+        };
+        successors(after(&older), after)
+    }
+
+    /// The ledger's check: obsolete events are pending, and a cancelled event is settled or obsolete.
+    pub(super) fn check_obsolete(&self, channel: &Channel, proxy: &Proxy) -> Result<(), String> {
+        let runs = channel.slots.subjects.cancelled().runs().chain(proxy.obsolete.iter());
+        for seq in runs.flat_map(|run| run.first..=run.last) {
+            if self.is_pending(proxy.id(), seq) != proxy.obsolete.contains(seq) {
+                return Err(format!(
+                    "proxy {}: event {seq} is cancelled but deliverable, or obsolete but settled",
+                    proxy.id()
+                ));
+            }
+        }
+        Ok(())
+    }
+}
