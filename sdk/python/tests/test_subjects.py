@@ -35,6 +35,13 @@ def test_a_subject_is_read_replaced_and_cancelled(client: Client, channel: str) 
     assert not any(client.backlog(channel, "p"))
 
 
+def test_a_due_event_is_cancelled_only_with_pending(client: Client, channel: str) -> None:
+    client.ensure_channel(channel, qos={"on_same_subject": "keep_latest"}, update=True)
+    client.publish(channel, 1, subject="s")
+    assert client.cancel(channel, "s").pending == (1,)
+    assert client.cancel(channel, "s", pending=True).cancelled == 1
+
+
 def test_subjects_are_listed_across_pages(client: Client, channel: str) -> None:
     client.ensure_channel(channel, qos={"keep_last": True}, update=True)
     client.publish_batch(channel, [NewEvent(n, subject=str(n)) for n in range(1000)])

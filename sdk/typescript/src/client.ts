@@ -12,7 +12,7 @@ import { backlogOf, ensureChannel, ensureProxy, ensureSchedule, removeSchedule, 
 import type { Backlog, ChannelOptions, ProxyOptions, ScheduleOptions } from "./settings.js";
 import { Slots } from "./slots.js";
 import { stream, type StreamOptions } from "./stream.js";
-import { cancel, last, subjects, type Cancellation, type LastOptions, type SubjectsOptions } from "./subjects.js";
+import { cancel, last, subjects, type Cancellation, type CancelOptions, type LastOptions, type SubjectsOptions } from "./subjects.js";
 import { transact, type TransactionOptions } from "./transactions.js";
 import { Worker, type JobHandler, type WorkOptions } from "./worker.js";
 
@@ -104,8 +104,8 @@ export class Client {
   }
 
   /** Cancels a subject's delayed event, and forgets its last one. */
-  async cancel(channel: string, subject: string): Promise<Cancellation> {
-    return await cancel(this.#send, channelPath(channel), subject);
+  async cancel(channel: string, subject: string, options: CancelOptions = {}): Promise<Cancellation> {
+    return await cancel(this.#send, channelPath(channel), subject, options);
   }
 
   /** The last event of a subject, if it has one. The channel needs `keep_last`. */

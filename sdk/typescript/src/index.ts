@@ -7,6 +7,6 @@ export type { Accepted, AddressedEvent, Delivery, Event, EventOptions, Gap, Job,
 export { LongNumber } from "./json.js";
 export type { Backlog, ProxyOptions, Qos, ScheduleOptions } from "./settings.js";
 export type { StreamOptions } from "./stream.js";
-export type { Cancellation, LastOptions, SubjectsOptions } from "./subjects.js";
+export type { Cancellation, CancelOptions, LastOptions, SubjectsOptions } from "./subjects.js";
 export type { Ack, TransactionOptions } from "./transactions.js";
 export type { Handler, JobHandler, WorkOptions } from "./worker.js";

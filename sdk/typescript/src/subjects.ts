@@ -11,12 +11,20 @@ import { now } from "./timers.js";
 
 /** What `cancel` has found. It finds nothing if a failover made it repeat its request. */
 export interface Cancellation {
-  /** The sequence of the delayed event that was cancelled. */
+  /** The sequence of the event that was cancelled, or of the newest of several. */
   cancelled: number | null;
   /** The sequence of the event that is no longer the subject's last. */
   forgotten: number | null;
   /** Whether a consumer may have got the cancelled event all the same. */
   mayHaveBeenDelivered: boolean;
+  /** The sequences of the subject's events that are still pending, if there are any. */
+  pending?: number[];
+}
+
+/** What to cancel. */
+export interface CancelOptions {
+  /** Also cancels events that are due or wait for a retry: false. */
+  pending?: boolean;
 }
 
 /** How to read a subject. */
@@ -51,10 +59,14 @@ function subjectPath(path: string, subject: string): string {
 }
 
 /** Cancels a subject's delayed event in the channel at `path`, and forgets its last one. */
-export async function cancel(send: Send, path: string, subject: string): Promise<Cancellation> {
-  const request = { method: "DELETE", path: subjectPath(path, subject), expects: "cancelled", feature };
+export async function cancel(send: Send, path: string, subject: string, options?: CancelOptions): Promise<Cancellation> {
+  const { pending } = given(options, ["pending"]);
+  checkType("pending", pending, "boolean");
+  const body = pending ? { body: JSON.stringify({ pending }) } : {};
+  const request = { method: "DELETE", path: subjectPath(path, subject), expects: "cancelled", feature, ...body };
   const answer = await send<Omit<Cancellation, "mayHaveBeenDelivered"> & { may_have_been_delivered: boolean }>(request);
-  return { cancelled: answer.cancelled, forgotten: answer.forgotten, mayHaveBeenDelivered: answer.may_have_been_delivered };
+  const left = answer.pending?.length ? { pending: answer.pending } : {};
+  return { cancelled: answer.cancelled, forgotten: answer.forgotten, mayHaveBeenDelivered: answer.may_have_been_delivered, ...left };
 }
 
 /** A subject's last event in the channel at `path`, as soon as it has one. */

@@ -25,6 +25,13 @@ test("a subject is read, replaced and cancelled", async () => {
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 0, leased: 0, delayed: 0 });
 });
 
+test("a due event is cancelled only with pending", async () => {
+  const { client, channel } = await setUpSubjects();
+  await client.publish(channel, 1, { subject: "s" });
+  assert.deepEqual((await client.cancel(channel, "s")).pending, [1]);
+  assert.equal((await client.cancel(channel, "s", { pending: true })).cancelled, 1);
+});
+
 test("subjects are listed across pages", async () => {
   const { client, channel } = await setUpSubjects();
   const numbers = [...Array(1000).keys()];

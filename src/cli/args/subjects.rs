@@ -22,11 +22,13 @@ Example:
     #[command(visible_alias = "show")]
     Get(SubjectsGet),
     /// Cancel the delayed event of a subject, and forget its last one
-    #[command(after_help = "An event whose start time has come is still delivered.
+    #[command(
+        after_help = "Without --pending, an event whose start time has come is still delivered.
 
 Example:
-  aqueduct subjects cancel reminders cart-7")]
-    Cancel(SubjectName),
+  aqueduct subjects cancel reminders cart-7"
+    )]
+    Cancel(SubjectsCancel),
 }
 
 /// A subject in a channel.
@@ -71,4 +73,13 @@ pub struct SubjectsGet {
     pub after: Option<Seq>,
     #[command(flatten)]
     pub format: EventOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct SubjectsCancel {
+    #[command(flatten)]
+    pub of: SubjectName,
+    /// Also cancel events that are due or wait for a retry; a running job may finish.
+    #[arg(long)]
+    pub pending: bool,
 }

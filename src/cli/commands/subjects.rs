@@ -14,9 +14,17 @@ pub async fn run(common: &Common, command: &Subjects) -> Result<Exit, Failure> {
     match command {
         Subjects::Ls(flags) => list(common, flags).await?,
         Subjects::Get(flags) => get(common, flags).await?,
-        Subjects::Cancel(SubjectName { channel, subject }) => {
-            let answer = connect::admin(common)?.cancel_subject(channel, subject).await?;
-            output::result(common.output, &answer, |answer| cancelled_text(&answer.value));
+        Subjects::Cancel(flags) => {
+            let SubjectName { channel, subject } = &flags.of;
+            let admin = connect::admin(common)?;
+            let answer = if flags.pending {
+                admin.cancel_pending(channel, subject).await?
+            } else {
+                admin.cancel_subject(channel, subject).await?
+            };
+            output::result(common.output, &answer, |answer| {
+                cancelled_text(&answer.value, flags.pending)
+            });
         }
     }
     Ok(Exit::Ok)
@@ -49,16 +57,23 @@ async fn get(common: &Common, flags: &SubjectsGet) -> Result<(), Failure> {
     Printer { common, flags: &flags.format, channel, single: true }.print(page).map(drop)
 }
 
-fn cancelled_text(result: &SubjectCancelled) -> String {
+fn cancelled_text(result: &SubjectCancelled, pending: bool) -> String {
     let mut text = match result.cancelled {
         Some(seq) if result.may_have_been_delivered => {
             format!("cancelled event {seq}, but it may have been delivered already")
         }
         Some(seq) => format!("cancelled event {seq}"),
+        None if pending => "the subject has no event to cancel".into(),
         None => "the subject has no delayed event to cancel".into(),
     };
     if let Some(seq) = result.forgotten {
         text += &format!("\nevent {seq} is no longer kept as the subject's last");
+    }
+    if !result.pending.is_empty() {
+        let events: Vec<String> = result.pending.iter().map(u64::to_string).collect();
+        let note =
+            if pending { "a running job may finish" } else { "--pending also cancels due events" };
+        text += &format!("\nstill pending: {} ({note})", events.join(", "));
     }
     text
 }

@@ -124,6 +124,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Event", orders(json!({"seq": 1})), CONSUME),
         ("Subjects", orders(json!({"query": {}})), CONSUME),
         ("LastOfSubject", orders(json!({"subject": "s", "after": 0, "wait_ms": 0})), CONSUME),
+        ("CancelPending", orders(json!({"subject": "s"})), PUBLISH),
         ("CancelSubject", orders(json!({"subject": "s"})), PUBLISH),
         ("DeadLetter", orders(json!({"seq": 1})), CONSUME),
         ("DeadLetters", orders(json!({"from": 1, "limit": 1})), CONSUME_OR_MANAGE),

@@ -72,4 +72,14 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<Answer<SubjectCancelled>, AdminError> {
         request!(self, CancelSubject { channel: channel.clone(), subject: subject.into() })
     }
+
+    /// Like [`Self::cancel_subject`], and also cancels the subject's events that are due or wait for a
+    /// retry. One that is in flight may finish, and is not delivered again.
+    pub async fn cancel_pending(
+        &self,
+        channel: &Name,
+        subject: &str,
+    ) -> Result<Answer<SubjectCancelled>, AdminError> {
+        request!(self, CancelPending { channel: channel.clone(), subject: subject.into() })
+    }
 }

@@ -614,4 +614,9 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn set_time(dry_run: bool) -> Answer<TimeChange> = SetTime {
         kind: Idempotent, on: Leader, since: Some((16, "`cluster set-time`")), needs: Operator
     }
+
+    /// Cancels every pending event of a subject, and forgets its last one.
+    priv fn cancel_pending(channel: Name, subject: String) -> Answer<SubjectCancelled> = CancelPending {
+        kind: Change, on: Leader, since: Some((16, "the cancellation of pending events")), needs: AnyOf(&[Right::Publish], channel)
+    }
 }}}

@@ -9,11 +9,14 @@ use crate::types::Seq;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SubjectCancelled {
-    /// The delayed event that was cancelled. There is none if its start time had come.
+    /// The event that was cancelled, or the newest of several.
     pub cancelled: Option<Seq>,
     /// The event that is no longer kept as the subject's last.
     pub forgotten: Option<Seq>,
-    /// Whether a consumer may have the cancelled event: its start time came during the request, or a
+    /// Whether a consumer may have the cancelled event: its start time came before the answer, or a
     /// bridge ignores start times.
     pub may_have_been_delivered: bool,
+    /// The subject's events that are still pending, up to 1,000. After `--pending`, these are in flight.
+    #[serde(default)]
+    pub pending: Vec<Seq>,
 }

@@ -147,9 +147,12 @@ class AsyncClient:
         """
         return await transact(self._session(), events, ack, id, self._json_default)
 
-    async def cancel(self, channel: str, subject: str) -> Cancellation:
-        """Cancels a subject's delayed event, and forgets its last one."""
-        return await _subjects.cancel(self._session(), channel, subject)
+    async def cancel(self, channel: str, subject: str, *, pending: bool = False) -> Cancellation:
+        """Cancels a subject's delayed event, and forgets its last one.
+
+        With `pending`, it also cancels events that are due or wait for a retry.
+        """
+        return await _subjects.cancel(self._session(), channel, subject, pending)
 
     async def last(
         self,

@@ -122,9 +122,12 @@ class Client:
         """Publishes all of up to 1,000 events, or none: see `AsyncClient.transact`."""
         return complete(transact(self._session(), events, ack, id, self._json_default))
 
-    def cancel(self, channel: str, subject: str) -> Cancellation:
-        """Cancels a subject's delayed event, and forgets its last one."""
-        return complete(_subjects.cancel(self._session(), channel, subject))
+    def cancel(self, channel: str, subject: str, *, pending: bool = False) -> Cancellation:
+        """Cancels a subject's delayed event, and forgets its last one.
+
+        With `pending`, it also cancels events that are due or wait for a retry.
+        """
+        return complete(_subjects.cancel(self._session(), channel, subject, pending))
 
     def last(
         self,

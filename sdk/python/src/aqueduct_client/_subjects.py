@@ -18,15 +18,21 @@ from ._session import Request, Session, route
 WAIT_MAX = 2.0
 
 
-class Cancellation(NamedTuple):
-    """What `cancel` has found. It finds nothing if a failover made it repeat its request."""
-
+class _Cancellation(NamedTuple):
     cancelled: int | None
-    """The sequence of the delayed event that was cancelled."""
+    """The sequence of the event that was cancelled, or of the newest of several."""
     forgotten: int | None
     """The sequence of the event that is no longer the subject's last."""
     may_have_been_delivered: bool
     """Whether a consumer may have got the cancelled event all the same."""
+
+
+class Cancellation(_Cancellation):
+    """What `cancel` has found. It finds nothing if a failover made it repeat its request."""
+
+    # It is no item of the tuple, which released programs unpack into three.
+    pending: tuple[int, ...] = ()
+    """The sequences of the subject's events that are still pending."""
 
 
 def _path(channel: str, subject: str) -> str:
@@ -38,11 +44,14 @@ def _path(channel: str, subject: str) -> str:
     return f"{route(channel)}/subjects/{quote(str(value), safe='')}"
 
 
-async def cancel(session: Session, channel: str, subject: str) -> Cancellation:
+async def cancel(session: Session, channel: str, subject: str, pending: bool) -> Cancellation:
     """Cancels the subject's delayed event, and forgets its last one."""
-    request = Request("DELETE", _path(channel, subject), "cancelled", feature="subjects")
+    body = b'{"pending":true}' if pending else b""
+    request = Request("DELETE", _path(channel, subject), "cancelled", body, feature="subjects")
     answer = await session.call(request)
-    return Cancellation(*(answer[name] for name in Cancellation._fields))
+    result = Cancellation(*(answer[name] for name in Cancellation._fields))
+    result.pending = tuple(answer.get("pending", ()))
+    return result
 
 
 async def last(

@@ -94,6 +94,12 @@ impl Channel {
             .filter(|_| self.keeps_latest() && !self.is_cancelled(seq))
     }
 
+    /// Whether the channel has `keep_latest`, and a retained event is not its subject's latest.
+    pub fn is_superseded(&self, seq: Seq) -> bool {
+        self.keeps_latest()
+            && self.slots.subjects.order.get(seq).and_then(Record::subject).is_some()
+    }
+
     /// The kept last event of a subject.
     pub fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
         self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))

@@ -516,6 +516,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             {
                 commands.push(Command::BeginProtocol14);
             }
+            if self.cluster.read(Machine::gains_from_version_16) {
+                commands.push(Command::BeginProtocol16);
+            }
             for command in commands {
                 self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
             }

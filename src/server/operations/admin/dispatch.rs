@@ -91,7 +91,9 @@ impl<N: Net> Call<'_, N> {
             LastOfSubject { channel, subject, after, wait_ms } =>
                 admin.last_of_subject(&channel, &subject, after, wait_ms).await,
             CancelSubject { channel, subject } =>
-                call.changed(admin.cancel_subject(&channel, &subject).await),
+                call.changed(admin.cancel_subject(&channel, &subject, false).await),
+            CancelPending { channel, subject } =>
+                call.changed(admin.cancel_subject(&channel, &subject, true).await),
             Purge { channel, proxy, filter, cursor } =>
                 call.changed(admin.purge(&channel, &proxy, filter.as_deref(), cursor).await),
             Seek { channel, proxy, start } =>

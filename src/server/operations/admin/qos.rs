@@ -47,7 +47,8 @@ impl<N: Net> AdminContext<N> {
                 }
                 None => machine.check_settings(&of, &[entry.setting()]),
             };
-            let checked = self.check_known(entry.key()).and_then(|()| self.replica().read(check));
+            let checked =
+                self.check_known(entry.setting()).and_then(|()| self.replica().read(check));
             if let Err(rejection) = checked {
                 answer.errors.push(QosFault::for_now(name, value, &rejection));
             }
@@ -248,13 +249,16 @@ impl<N: Net> AdminContext<N> {
         what: &str,
     ) -> Result<Vec<QosEntry>, Rejection> {
         let settings = parse_settings(level, requested, what)?;
-        settings.iter().try_for_each(|entry| self.check_known(entry.key()))?;
+        settings.iter().try_for_each(|entry| self.check_known(entry.setting()))?;
         Ok(settings)
     }
 
-    fn check_known(&self, key: QosKey) -> Result<(), Rejection> {
-        match key.since() {
+    fn check_known(&self, (key, value): (QosKey, Option<i64>)) -> Result<(), Rejection> {
+        match key.since_with(value) {
             0 => Ok(()),
+            since if since > key.since() => {
+                self.replica().check_version(since, &format!("{key}={}", key.show(value)))
+            }
             since => self.replica().check_version(since, key.definition().name),
         }
     }

@@ -7,14 +7,18 @@ use super::events::{criteria, position};
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
-use crate::core::machine::{Cancellation, Channel, Command, Machine, Reply, SubjectKey};
+use crate::core::machine::{Cancellation, Channel, Command, Machine, Proxy, Reply, SubjectKey};
 use crate::transport::Net;
-use crate::types::{Code, Name, Payload, Rejection, Seq, limits};
+use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
 
 /// The bounds of the pause between two lookups of an awaited subject. It grows with the time waited.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// How long a cancellation waits for the leader to skip its events.
+const SKIP_WAIT: Duration = Duration::from_secs(1);
+/// The most pending events that its answer names.
+const PENDING_MAX: usize = 1000;
 
 impl<N: Net> AdminContext<N> {
     /// Returns a page with the subject's last event if that is above `after`, or else an empty page.
@@ -80,16 +84,22 @@ impl<N: Net> AdminContext<N> {
         Ok(self.scan(candidates, criteria).await?.fill(page))
     }
 
-    /// Cancels the subject's delayed event, and forgets its last one.
+    /// Cancels the subject's delayed event, or with `pending` all its pending ones, and forgets its last one.
     pub(crate) async fn cancel_subject(
         &self,
         name: &Name,
         subject: &str,
+        pending: bool,
     ) -> Result<SubjectCancelled, Rejection> {
         let subject = subject_key(subject)?;
         let channel =
             self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
-        let reply = self.execute(Command::CancelSubject { channel, subject }).await?;
+        let command = if pending {
+            Command::CancelPending { channel, subject }
+        } else {
+            Command::CancelSubject { channel, subject }
+        };
+        let reply = self.execute(command).await?;
         let Reply::Cancelled(Cancellation { cancelled, forgotten, deliverable_from }) = reply
         else {
             return Err(unexpected_reply(&reply));
@@ -99,7 +109,29 @@ impl<N: Net> AdminContext<N> {
         result.forgotten = forgotten;
         result.may_have_been_delivered =
             cancelled.is_some() && deliverable_from <= self.replica().now();
+        if pending {
+            self.await_skips(channel, subject).await;
+        }
+        result.pending = self
+            .replica()
+            .read(|machine| machine.pending_events(channel, subject).take(PENDING_MAX).collect());
         Ok(result)
+    }
+
+    /// Waits until the subject's cancelled events are settled, except those with a lease on record.
+    async fn await_skips(&self, channel: ChannelId, subject: SubjectKey) {
+        let began = Instant::now();
+        let has_unskipped = |machine: &Machine| {
+            machine.pending_events(channel, subject).any(|seq| {
+                let is_idle =
+                    |proxy: &Proxy| proxy.leases().get(seq).is_none_or(|of| of.holder.is_none());
+                machine.channel(channel).is_some_and(|of| of.is_cancelled(seq))
+                    && machine.waiting_proxies(channel, seq).any(is_idle)
+            })
+        };
+        while began.elapsed() < SKIP_WAIT && self.replica().read(has_unskipped) {
+            tokio::time::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
     }
 }
 

@@ -43,7 +43,7 @@ async fn jobs_are_unique_replaced_and_cancelled_by_subject() {
         r#"
         POST C/events?subject=a one -> 200 {"accepted":[{"seq":1,"duplicate":false}]}
         POST C/events?subject=a two -> 200 {"accepted":[{"seq":1,"duplicate":true}]}
-        DELETE C/subjects/a -> 200 {"cancelled":null,"forgotten":null}
+        DELETE C/subjects/a -> 200 {"cancelled":null,"forgotten":null,"pending":[1]}
     "#,
     )
     .await;
@@ -59,6 +59,18 @@ async fn jobs_are_unique_replaced_and_cancelled_by_subject() {
         DELETE C/subjects/b -> 200 {"cancelled":3,"may_have_been_delivered":false}
         DELETE C/subjects/b -> 200 {"cancelled":null}
         GET C/explain?seq=2 -> 200 {"proxies":[{"state":"skipped","cause":"cancelled"}]}
+    "#,
+    )
+    .await;
+    assert_eq!(must(&cluster, "subjects cancel default a --pending").await[0]["cancelled"], 1);
+    must(&cluster, "qos set default on_same_subject=keep_latest").await;
+    script(
+        &cluster,
+        r#"
+        POST C/events?subject=d one -> 200
+        POST C/events?subject=d two -> 200
+        POST C/proxies/w/pull {"max":9,"wait_ms":20000} -> 200 {"deliveries":[{"seq":6}]}
+        DELETE C/subjects/d {"pending":true} -> 200 {"cancelled":6,"pending":[6]}
     "#,
     )
     .await;

@@ -65,7 +65,7 @@ impl Leader {
         let of_kind = |kind: &&str| {
             let mut event = event("a", 0);
             event.header.kind = kind.to_string();
-            event.header.key = "a".into();
+            event.header.variable.push(("key".into(), "a".into()));
             event
         };
         publish(&mut self.world, &kinds.iter().map(of_kind).collect::<Vec<_>>());
@@ -95,7 +95,7 @@ impl Leader {
 }
 
 fn only(kind: &str) -> Subscription {
-    Subscription::new([kind.parse().unwrap()])
+    Subscription::from_iter([kind.parse().unwrap()])
 }
 
 #[test]

@@ -38,7 +38,10 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
-    ("Events Event Subjects LastOfSubject CancelSubject", "the routes of `browse` make them"),
+    (
+        "Events Event Subjects LastOfSubject CancelSubject CancelPending",
+        "the routes of `browse` make them",
+    ),
     (
         "BackupBegin BackupPlan BackupPiece BackupEnd",
         "`aqueduct backup` checks and writes the files",

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use serde::Deserialize;
-use utoipa::IntoParams;
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::selection::Selection;
 use super::{EventListing, EventView, event_answer, page_answer, page_query};
-use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
+use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{Api, ApiError, Caller};
@@ -82,15 +82,29 @@ async fn get_subject(
     })
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct CancelRequest {
+    /// Also cancel the events that are due, or wait for a retry.
+    pending: Option<bool>,
+}
+
 /// Cancel the delayed event of a subject, and forget its last one
 ///
 /// The channel must have `on_same_subject` or `keep_last`. The status is 200 even if there was no such event.
 #[utoipa::path(delete, path = "/v1/channels/{channel}/subjects/{subject}", tag = "events",
+    request_body = Option<CancelRequest>,
     responses((status = 200, description = "What was cancelled and forgotten", body = SubjectCancelled)))]
 async fn cancel_subject(
     caller: Caller,
     Path((channel, subject)): Path<(Name, String)>,
-    _: NoOptions,
+    Json(body): Json<Option<CancelRequest>>,
 ) -> Result<Json<SubjectCancelled>, ApiError> {
-    Ok(Json(caller.admin().cancel_subject(&channel, &subject).await?.value))
+    let admin = caller.admin();
+    let answer = if body.is_some_and(|body| body.pending == Some(true)) {
+        admin.cancel_pending(&channel, &subject).await?
+    } else {
+        admin.cancel_subject(&channel, &subject).await?
+    };
+    Ok(Json(answer.value))
 }

@@ -135,6 +135,7 @@ fn feature(command: &Command) -> &'static str {
         Command::ChangeLabels { .. } => "labels",
         Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
         Command::CancelSubject { .. } => "subjects",
+        Command::CancelPending { .. } => "the cancellation of pending events",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",
     }

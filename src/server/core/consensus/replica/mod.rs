@@ -23,7 +23,7 @@ use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
+    ChannelId, ClusterId, Code, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
 };
 
 use super::changes::Changes;
@@ -156,6 +156,10 @@ impl<E: RaftRuntime> Replica<E> {
         let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
+        }
+        if matches!(command, Command::BeginProtocol16) && !self.may_log(ProtocolLevel::V16) {
+            let message = "the leader does not know every member's version";
+            return done(Ok(Reply::Rejected(Rejection::new(Code::VersionMismatch, message))));
         }
         let mut needs_space =
             command.publishes().next().is_some() && !matches!(command, Command::Announce(_));

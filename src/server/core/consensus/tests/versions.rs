@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
-use crate::types::{ChannelId, Code, Name, NodeId, Qos, Start, Subscription};
+use crate::types::{ChannelId, Code, Name, NodeId, Qos, QosKey, Start, Subscription};
 
 use super::super::peer::versions::Versions;
 use super::rig::{Rig, Supplier};
@@ -43,7 +43,7 @@ async fn a_command_is_refused_until_every_member_can_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replay_begins_protocol_15_only_when_every_member_speaks_it() {
+async fn protocols_15_and_16_begin_only_when_every_member_speaks_them() {
     let mut rig = Rig::new(3, 64 << 20).await;
     let older = rig.leader().await.me().0 % 3 + 1;
     rig.kill(older).await;
@@ -62,6 +62,17 @@ async fn a_replay_begins_protocol_15_only_when_every_member_speaks_it() {
         };
         assert!(matches!(leader.execute(1, replay).await, Ok(Reply::ProxyReady { .. })));
         assert_eq!(leader.read(Machine::level) >= ProtocolLevel::V15, version == 15);
+    }
+    for version in [15, 16] {
+        leader.versions().note(NodeId(older), version);
+        // The modes are `keep_first` and `keep_latest`.
+        for (mode, since) in [(1, 15), (3, 16)] {
+            let name = Name::made(format!("jobs-{version}-{mode}"));
+            let qos = Qos::from_iter([(QosKey::ON_SAME_SUBJECT, Some(mode))]);
+            let reply = leader.execute(1, Command::CreateChannel { name, qos }).await;
+            assert_eq!(matches!(reply, Ok(Reply::ChannelCreated { .. })), version >= since);
+            assert_eq!(leader.read(Machine::level).version(), version);
+        }
     }
     rig.stop().await;
 }

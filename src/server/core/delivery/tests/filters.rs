@@ -362,3 +362,26 @@ fn purged_events_leave_the_window() {
     rig.run();
     assert_eq!(rig.take_delivered(), [1, 2]);
 }
+
+#[test]
+fn only_an_event_that_passes_the_filter_supersedes_also_at_a_new_leader() {
+    let mut rig = Filtering::new();
+    let target = Target::Channel(rig.rig.cluster.read(default_channel));
+    let settings = vec![(crate::types::QosKey::ON_SAME_SUBJECT, Some(3))];
+    rig.apply(Command::ChangeQos { target, settings });
+    let proxy = rig.proxy("p", "n > 1", Qos::default());
+    let mut events = numbered([2, 0]);
+    events.iter_mut().for_each(|event| event.header.name = "a".into());
+    rig.publish(&events);
+    rig.run_for(1000);
+    assert!(rig.is_pending(proxy, 1));
+    rig.publish(&events);
+    rig.fail_over();
+    rig.rig.attach(1, Attachment::Durable(proxy), PUSH);
+    rig.run_for(1000);
+    assert_eq!(rig.take_delivered(), [3]);
+    assert_eq!(
+        [Outcome::Skipped, Outcome::Filtered].map(|outcome| rig.count(proxy, outcome)),
+        [1, 2]
+    );
+}

@@ -20,8 +20,10 @@ pub(super) struct ChannelFacts {
     pub proxies: usize,
     /// The event, if it is retained.
     pub slot: Option<Slot>,
-    /// Whether it was cancelled or replaced before its start time.
+    /// Whether it was cancelled or replaced.
     pub is_cancelled: bool,
+    /// Whether a newer event of its subject supersedes it, at the proxies that select that one.
+    pub is_superseded: bool,
     /// Whether it is kept as the last of its subject.
     pub is_last: bool,
     pub now: Timestamp,
@@ -46,6 +48,7 @@ impl ChannelFacts {
             proxies: channel.proxies().count(),
             slot: seq.and_then(|seq| channel.slot(seq)),
             is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),
+            is_superseded: seq.is_some_and(|seq| channel.is_superseded(seq)),
             is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),
             now,
             offset,

@@ -178,11 +178,13 @@ impl Case<'_> {
 
     fn skipped(&self, seq: Seq) -> ProxyExplanation {
         if self.channel.is_cancelled {
-            let reason = "The event was cancelled before its start time, or a later event of its \
-                          subject replaced it.";
+            let reason = "The event was cancelled, or a later event of its subject replaced it.";
             return self.say(EventState::Skipped, "cancelled", reason.into());
         }
         let by = match self.channel.slot {
+            _ if self.channel.is_superseded => {
+                "A newer event of its subject superseded it, or a purge or a seek passed over it."
+            }
             Some(slot) if slot.mark.again => {
                 "It is a dead letter that was replayed for another proxy, or a purge or a seek \
                  passed over it."
@@ -218,7 +220,8 @@ impl Case<'_> {
     /// A sentence on how to get the event after all, if a seek can do that.
     fn how_to_seek(&self, seq: Seq) -> String {
         let (channel, proxy) = (&self.channel.name, &self.proxy.name);
-        let is_gone = self.channel.slot.is_none() || self.channel.is_cancelled;
+        let is_gone =
+            self.channel.slot.is_none() || self.channel.is_cancelled || self.channel.is_superseded;
         if is_gone || self.channel.best_effort || is_of_bridge(proxy) {
             return String::new();
         }

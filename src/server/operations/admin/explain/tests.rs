@@ -48,6 +48,7 @@ impl Facts {
         };
         let channel = ChannelFacts {
             is_cancelled: false,
+            is_superseded: false,
             is_last: false,
             name: name("c"),
             best_effort: false,
