@@ -185,7 +185,9 @@ impl Machine {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 | Command::BeginProtocol16 => {
+                Ok(Reply::Done)
+            }
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }
@@ -206,7 +208,12 @@ impl Machine {
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
-            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
+            Command::CancelSubject { channel, subject } => {
+                self.cancel_subject(*channel, *subject, false)
+            }
+            Command::CancelPending { channel, subject } => {
+                self.cancel_subject(*channel, *subject, true)
+            }
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
             Command::ChangeUser { name, change } => self.change_user(name, change, None),

@@ -10,7 +10,7 @@ use super::context::{AdminContext, after_change};
 use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
-use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
+use crate::core::machine::{self, Channel, Command, Machine, ProtocolLevel, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
@@ -47,7 +47,8 @@ impl<N: Net> AdminContext<N> {
                 }
                 None => machine.check_settings(&of, &[entry.setting()]),
             };
-            let checked = self.check_known(entry.key()).and_then(|()| self.replica().read(check));
+            let checked =
+                self.check_known(entry.setting()).and_then(|()| self.replica().read(check));
             if let Err(rejection) = checked {
                 answer.errors.push(QosFault::for_now(name, value, &rejection));
             }
@@ -152,7 +153,7 @@ impl<N: Net> AdminContext<N> {
         self.check_filter_of(&types)?;
         // SQS sets this unasked, which must not lock out an older member that is down.
         if settings.iter().any(|entry| entry.key() == QosKey::FAIR_BY_KEY)
-            && !self.replica().may_log_version_15()
+            && !self.replica().may_log(ProtocolLevel::V15)
         {
             let message =
                 "fair_by_key cannot be used yet: the leader does not know every member's version";
@@ -248,13 +249,16 @@ impl<N: Net> AdminContext<N> {
         what: &str,
     ) -> Result<Vec<QosEntry>, Rejection> {
         let settings = parse_settings(level, requested, what)?;
-        settings.iter().try_for_each(|entry| self.check_known(entry.key()))?;
+        settings.iter().try_for_each(|entry| self.check_known(entry.setting()))?;
         Ok(settings)
     }
 
-    fn check_known(&self, key: QosKey) -> Result<(), Rejection> {
-        match key.since() {
+    fn check_known(&self, (key, value): (QosKey, Option<i64>)) -> Result<(), Rejection> {
+        match key.since_with(value) {
             0 => Ok(()),
+            since if since > key.since() => {
+                self.replica().check_version(since, &format!("{key}={}", key.show(value)))
+            }
             since => self.replica().check_version(since, key.definition().name),
         }
     }

@@ -23,7 +23,7 @@ use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
+    ChannelId, ClusterId, Code, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
 };
 
 use super::changes::Changes;
@@ -157,6 +157,10 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
         }
+        if matches!(command, Command::BeginProtocol16) && !self.may_log(ProtocolLevel::V16) {
+            let message = "the leader does not know every member's version";
+            return done(Ok(Reply::Rejected(Rejection::new(Code::VersionMismatch, message))));
+        }
         let mut needs_space =
             command.publishes().next().is_some() && !matches!(command, Command::Announce(_));
         if planted(Bug::GateShutsAll) {
@@ -165,12 +169,12 @@ impl<E: RaftRuntime> Replica<E> {
         if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
-        if command.changes_with_version_15()
-            && self.read(|machine| machine.gains_from_version_15(&command))
-            && self.may_log_version_15()
+        if command.changes_with_level()
+            && let Some(begin) = self.read(|machine| machine.begin_before(&command))
+            && self.may_log(begin.level())
         {
             // The commands of one source keep their order.
-            self.0.proposer.submit(source, Command::BeginProtocol15, Box::new(|_| ()));
+            self.0.proposer.submit(source, begin, Box::new(|_| ()));
         }
         self.0.proposer.submit(source, command, done);
     }
@@ -209,17 +213,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
     }
 
-    /// Whether every member can read the commands of protocol version 14. A member that this node has
-    /// not met may be older, unless the log has such commands already.
-    pub(crate) fn may_log_version_14(&self) -> bool {
-        self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
-            && (self.read(Machine::level) >= ProtocolLevel::V14 || self.has_met_all())
-    }
-
-    /// The same for protocol version 15.
-    pub(crate) fn may_log_version_15(&self) -> bool {
-        self.common_version() >= 15
-            && (self.read(Machine::level) >= ProtocolLevel::V15 || self.has_met_all())
+    /// Whether every member can read the commands of `level`. A member that this node has not met may
+    /// be older, unless the log has such commands already.
+    pub(crate) fn may_log(&self, level: ProtocolLevel) -> bool {
+        self.common_version() >= level.version()
+            && (self.read(Machine::level) >= level || self.has_met_all())
     }
 
     fn has_met_all(&self) -> bool {
