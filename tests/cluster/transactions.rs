@@ -215,6 +215,89 @@ async fn a_reused_id_is_refused_with_other_contents_but_not_with_other_ids_times
 }
 
 #[tokio::test]
+async fn no_event_is_left_out_for_a_different_one_of_its_transaction() {
+    let cluster = secured_cluster(1, "").await;
+    run(
+        &cluster,
+        &[
+            "channel create all --qos dedup_window=0",
+            "channel create unique --qos on_same_subject=keep_first",
+            "proxy create unique w",
+        ],
+    )
+    .await;
+    let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);
+    let entry = |channel: &str, id: &str, amount: i32| {
+        let mut entry = event(channel, id);
+        entry["event"]["subject"] = "account".into();
+        entry["event"]["data"]["of"] = amount.into();
+        entry
+    };
+    for (channel, id, cause) in [("default", "a", "same id"), ("unique", "b", "same subject")] {
+        let request = json!({"publish": [entry(channel, "a", -42), entry(channel, id, 42)]});
+        let answer = transact(&http, &request).await.json(400);
+        assert_eq!(answer["at"], json!({"publish": 1}));
+        assert!(answer.to_string().contains(cause), "{answer}");
+    }
+    let request = json!({"publish": [
+        entry("default", "a", 1), entry("default", "a", 1), entry("default", "b", 2),
+        entry("unique", "a", 3), entry("unique", "b", 3),
+        entry("all", "a", 4), entry("all", "a", 5),
+    ]});
+    transact(&http, &request).await.json(200);
+    assert_eq!(data_in(&http, "default").await, [1, 2]);
+    assert_eq!(data_in(&http, "unique").await, [3]);
+    assert_eq!(data_in(&http, "all").await, [4, 5]);
+}
+
+#[tokio::test]
+async fn a_repeat_tells_a_supplier_the_stored_ids_of_its_own_events_only() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, &["qos set default on_same_subject=keep_first", "proxy create default w"]).await;
+    let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);
+    let ann = http.token(&cluster.add_user("ann", &["--publish", "default"]).await);
+    let unique = |id: &str| {
+        let mut entry = event("default", id);
+        entry["event"]["subject"] = "s".into();
+        entry
+    };
+    transact(&http, &json!({"publish": [unique("foreign")]})).await.json(200);
+    let mut request =
+        json!({"id": "1", "publish": [event("default", "a"), event("default", "b"), unique("c")]});
+    transact(&ann, &request).await.json(200);
+    request["publish"][1]["event"]["id"] = "other".into();
+    assert_eq!(
+        transact(&ann, &request).await.json(200)["accepted"],
+        json!([
+            {"seq": 2, "duplicate": false},
+            {"seq": 3, "duplicate": false, "id": "b"},
+            {"seq": 1, "duplicate": true, "id": null},
+        ])
+    );
+}
+
+#[tokio::test]
+async fn a_worker_logs_an_event_that_is_left_out_as_a_duplicate() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, &["channel create out", "proxy create default w", "pub default job --id a"])
+        .await;
+    let path = cluster.path("worker.log");
+    let file = std::fs::File::create(&path).unwrap();
+    let log = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(file)).finish();
+    let _log = tracing::subscriber::set_default(log);
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let worker = client.worker(name("default"), SubscribeOptions::durable(name("w")));
+    let worker = tokio::spawn(worker.run(|job: Job| async move {
+        job.publish(name("out"), &job.event)?;
+        job.publish(name("out"), &job.event)?;
+        Ok::<(), JobError>(())
+    }));
+    let line = "left out as a duplicate seq=1 index=1 channel=out duplicate_of=1";
+    cluster.until("it is logged", |_| std::fs::read_to_string(&path).unwrap().contains(line)).await;
+    worker.abort();
+}
+
+#[tokio::test]
 async fn a_cluster_of_protocol_14_refuses_transactions() {
     let cluster = secured_cluster(1, "protocol_version_max = 14\n").await;
     let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);

@@ -142,6 +142,7 @@ impl Client {
     /// After a refusal, the deliveries keep their leases.
     /// - `already_settled`, `fenced`, `lease_ended` or `unknown_proxy`: a delivery is no longer the caller's.
     /// - What refuses a publish, such as `channel_full`.
+    /// - `bad_request` if an event would be left out as the duplicate of another one with other content.
     /// - `not_allowed` for a missing right, and for best-effort channels, dead letters and `@system`.
     /// - `version_mismatch` before protocol version 15.
     /// - `no_leader` after the deadline.

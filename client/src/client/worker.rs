@@ -202,8 +202,15 @@ async fn commit_job(
 ) -> Result<(), JobError> {
     let token = token.ok_or("the consumer has ended")?;
     transaction.ack(token).wait_for_room();
-    let Err(error) = commit(&settler.attachment.client_guard.shared, &transaction).await else {
-        return Ok(());
+    let error = match commit(&settler.attachment.client_guard.shared, &transaction).await {
+        Ok(committed) => {
+            let placed = transaction.events.iter().zip(committed.accepted).enumerate();
+            for (index, ((channel, _), at)) in placed.filter(|(_, (_, at))| at.duplicate) {
+                tracing::warn!(seq = token.seq, index, %channel, duplicate_of = at.seq, "an event that a job has published is left out as a duplicate");
+            }
+            return Ok(());
+        }
+        Err(error) => error,
     };
     match error.rejection.code {
         Code::AlreadySettled | Code::Fenced | Code::LeaseEnded | Code::UnknownProxy => {

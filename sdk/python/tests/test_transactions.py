@@ -187,6 +187,35 @@ def test_a_batch_is_accepted_whole_and_once(
     assert stored(cluster, channel) + stored(cluster, out) == [1, 2]
 
 
+def test_a_repeat_reports_the_stored_id_or_none(client: Client, channel: str) -> None:
+    def ids(event_id: str) -> list[str]:
+        events = [(channel, NewEvent(1, id=event_id))]
+        return [one.id for one in client.transact(events, id=channel)]
+
+    client.ensure_channel(channel, qos={"history_events": 0}, update=True)
+    assert ids("first") == ids("second") == ["first"]
+    client.work(channel, "p", lambda _: None, until_empty=True)
+    assert ids("second") == [""]
+
+
+def test_a_duplicate_of_another_job_is_logged_and_one_within_a_job_fails_it(
+    cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client.ensure_channel(out, qos={"dedup_window": "2m"}, update=True)
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
+    client.publish_batch(channel, map(NewEvent, range(3)))
+
+    async def handle(delivery: Delivery) -> None:
+        delivery.publish(out, delivery.data, id="same")
+        if delivery.data == 2:
+            delivery.publish(out, -2, id="same")
+
+    client.work(channel, "p", handle, concurrency=3, until_empty=True)
+    assert stored(cluster, out) in ([0], [1])
+    assert f"'same' to '{out}', where it is left out as a duplicate of event 1" in caplog.text
+    assert stored(cluster, f"{channel}.dead") == [2]
+
+
 def test_two_users_with_one_transaction_id_both_publish(
     cluster: Cluster, client: Client, channel: str
 ) -> None:

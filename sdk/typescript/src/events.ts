@@ -34,6 +34,7 @@ export interface AddressedEvent extends NewEvent {
 
 /** An event that is on the synced disks of a majority of the nodes. */
 export interface Accepted {
+  /** For a repeated transaction the stored id, or empty if the event is not retained. */
   id: string;
   /** Its position in the channel, unless a failover has made that unknown. */
   seq: number | null;

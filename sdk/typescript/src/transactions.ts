@@ -41,6 +41,9 @@ interface Step {
   events: string[];
 }
 
+/** A node's answer. In a repeat, `id` is the stored one if that differs, or null if the event is not retained. */
+type Committed = { accepted: { seq: number; duplicate: boolean; id?: string | null }[] };
+
 type Queued = Step & { finish: (refusal?: Failure) => void };
 
 /** The codes that say that a job is no longer this worker's. */
@@ -78,7 +81,11 @@ export async function transact(send: Send, events: Iterable<AddressedEvent>, opt
       return { id: derived, json: event.json.replace(event.id, derived) };
     });
   }
-  return await acceptedOf(encoded, send(transaction(id, ack, encoded.map((event) => event.json))));
+  const answer = send<Committed>(transaction(id, ack, encoded.map((event) => event.json)));
+  const accepted = await acceptedOf(encoded, answer);
+  if (chosenId === undefined) return accepted;
+  // An earlier call may have given the events other ids.
+  return (await answer).accepted.map(({ id }, index) => (id === undefined ? accepted[index] : { ...accepted[index], id: id ?? "" }));
 }
 
 /** Commits a worker's steps. Those that end during one transaction share the next. */
@@ -152,12 +159,22 @@ export class Steps {
     const request = transaction(id, steps.map((step) => step.ack), steps.flatMap((step) => step.events));
     try {
       return await repeat<Failure | undefined>(this.nodes, async (cancellation) => {
-        const outcome = await this.nodes.attempt(request, cancellation);
-        if ("value" in outcome) return { value: undefined };
-        return outcome.isFinal || isFull(outcome) ? { value: outcome } : outcome;
+        const outcome = await this.nodes.attempt<Committed>(request, cancellation);
+        if (!("value" in outcome)) return outcome.isFinal || isFull(outcome) ? { value: outcome } : outcome;
+        this.#logDuplicates(steps, outcome.value);
+        return { value: undefined };
       });
     } catch (error) {
       steps.forEach(({ seq }) => this.nodes.log.write(`event ${seq} could not be settled: ${(error as Error).message}`));
     }
+  }
+
+  #logDuplicates(steps: Step[], { accepted }: Committed): void {
+    const sent = steps.flatMap(({ seq, events }) => events.map((json) => ({ seq, json })));
+    sent.forEach(({ seq, json }, index) => {
+      if (!accepted[index]?.duplicate) return;
+      const { channel, event } = JSON.parse(json) as { channel: string; event: { id: string } };
+      this.nodes.log.write(`event ${seq} has published '${event.id}' to '${channel}', where it is left out as a duplicate of event ${accepted[index].seq}`);
+    });
   }
 }

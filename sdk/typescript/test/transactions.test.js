@@ -146,6 +146,28 @@ test("a batch is accepted whole and once", async () => {
   assert.deepEqual([await stored(channel), await stored(out)], [[0, 1], [2]]);
 });
 
+test("a repeat reports the stored id, or none", async () => {
+  const { client, channel } = await setUp();
+  await client.ensureChannel(channel, { qos: { history_events: 0 }, update: true });
+  const idOf = async (id) => (await client.transact([{ channel, data: 1, id }], { id: channel }))[0].id;
+  assert.deepEqual([await idOf("first"), await idOf("second")], ["first", "first"]);
+  await client.work(channel, "p", () => {}, { untilEmpty: true });
+  assert.equal(await idOf("second"), "");
+});
+
+test("a duplicate of another job is logged, and one within a job fails it", async () => {
+  const { client, channel, out, logged } = await setUpJobs(3, { dedup_window: "2m" });
+  await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
+  const handle = (job) => {
+    job.publish(out, job.data, { id: "same" });
+    if (job.data === 2) job.publish(out, -2, { id: "same" });
+  };
+  await client.work(channel, "p", handle, { concurrency: 3, untilEmpty: true });
+  assert.equal((await stored(out)).length, 1);
+  assert.ok(logged.join().includes(`'same' to '${out}', where it is left out as a duplicate of event 1`));
+  assert.deepEqual(await stored(`${channel}.dead`), [2]);
+});
+
 test("two users with one transaction id both publish", async () => {
   const { client, channel, leader } = await setUpJobs(1);
   const { token } = await api("POST", "../users", JSON.stringify({ name: "second-typescript", publish: [channel] }), 201);

@@ -1,6 +1,7 @@
 //! What all layers use besides each other: disks, clocks, certificates, metrics and reports.
 
 pub mod env;
+pub(crate) mod event_content;
 pub mod event_times;
 pub mod log;
 pub mod metrics;

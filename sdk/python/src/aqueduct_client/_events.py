@@ -105,6 +105,7 @@ class Accepted:
     """An event that is on the synced disks of a majority of the nodes."""
 
     id: str
+    """For a repeated transaction the stored id, or empty if the event is not retained."""
     seq: int | None
     """Its position in the channel, unless a failover has made that unknown."""
     duplicate: bool

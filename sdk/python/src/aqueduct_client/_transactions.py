@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any
 
 from . import _json
 from ._errors import AqueductError, OutcomeUnknown
@@ -75,6 +76,10 @@ async def transact(
     except OutcomeUnknown as error:
         error.ids = ids
         raise
+    if id is not None:  # an earlier call may have given the events other ids
+        ids = [
+            entry.get("id", sent) or "" for sent, entry in zip(ids, answer["accepted"], strict=True)
+        ]
     pairs = zip(ids, answer["accepted"], strict=True)
     is_repeat = "repeated" in answer
     return [
@@ -94,6 +99,20 @@ class Step:
     """Gets the refusal, or `None` if the worker has nothing more to do for the job."""
     id: str = field(default_factory=_new_id)
     since: float = field(default_factory=time.monotonic)
+
+
+def _log_duplicates(steps: list[Step], accepted: list[Any]) -> None:
+    sent = ((step.seq, event) for step in steps for event in step.events)
+    for (seq, event), entry in zip(sent, accepted, strict=False):
+        if entry["duplicate"]:
+            listed = _json.loads(event.decode())
+            log.warning(
+                "event %d has published %r to %r, where it is left out as a duplicate of event %d",
+                seq,
+                listed["event"]["id"],
+                listed["channel"],
+                entry["seq"],
+            )
 
 
 class Steps:
@@ -182,11 +201,12 @@ class Steps:
 
         async def attempt(deadline: float) -> Failure | None:
             try:
-                await self._session.attempt(request, deadline)
+                answer = await self._session.attempt(request, deadline)
             except Failure as failure:
                 if failure.cause in (Cause.REFUSED, Cause.FULL):
                     return failure
                 raise
+            _log_duplicates(steps, answer["accepted"])
             return None
 
         try:

@@ -57,6 +57,11 @@ impl Channel {
         self.setting(QosKey::KEEP_LAST) != 0
     }
 
+    /// Whether a new event makes the next of its subject a duplicate. Without a proxy, none is pending.
+    pub fn deduplicates_subjects(&self) -> bool {
+        self.setting(QosKey::ON_SAME_SUBJECT) == KEEP_FIRST && !self.proxies.is_empty()
+    }
+
     /// The kept last event of a subject.
     pub fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
         self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))

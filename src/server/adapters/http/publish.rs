@@ -10,6 +10,7 @@
 //! | `event_warnings` | warns of priorities and times that have no effect |
 //! | `answer` | turns the outcome of each event into a status and a body |
 //! | `transactions` | the route that publishes and acknowledges in one step |
+//! | `stored_ids` | finds the ids of a repeated transaction's events |
 
 pub(super) mod answer;
 mod dedup_ids;
@@ -20,6 +21,7 @@ mod mode;
 mod options;
 mod plain;
 pub(super) mod publishers;
+mod stored_ids;
 mod transactions;
 
 use axum::extract::Request;

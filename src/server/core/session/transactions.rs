@@ -11,13 +11,12 @@ use super::view::check_version;
 use crate::core::access::{Need, Principal};
 use crate::core::filter::{Filter, Origin};
 use crate::core::machine::{
-    EVENT_PREFIX_BYTES, Machine, Publish, Transact, TransactionCommitted, TransactionId,
-    TransactionRefused,
+    Channel, EVENT_PREFIX_BYTES, Machine, Publish, SubjectKey, Transact, TransactionCommitted,
+    TransactionId, TransactionRefused,
 };
-use crate::support::trace_context;
+use crate::support::event_content::content_digest;
 use crate::types::{
-    ChannelId, ClusterId, Code, EventBytes, LaneId, Name, OrderKey, ProxyId, Recipients, Rejection,
-    Right, Side,
+    ChannelId, ClusterId, Code, DedupKey, EventBytes, LaneId, Name, ProxyId, Rejection, Right, Side,
 };
 use crate::wire::{self, EventsBlock, WireError};
 
@@ -50,6 +49,47 @@ impl SupplierFilters {
                 check_event(&filter, &admin, event, origin)
                     .map_err(|why| TransactionRefused::of_event(i, why))?;
             }
+        }
+        Ok(())
+    }
+}
+
+/// The index of a transaction's first event with each id and subject that a channel takes only once.
+#[derive(Default)]
+struct FirstEvents {
+    by_id: BTreeMap<(ChannelId, DedupKey), usize>,
+    by_subject: BTreeMap<(ChannelId, SubjectKey), usize>,
+}
+
+impl FirstEvents {
+    /// Refuses the event at `index` if it is the duplicate of an earlier one with other content.
+    fn check(
+        &mut self,
+        channel: &Channel,
+        event: &EventBytes,
+        index: usize,
+        contents: &[u64],
+    ) -> Result<(), Rejection> {
+        let compare = |first: usize, what: &str| {
+            if contents[first] == contents[index] {
+                return Ok(());
+            }
+            let message = format!(
+                "the event has the same {what} as publish[{first}] but other content, and channel '{}' would leave it out as a duplicate",
+                channel.name()
+            );
+            Err(Rejection::new(Code::BadRequest, message)
+                .hint(format!("give each event its own {what}")))
+        };
+        if channel.admission().dedup_ms > 0
+            && let Some(key) = event.dedup_key()
+        {
+            compare(*self.by_id.entry((channel.id(), key)).or_insert(index), "id")?;
+        }
+        if channel.deduplicates_subjects()
+            && let Some(key) = SubjectKey::read(event.as_bytes())
+        {
+            compare(*self.by_subject.entry((channel.id(), key)).or_insert(index), "subject")?;
         }
         Ok(())
     }
@@ -103,7 +143,7 @@ pub(super) fn admit(
     }
     let acked: Vec<_> = message.acks.iter().map(|(proxy, seq, _)| (proxy, seq)).collect();
     let contents: Vec<u64> = events.iter().map(content_digest).collect();
-    let items = (acked, &message.channels, contents);
+    let items = (acked, &message.channels, &contents);
     let digest = xxh3_64(&postcard::to_stdvec(&items).unwrap_or_default());
     let id = TransactionId { user: principal.name(), number: message.id, digest };
     // First, because a channel, proxy or filter may have changed since the commit.
@@ -117,10 +157,14 @@ pub(super) fn admit(
     let mut filters = SupplierFilters::default();
     let mut publishes = Vec::with_capacity(events.len());
     let mut block = message.events.clone();
+    let mut firsts = FirstEvents::default();
     for (i, (name, event)) in message.channels.iter().zip(events).enumerate() {
         let channel = principal
             .decide(Need::Data(Right::Publish, name))
             .and_then(|()| machine.channel_by_name(name).ok_or_else(|| unknown_channel(name)))
+            .map_err(|why| TransactionRefused::of_event(i, why))?;
+        firsts
+            .check(channel, &event, i, &contents)
             .map_err(|why| TransactionRefused::of_event(i, why))?;
         if let Entry::Vacant(entry) = filters.filters.entry(channel.id())
             && let Some(admin) = channel.admins().get(Side::Supplier, &Name::default_admin())
@@ -139,16 +183,6 @@ pub(super) fn admit(
         filters.events.push((channel.id(), event));
     }
     Ok(Admitted::New(Transact { id, acks: message.acks.clone(), publishes }, filters))
-}
-
-/// A hash of an event's type, subject, key, recipients, fields and body. It omits what may differ in a
-/// repeat, such as the id, the source, times and trace context. Stored answers depend on it.
-fn content_digest(event: &EventBytes) -> u64 {
-    let mut header = event.header().unwrap_or_default();
-    header.variable.retain(|(name, _)| name == OrderKey::HEADER || name == Recipients::HEADER);
-    header.fields.retain(|(name, _)| name != trace_context::PARENT && name != trace_context::STATE);
-    header.fields.sort_by(|a, b| a.0.cmp(&b.0));
-    xxh3_64(&postcard::to_stdvec(&(header, xxh3_64(&event.body()))).unwrap_or_default())
 }
 
 /// Checks that the principal may consume from a proxy, and that it has the name that the client expects.

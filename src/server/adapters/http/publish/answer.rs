@@ -17,6 +17,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::publishers::Outcomes;
+use super::stored_ids::StoredId;
 use crate::adapters::http::ApiError;
 use crate::adapters::http::error::json_response;
 use crate::adapters::http::warning::{Warning, Warnings};
@@ -41,11 +42,15 @@ pub struct Published {
 
 impl Published {
     /// The answer for persistent events at these places.
-    pub fn at(placements: &[Placement], warnings: Warnings) -> Published {
-        let accepted =
-            |at: &Placement| Accepted { seq: Some(at.seq), duplicate: at.duplicate, expired: None };
+    pub fn at(placements: &[Placement], ids: Vec<StoredId>, warnings: Warnings) -> Published {
+        let accepted = |(at, id): (&Placement, StoredId)| Accepted {
+            seq: Some(at.seq),
+            duplicate: at.duplicate,
+            id,
+            expired: None,
+        };
         Published {
-            accepted: placements.iter().map(accepted).collect(),
+            accepted: placements.iter().zip(ids).map(accepted).collect(),
             best_effort: None,
             warnings,
         }
@@ -62,6 +67,11 @@ pub struct Accepted {
     /// before a failover. With `on_same_subject=keep_first`, also whether an event of its subject is
     /// pending. `seq` is then that of the first.
     duplicate: bool,
+    /// Only in the answer to a repeated transaction: the id of the stored event, if its id or source is
+    /// not that of this request. It is null if the channel does not retain the event.
+    #[serde(skip_serializing_if = "StoredId::is_as_sent")]
+    #[schema(value_type = Option<String>, required = false)]
+    id: StoredId,
     /// Present if the event's stop time had passed when it arrived.
     #[serde(skip_serializing_if = "Option::is_none")]
     expired: Option<Expired>,
@@ -159,7 +169,7 @@ fn accepted(event: &EventBytes, ack: &Ack, expired: Option<ExpiredOnArrival>) ->
         ahead_ms: report.ahead_ms,
         message: report.to_string(),
     });
-    Accepted { seq: (ack.seq > 0).then_some(ack.seq), duplicate, expired }
+    Accepted { seq: (ack.seq > 0).then_some(ack.seq), duplicate, id: StoredId::AsSent, expired }
 }
 
 /// The error for one event that has no acknowledgement.

@@ -13,6 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::answer::{self, Published};
+use super::stored_ids::{self, StoredId};
 use super::{dedup_ids, event_warnings, events};
 use crate::adapters::http::body::Body;
 use crate::adapters::http::error::json_response;
@@ -102,7 +103,8 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
     let mut body = Body::read(&head.headers, body, limits::BODY_BYTES_MAX, caller.api()).await?;
     let TransactionRequest { id, ack, publish } = parse_json(&std::mem::take(&mut body.bytes))?;
     Transact::check_counts(ack.len(), publish.len()).map_err(ApiError::from)?;
-    let relies_on_event_ids = id.is_none() && ack.is_empty();
+    let has_id = id.is_some();
+    let relies_on_event_ids = !has_id && ack.is_empty();
     let mut transaction = begin(id)?;
     for (i, TransactionAck { channel, proxy, token }) in (0..).zip(ack) {
         let failed = |error| TransactionFailed::at(TransactionItem::Ack(i), error);
@@ -110,6 +112,7 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
         let token = parse_token(&token).map_err(ApiError::from).map_err(failed)?;
         transaction.ack_at(channel, proxy, token);
     }
+    let mut sent = Vec::with_capacity(publish.len());
     let mut by_channel = BTreeMap::<Name, Vec<EventBytes>>::new();
     for (i, TransactionEvent { channel, event }) in (0..).zip(publish) {
         let failed = |error| TransactionFailed::at(TransactionItem::Publish(i), error);
@@ -119,6 +122,7 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
             .and_then(|event| events::encode(&event, caller.api().options().event_bytes_max))
             .map_err(failed)?;
         transaction.publish(channel.clone(), event.clone());
+        sent.push((channel.clone(), event.clone()));
         by_channel.entry(channel).or_default().push(event);
     }
     let client = caller.account().client().await.map_err(ApiError::from)?;
@@ -131,7 +135,13 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
         answer::check_times(events, &mut warnings);
         event_warnings::check(&caller, channel, events, &mut warnings).await;
     }
-    let mut response = json_response(StatusCode::OK, &Published::at(&committed.accepted, warnings));
+    let ids = if committed.repeated && has_id {
+        stored_ids::read(&caller, &sent, &committed.accepted).await
+    } else {
+        vec![StoredId::AsSent; sent.len()]
+    };
+    let mut response =
+        json_response(StatusCode::OK, &Published::at(&committed.accepted, ids, warnings));
     if committed.repeated {
         response.headers_mut().insert("aqueduct-repeated", HeaderValue::from_static("true"));
     }
