@@ -200,19 +200,54 @@ impl Publisher {
     /// The event is too large, or the lane has failed.
     pub async fn send(&self, event: EventBytes) -> Result<Receipt, PublishError> {
         let (shared, event) = (&self.client_guard.shared, self.strip_route(event));
-        let sent = shared.wait(&self.notify, |state| {
-            if let Err(error) = self.check_event(state, &event) {
-                return Some(Err(error));
-            }
-            let lane = state.conversation.lane(self.key).filter(|lane| lane.has_room())?;
-            let sequence = lane.push(event.clone(), shared.now(), shared.now());
-            let (waiter, answer) = oneshot::channel();
-            state.add_waiter(self.key, Some(waiter));
-            Some(Ok(Receipt { sequence, answer }))
-        });
-        let receipt = sent.await;
+        let receipt = shared.wait(&self.notify, |state| self.queue_one(state, &event, false)).await;
         shared.wake.notify_one();
         receipt
+    }
+
+    /// Like [`Publisher::send`] for each event. After [`Publisher::refuse_when_full`], an event that meets
+    /// a limit on subjects or types is refused together with the rest of its batch. Events that have to
+    /// wait for room in the lane's buffer begin a new batch.
+    pub async fn send_batch(&self, events: &[EventBytes]) -> Vec<Result<Receipt, PublishError>> {
+        let shared = &self.client_guard.shared;
+        let mut receipts = Vec::with_capacity(events.len());
+        while receipts.len() < events.len() {
+            let done = receipts.len();
+            let queued = shared.wait(&self.notify, |state| {
+                let mut has_begun = false;
+                for event in &events[done..] {
+                    let event = self.strip_route(event.clone());
+                    let Some(receipt) = self.queue_one(state, &event, has_begun) else { break };
+                    has_begun |= receipt.is_ok();
+                    receipts.push(receipt);
+                }
+                (receipts.len() > done).then_some(())
+            });
+            queued.await;
+            shared.wake.notify_one();
+        }
+        receipts
+    }
+
+    /// Queues an event with a receipt, or returns `None` if the lane's buffer is full.
+    fn queue_one(
+        &self,
+        state: &mut State,
+        event: &EventBytes,
+        continues_batch: bool,
+    ) -> Option<Result<Receipt, PublishError>> {
+        if let Err(error) = self.check_event(state, event) {
+            return Some(Err(error));
+        }
+        let lane = state.conversation.lane(self.key).filter(|lane| lane.has_room())?;
+        let now = self.client_guard.shared.now();
+        let sequence = lane.push(event.clone(), now, now);
+        if continues_batch {
+            lane.continue_batch();
+        }
+        let (waiter, answer) = oneshot::channel();
+        state.add_waiter(self.key, Some(waiter));
+        Some(Ok(Receipt { sequence, answer }))
     }
 
     /// Queues many events without a receipt for each. Their outcomes come from [`Publisher::acks`],

@@ -41,6 +41,8 @@ struct Pending {
     given: Duration,
     /// When the event times out.
     deadline: Duration,
+    /// Whether it is in one batch with the event before it.
+    continues_batch: bool,
 }
 
 /// A lane's id and current epoch.
@@ -194,8 +196,15 @@ impl Lane {
             true => Duration::MAX,
             false => now.saturating_add(self.options.deadline),
         };
-        self.queue.push_back(Pending { event, given, deadline });
+        self.queue.push_back(Pending { event, given, deadline, continues_batch: false });
         sequence
+    }
+
+    /// Puts the newest event into one batch with the event before it.
+    pub(in crate::client) fn continue_batch(&mut self) {
+        if let Some(newest) = self.queue.back_mut() {
+            newest.continues_batch = true;
+        }
     }
 
     /// Takes the next unreported outcome.
@@ -400,17 +409,23 @@ impl Lane {
     /// Refuses the events that wait because the cluster has no room for them.
     fn refuse_hindered(&mut self) {
         let Some(hindrance) = self.hindrance().cloned() else { return };
-        let count = match hindrance.code {
-            // Events of other types can still be accepted.
-            Code::TooManyTypes => self.queue.len().min(1),
-            // A limit on subjects names its event. Those of other subjects can still be accepted.
-            Code::ChannelFull if hindrance.expected.is_some() => self.queue.len().min(1),
+        match hindrance.code {
+            Code::TooManyTypes => self.refuse_batch(&hindrance),
+            // A limit on subjects names its event.
+            Code::ChannelFull if hindrance.expected.is_some() => self.refuse_batch(&hindrance),
             Code::ChannelFull | Code::Overloaded | Code::StorageFailed | Code::Suspended => {
-                self.queue.len()
+                self.give_up(self.queue.len(), &hindrance);
             }
-            _ => return,
-        };
-        self.give_up(count, &hindrance);
+            _ => {}
+        }
+    }
+
+    /// Refuses the first event and the rest of its batch. Later events go on at once, because their types
+    /// or subjects may fit.
+    fn refuse_batch(&mut self, reason: &Rejection) {
+        let rest = self.queue.iter().skip(1).take_while(|next| next.continues_batch).count();
+        self.give_up(self.queue.len().min(1 + rest), reason);
+        self.flow.resume();
     }
 
     /// Fails the lane, and reports an outcome for every event without waiting for those in flight.

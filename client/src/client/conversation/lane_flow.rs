@@ -183,6 +183,14 @@ impl Flow {
         self.refusals = self.refusals.saturating_add(1);
     }
 
+    /// Goes on as after a permanent rejection, because the refused event was given up.
+    pub(super) fn resume(&mut self) {
+        self.paused_until = None;
+        self.refusals = 0;
+        self.last_refusal = None;
+        self.window = Some(WINDOW_MIN);
+    }
+
     /// Handles a permanent rejection. If it covers several events, they are resent singly to find
     /// the one at fault.
     pub fn refused_for_good(&mut self, rest: Sent, rejection: Rejection) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::types::Name;
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::script::run;
 use crate::http::client::Http;
@@ -63,6 +63,27 @@ async fn jobs_are_unique_replaced_and_cancelled_by_subject() {
     )
     .await;
     cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_batch_is_refused_from_the_first_subject_that_does_not_fit() {
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "qos set default keep_last=true max_subjects=1").await;
+    let http = http_of(&cluster);
+    let post = async |numbers: std::ops::Range<u32>| {
+        let event = |n: u32| {
+            let subject = (n % 100).to_string();
+            json!({"specversion": "1.0", "source": "/t", "type": "t", "id": n.to_string(), "subject": subject})
+        };
+        let batch: Value = numbers.map(event).collect();
+        http.json("POST", "/v1/channels/default/events/batch", batch).await
+    };
+    let partial = post(0..101).await.json(504);
+    assert_eq!(partial["results"][0]["seq"], 1);
+    assert_eq!(partial["results"][100]["error"]["code"], "channel_full");
+    let (refused, update) = tokio::join!(post(1..101), post(200..201));
+    assert_eq!(refused.json(429)["results"][99]["error"]["code"], "channel_full");
+    assert_eq!(update.json(200)["accepted"][0]["seq"], 2);
 }
 
 #[tokio::test]

@@ -22,6 +22,26 @@ fn a_refusal_is_waited_out_and_order_is_kept() {
 }
 
 #[test]
+fn a_limit_on_types_refuses_the_rest_of_a_batch_and_delays_no_other_event() {
+    let mut world = World::new(1);
+    let key = world.lane(PublishOptions::default());
+    world.run_for(MS);
+    world.conversation.lane(key).unwrap().refuse_when_full();
+    world.cluster.refusals.push_back((2, Code::TooManyTypes));
+    world.publish(key, 0);
+    for i in 1..100 {
+        world.publish(key, i);
+        world.conversation.lane(key).unwrap().continue_batch();
+    }
+    world.publish(key, 100);
+    world.run_for(MS);
+    let refused =
+        world.reports[&key].iter().filter(|of| matches!(of.fate, PublishOutcome::Refused(_)));
+    assert_eq!(refused.map(|of| (of.first_sequence, of.count)).collect::<Vec<_>>(), [(3, 98)]);
+    assert_eq!(world.cluster.log.len(), 3);
+}
+
+#[test]
 fn a_round_visits_only_the_lanes_that_have_work() {
     let mut world = World::new(1);
     let keys = [(); 50].map(|()| world.lane(PublishOptions::default()));

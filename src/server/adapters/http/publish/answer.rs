@@ -130,7 +130,13 @@ pub fn of(
         };
         return json_response(StatusCode::OK, &published);
     };
-    if errors.len() == events.len() && error.status != StatusCode::GATEWAY_TIMEOUT {
+    // With `results`, a client that has joined the events of several calls sends them again separately.
+    let others_may_fit =
+        matches!(&each[..], [Err(first), _, ..] if is_limit_of_one(first.rejection()));
+    if errors.len() == events.len()
+        && error.status != StatusCode::GATEWAY_TIMEOUT
+        && !others_may_fit
+    {
         return error.into_response();
     }
     let results = paired.map(|(event, outcome)| match outcome {
@@ -142,6 +148,12 @@ pub fn of(
         json_response(error.status, &PublishFailed { error, results: results.collect() });
     response.headers_mut().extend(retry_after);
     response
+}
+
+/// Whether an event has met a limit on types or subjects, which other events need not meet.
+fn is_limit_of_one(refusal: &Rejection) -> bool {
+    refusal.code == Code::TooManyTypes
+        || (refusal.code == Code::ChannelFull && refusal.expected.is_some())
 }
 
 /// Warns of start and stop times that are likely mistakes.

@@ -165,10 +165,7 @@ impl SharedLane {
         events: &[EventBytes],
     ) -> Result<(Vec<Result<Ack, PublishError>>, bool), ApiError> {
         let _room = self.take_room(events).await?;
-        let mut receipts = Vec::with_capacity(events.len());
-        for event in events {
-            receipts.push(self.publisher.send(event.clone()).await);
-        }
+        let receipts = self.publisher.send_batch(events).await;
         let (mut outcomes, mut has_failed) = (Vec::with_capacity(events.len()), false);
         for receipt in receipts {
             let was_queued = receipt.is_ok();
