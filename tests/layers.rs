@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
         "event_times",
         "trace_context",
     ],
-    &["machine", "dispatch", "intake", "wire", "transport", "storage"],
+    &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface"],
