@@ -24,10 +24,10 @@
 //! Source: CloudEvents 1.0.2: the specification, its JSON event format and its HTTP binding.
 
 pub(crate) mod attributes;
-mod data;
+pub(crate) mod data;
 mod fields;
 mod http;
-mod json;
+pub(crate) mod json;
 mod syntax;
 #[cfg(test)]
 mod tests;

@@ -64,11 +64,14 @@ const FORM_NAMES: [(Form, &str); 5] = [
 
 /// The data of an event, ready to be written.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Data<'a> {
+pub enum Data<'a> {
+    /// The event has no data.
     Absent,
     /// Valid JSON text.
     Json(&'a str),
+    /// Written as a string.
     Text(&'a str),
+    /// Written as `data_base64`.
     Binary(&'a [u8]),
 }
 

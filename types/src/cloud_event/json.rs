@@ -77,25 +77,30 @@ impl Event {
 
     /// All members except data that is JSON, and the data.
     fn cloud_event_members(&self, defaults: CloudDefaults) -> (Map<String, Json>, Data<'_>) {
-        let written = data::write(self);
-        let mut attributes = Attributes::of(self, defaults, written.form_entry).0;
-        if written.implies_type {
-            attributes.remove(CONTENT_TYPE);
-        }
-        let member = |(name, value)| match value {
-            Value::Bool(truth) => (name, Json::from(truth)),
-            Value::Int(number) => (name, number.into()),
-            Value::Float(number) => (name, number.into()),
-            Value::Text(text) => (name, text.into()),
-        };
-        let mut members: Map<String, Json> = attributes.into_iter().map(member).collect();
-        members.extend(match written.data {
+        let (mut members, data) = split_cloud_event(self, defaults);
+        members.extend(match data {
             Data::Absent | Data::Json(_) => None,
             Data::Text(text) => Some((DATA.into(), text.into())),
             Data::Binary(bytes) => Some((DATA_BASE64.into(), BASE64_STANDARD.encode(bytes).into())),
         });
-        (members, written.data)
+        (members, data)
     }
+}
+
+/// The attributes of an event in the JSON event format, and its data, which is not encoded yet.
+pub fn split_cloud_event(event: &Event, defaults: CloudDefaults) -> (Map<String, Json>, Data<'_>) {
+    let written = data::write(event);
+    let mut attributes = Attributes::of(event, defaults, written.form_entry).0;
+    if written.implies_type {
+        attributes.remove(CONTENT_TYPE);
+    }
+    let member = |(name, value)| match value {
+        Value::Bool(truth) => (name, Json::from(truth)),
+        Value::Int(number) => (name, number.into()),
+        Value::Float(number) => (name, number.into()),
+        Value::Text(text) => (name, text.into()),
+    };
+    (attributes.into_iter().map(member).collect(), written.data)
 }
 
 /// Strips a byte order mark.

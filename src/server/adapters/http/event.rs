@@ -1,7 +1,6 @@
 //! Events in answers: CloudEvents in JSON, as `aqueduct sub --cloud-events` prints them.
 
-use std::collections::BTreeMap;
-
+use aqueduct_client::unstable::{CloudData, split_cloud_event};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
@@ -52,22 +51,25 @@ impl CloudEvent {
         CloudEvent(RawValue::from_string(cloud_event_json(event, seq, source)).unwrap_or_default())
     }
 
-    /// Takes out the data of `event`, which this was made of, and returns how it was written.
-    pub fn remove_data(&mut self, event: &EventBytes) -> Option<DataFormat> {
+    /// The same without its data, and how the body gives that. `None` if the body does not give it.
+    pub fn without_data(
+        event: &EventBytes,
+        seq: Seq,
+        source: &str,
+    ) -> Option<(CloudEvent, DataFormat)> {
         // The data of an event that cannot be decoded is the reason, and not its body.
-        event.decode().ok()?;
-        let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(self.0.get()).ok()?;
-        let format = match members.remove("data").map(RawValue::get) {
-            None if members.remove("data_base64").is_some() => DataFormat::Binary,
-            // JSON is never longer than the body, and text has gained its quotes.
-            Some(data) if data.len() <= event.body().len() => DataFormat::Json,
-            Some(data) if data.starts_with('"') => DataFormat::Text,
+        let event = event.decode().ok()?;
+        let (attributes, data) =
+            split_cloud_event(&event, CloudDefaults::in_channel(&event, seq, source));
+        let format = match data {
+            CloudData::Absent => DataFormat::None,
             // A `null` without a body.
-            Some(_) => return None,
-            None => DataFormat::None,
+            CloudData::Json(_) if event.body.is_empty() => return None,
+            CloudData::Json(_) => DataFormat::Json,
+            CloudData::Text(_) => DataFormat::Text,
+            CloudData::Binary(_) => DataFormat::Binary,
         };
-        self.0 = serde_json::value::to_raw_value(&members).ok()?;
-        Some(format)
+        Some((CloudEvent(serde_json::value::to_raw_value(&attributes).ok()?), format))
     }
 }
 

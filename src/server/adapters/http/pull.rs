@@ -196,9 +196,13 @@ fn pulled(
     origin: &Origin,
     bodies: Bodies,
 ) -> PulledEvent {
-    let mut event = CloudEvent::new(&delivery.event, delivery.seq, origin.source(delivery.seq));
-    let data_format =
-        if bodies == Bodies::Bytes { event.remove_data(&delivery.event) } else { None };
+    let source = origin.source(delivery.seq);
+    let bare = match bodies {
+        Bodies::Bytes => CloudEvent::without_data(&delivery.event, delivery.seq, source),
+        Bodies::Data | Bodies::Both => None,
+    };
+    let (event, data_format) = bare.unzip();
+    let event = event.unwrap_or_else(|| CloudEvent::new(&delivery.event, delivery.seq, source));
     PulledEvent {
         token,
         seq: delivery.seq,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use aqueduct_client::unstable::split_cloud_event;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -40,9 +40,8 @@ impl StoredId {
 
 /// The id that consumers see.
 fn id_of(event: &EventBytes, seq: Seq) -> Option<String> {
-    let mut event = event.decode().ok()?;
-    event.body = Bytes::new();
-    let members = event.to_cloud_event(CloudDefaults::in_channel(&event, seq, ""));
+    let event = event.decode().ok()?;
+    let (members, _) = split_cloud_event(&event, CloudDefaults::in_channel(&event, seq, ""));
     members.get("id")?.as_str().map(String::from)
 }
 
