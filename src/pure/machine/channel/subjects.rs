@@ -100,6 +100,11 @@ impl Channel {
             && self.slots.subjects.order.get(seq).and_then(Record::subject).is_some()
     }
 
+    /// Whether a new event makes the next of its subject a duplicate. Without a proxy, none is pending.
+    pub fn deduplicates_subjects(&self) -> bool {
+        self.keeps_first() && !self.proxies.is_empty()
+    }
+
     /// The kept last event of a subject.
     pub fn last_of_subject(&self, subject: SubjectKey) -> Option<Seq> {
         self.slots.subjects.latest(subject).filter(|seq| self.is_last_of_subject(*seq))
