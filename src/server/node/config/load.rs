@@ -11,13 +11,16 @@ use crate::node::listeners::LISTENERS;
 use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
-/// Variables with our prefix that are not node settings; the command line reads them.
+/// Variables with our prefix that are not node settings; the command line or our scripts read them.
 const ENV_NOT_SETTINGS: &[&str] = &[
     "AQUEDUCT_SERVERS",
     "AQUEDUCT_TOKEN_FILE",
     "AQUEDUCT_CA_FILE",
     "AQUEDUCT_OUTPUT",
     "AQUEDUCT_CONFIG",
+    "AQUEDUCT_BIN",
+    "AQUEDUCT_BINARY",
+    "AQUEDUCT_CLUSTER",
 ];
 
 /// Settings whose value is one of a few words, in any letter case.
@@ -331,8 +334,12 @@ mod tests {
 
     #[test]
     fn unknown_variables_are_only_warned_about() {
-        let env =
-            [("AQUEDUCT_LISTN", "x"), ("AQUEDUCT_SERVERS", "a:1"), ("AQUEDUCT_CA_FILE", "ca")];
+        let env = [
+            ("AQUEDUCT_LISTN", "x"),
+            ("AQUEDUCT_SERVERS", "a:1"),
+            ("AQUEDUCT_CA_FILE", "ca"),
+            ("AQUEDUCT_BIN", "aq"),
+        ];
         let loaded = load_text("", &env, &[]).unwrap();
         assert_eq!(loaded.config, Config::default());
         assert_eq!(
