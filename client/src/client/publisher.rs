@@ -282,8 +282,10 @@ impl Publisher {
         let welcome = state.conversation.welcome();
         let max = welcome.map_or(limits::EVENT_BYTES_CEILING, |w| w.event_bytes_max as usize);
         if event.len() > max {
-            let message =
-                format!("event of {} bytes is larger than the {max} allowed", event.len());
+            let message = format!(
+                "event of {} bytes is larger than the {max} allowed by event_bytes_max",
+                event.len()
+            );
             return Err(PublishError::Refused(Rejection::new(Code::EventTooLarge, message)));
         }
         let Some(lane) = state.conversation.lane(self.key) else { return Ok(()) };

@@ -53,7 +53,7 @@ impl From<WireError> for Rejection {
             }
             WireError::Event { error: EventError::TooLarge { .. }, .. } => (
                 Code::EventTooLarge,
-                "publish a reference to the data, or raise the cluster's limit",
+                "publish a reference to the data, or raise the nodes' event_bytes_max",
             ),
             WireError::TooLarge { .. } | WireError::TooMany { .. } => {
                 (Code::BadRequest, "split the message")

@@ -124,7 +124,8 @@ async fn gzip_is_unpacked_within_the_limit() {
         assert_eq!(event(&http, seq).await["data"], "1\n2\n");
     }
     let packed = http.header(content.0, content.1);
-    packed.send("POST", EVENTS, gzip(&vec![0; 3 << 20])).await.json(413);
+    let refusal = packed.send("POST", EVENTS, gzip(&vec![0; 3 << 20])).await.json(413);
+    assert!(refusal.to_string().contains("event_bytes_max"), "{refusal}");
     packed.send("POST", EVENTS, members[..members.len() - 1].to_vec()).await.json(400);
     packed.send("PUT", "/v1/channels/orders", gzip(b"{}")).await.json(201);
     assert_eq!(http.get(EVENTS).await.json(200)["end"], 3);

@@ -33,7 +33,9 @@ impl InputPosition {
 
 /// The error for input that exceeds the event size limit of `max` bytes.
 pub fn too_large(what: impl fmt::Display, max: usize) -> Failure {
-    let message = format!("{what} does not fit into an event: at most {max} bytes are allowed");
+    let message = format!(
+        "{what} does not fit into an event: at most {max} bytes are allowed by event_bytes_max"
+    );
     let hint = "split it, or store it elsewhere and publish a reference to it";
     Rejection::new(Code::EventTooLarge, message).hint(hint).into()
 }
@@ -285,7 +287,9 @@ mod tests {
             let got = split(start.as_bytes().chain(io::repeat(b'x')), framing);
             assert_eq!(
                 got[1..],
-                ["line 2 does not fit into an event: at most 8 bytes are allowed"]
+                [
+                    "line 2 does not fit into an event: at most 8 bytes are allowed by event_bytes_max"
+                ]
             );
         }
     }

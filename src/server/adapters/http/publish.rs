@@ -23,6 +23,7 @@ pub(super) mod publishers;
 mod transactions;
 
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::response::Response;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -137,7 +138,14 @@ async fn publish_as(
         Mode::Structured | Mode::Batch => limits::BODY_BYTES_MAX,
     };
     // The events replace the body in memory, so its room stays taken until they are answered.
-    let mut body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await?;
+    let body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await;
+    let mut body = body.map_err(|error| {
+        if error.status == StatusCode::PAYLOAD_TOO_LARGE && body_bytes_max == event_bytes_max {
+            error.hint("publish a reference to the data, or raise the nodes' event_bytes_max")
+        } else {
+            error
+        }
+    })?;
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
     let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
     let outcomes = publishers::publish(caller.account(), &channel, &events).await?;

@@ -115,7 +115,9 @@ pub fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
         Ok(event) if event.len() <= bytes_max => return Ok(event),
         Ok(event) => {
             let bytes = event.len();
-            format!("the event has {bytes} bytes with its attributes, and the limit is {bytes_max}")
+            format!(
+                "the event has {bytes} bytes with its attributes, and event_bytes_max is {bytes_max}"
+            )
         }
         Err(EventError::HeaderLength(bytes)) => {
             let max = limits::EVENT_HEADER_BYTES_MAX;
