@@ -51,9 +51,8 @@ pub use self::qos::{
 pub use self::receive::{ConsumerSettings, Nack, Pull, PullAck, SubAck, Subscribe, Token};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
-use super::support::values::{property_value, seconds};
+use super::support::values::{history_age, property_value, seconds};
 use crate::node::ByteSize;
-use crate::types::parse::millis;
 use crate::types::{Name, QosSetting};
 
 /// A fault-tolerant event channel service.
@@ -473,7 +472,7 @@ pub struct ChannelCreate {
     #[arg(long, value_name = "SIZE")]
     pub history_bytes: Option<ByteSize>,
     /// Age limit of that history, in milliseconds or with a unit (90s, 2h, 7d) [default: no limit].
-    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    #[arg(long, value_name = "DURATION", value_parser = history_age)]
     pub history_age: Option<u64>,
     /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
     /// lists them.

@@ -33,6 +33,11 @@ async fn the_command_line_warns_of_what_has_no_effect() {
         ("qos set h start_delay=1s", "count towards max_queue_length"),
         ("qos set h deletion_protection=true", ""),
         ("proxy create h idle --qos inactivity_expiry=1h", "deletes no proxy"),
+        ("channel create u --qos timeout=60", "events expire after 60ms"),
+        ("qos set u timeout=60ms history_age=0 ack_wait=500", ""),
+        ("qos set u KeepLastAge=3600", "write 3600s for seconds"),
+        ("channel create v --history-age 60", "history_age=60 has no unit"),
+        ("pub u x --ttl 3600", "events expire after 3s 600ms"),
     ] {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         let notes = String::from_utf8_lossy(&output.stderr);
@@ -65,6 +70,12 @@ async fn the_http_api_warns_of_what_has_no_effect() {
         ("PUT /v1/channels/a/admins/supplier/s", r#"{"qos":{"priority":1}}"#, "order_policy"),
         ("POST /v1/channels/a/events?priority=5", "1", "order_policy"),
         ("POST /v1/channels/a/events?timeout_ms=1500", "1", "expire undelivered"),
+        ("PUT /v1/channels/u", r#"{"qos":{"timeout":60}}"#, "no unit"),
+        // The channel exists now, as it does for most calls of `ensure_channel`.
+        ("PUT /v1/channels/u", r#"{"qos":{"timeout":60}}"#, "no unit"),
+        ("PATCH /v1/channels/u/qos", r#"{"keep_last_age":"3600"}"#, "no unit"),
+        ("PUT /v1/channels/u/proxies/w", r#"{"qos":{"inactivity_expiry":86400.0}}"#, "no unit"),
+        ("PUT /v1/channels/u/admins/consumer/a", r#"{"qos":{"timeout":9}}"#, "no unit"),
     ] {
         let addr = &cluster.local.http_addrs()[0];
         let head = format!(

@@ -138,3 +138,16 @@ browserTest("a host is drained and resumed, and leadership is handed over", asyn
   await until(leader, id);
   await tab.row(`Node ${id}`).getByText(/^leader$/i).waitFor();
 });
+
+browserTest("a timeout without a unit is saved only after a warning", async (open) => {
+  await api("PUT", "channels/brief", {});
+  const timeout = async () =>
+    (await api("GET", "channels/brief/qos")).properties.find(({ property }) => property === "timeout").own;
+  const tab = await open("channels/brief/qos");
+  await tab.find("button", /^Edit\W+timeout$/).click();
+  await tab.answer("Save", { Value: "60" });
+  await tab.alerts("events expire after 60ms");
+  assert.equal(await timeout(), null);
+  await tab.answer("Save");
+  await until(timeout, 60);
+});

@@ -44,11 +44,6 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
-    if let Some(ms @ 1..1000) = flags.event_timeout {
-        eprintln!(
-            "note: these events expire {ms} ms after they are accepted; for seconds write {ms}s"
-        );
-    }
     let mut source = supply.start(input::event_bytes_max(&client));
     let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));

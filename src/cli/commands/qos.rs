@@ -35,6 +35,9 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
             let answer = Validation::of(answer);
             output::result(common.output, &answer, |a| validation_text(&a.value));
+            for (message, hint) in qos_warnings::of_bare_numbers(&spec) {
+                output::warn(&message, &hint);
+            }
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });
         }
     }

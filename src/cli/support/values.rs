@@ -7,6 +7,7 @@ use aqueduct_client::unstable::QosEntry;
 
 use super::exit::Failure;
 use super::output;
+use crate::server::qos_warnings;
 use crate::types::parse::{self, ParseError};
 use crate::types::{Level, PatternError, Qos, QosKey, QosSetting, Start, TypePattern, limits};
 use crate::wire::admin::QosSpec;
@@ -26,7 +27,22 @@ pub fn property_change(text: &str) -> Result<QosEntry, String> {
         .split_once('=')
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
     let entry = name.trim().parse().and_then(|key| QosEntry::parse(key, value.trim()));
-    entry.map_err(|error| error.to_string())
+    let entry = entry.map_err(|error| error.to_string())?;
+    warn_of_bare_number(entry.key(), value);
+    Ok(entry)
+}
+
+/// Warns while parsing, because only the text shows whether a duration had a unit.
+fn warn_of_bare_number(key: QosKey, text: &str) {
+    if let Some((message, hint)) = qos_warnings::of_bare_number(key, text) {
+        output::warn(&message, &hint);
+    }
+}
+
+/// Parses the age limit of a history into milliseconds.
+pub fn history_age(text: &str) -> Result<u64, ParseError> {
+    warn_of_bare_number(QosKey::HISTORY_AGE, text);
+    parse::millis(text)
 }
 
 /// Parses `PROPERTY=VALUE` for a new proxy, where `inherit` is an error.
@@ -116,7 +132,9 @@ pub fn priority(text: &str) -> Result<i16, String> {
 
 /// Parses an event timeout into milliseconds. A bare number is milliseconds.
 pub fn event_timeout(text: &str) -> Result<u32, String> {
-    u32::try_from(number(QosKey::TIMEOUT, text)?).map_err(|why| why.to_string())
+    let millis = number(QosKey::TIMEOUT, text)?;
+    warn_of_bare_number(QosKey::TIMEOUT, text);
+    u32::try_from(millis).map_err(|why| why.to_string())
 }
 
 /// Parses a start time into Unix milliseconds.

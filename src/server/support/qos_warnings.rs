@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{EventQos, Level, Name, PropertyValue, Qos, QosKey, QosValues};
-use crate::wire::admin::Target;
+use crate::wire::admin::{QosSpec, Target};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
@@ -30,9 +30,32 @@ const DEPENDENT: [QosKey; 15] = [
     QosKey::SCHEDULING_PRIORITY,
 ];
 
+/// The durations after which something is deleted, and what happens then.
+const EXPIRIES: [(QosKey, &str); 5] = [
+    (QosKey::TIMEOUT, "events expire"),
+    (QosKey::HISTORY_AGE, "events leave the history"),
+    (QosKey::KEEP_LAST_AGE, "last values are forgotten"),
+    (QosKey::INACTIVITY_EXPIRY, "a proxy without a client is deleted"),
+    (QosKey::DEDUP_WINDOW, "the ids of events are forgotten"),
+];
+
 type Admin = AdminClient<Network>;
 /// Messages, each with its hint.
 type Warnings = Vec<(String, String)>;
+
+/// The warning if `text` is a number without a unit, and the property makes data expire.
+pub fn of_bare_number(key: QosKey, text: &str) -> Option<(String, String)> {
+    let (_, effect) = EXPIRIES.iter().find(|(expiry, _)| *expiry == key)?;
+    let ms = text.trim().parse::<u64>().ok().filter(|ms| *ms > 0)?;
+    let time = humantime::format_duration(Duration::from_millis(ms));
+    let message = format!("{key}={ms} has no unit, so it is milliseconds: {effect} after {time}");
+    Some((message, format!("write {ms}s for seconds, or {ms}ms")))
+}
+
+/// [`of_bare_number`] for all properties of a request.
+pub fn of_bare_numbers(spec: &QosSpec) -> Warnings {
+    spec.iter().filter_map(|(name, text)| of_bare_number(name.parse().ok()?, text)).collect()
+}
 
 /// The warnings about a target at which the properties `set` have just been set.
 pub async fn of_settings(admin: &Admin, target: &Target, set: &[QosKey]) -> Warnings {

@@ -9,7 +9,7 @@ use crate::support::event_times::UNIX_SECONDS;
 use crate::support::qos_warnings;
 use crate::transport::Network;
 use crate::types::{QosKey, Start};
-use crate::wire::admin::Target;
+use crate::wire::admin::{QosSpec, Target};
 
 /// The warnings of one answer. Further ones are left out.
 const WARNINGS_MAX: usize = 8;
@@ -72,7 +72,17 @@ impl Warnings {
         target: &Target,
         set: &[QosKey],
     ) {
-        for (message, hint) in qos_warnings::of_settings(admin, target, set).await {
+        self.add_all(qos_warnings::of_settings(admin, target, set).await);
+    }
+
+    /// Checks the units of properties, as the request has written them.
+    pub fn check_units(&mut self, spec: &QosSpec) {
+        self.add_all(qos_warnings::of_bare_numbers(spec));
+    }
+
+    /// Adds messages, each with its hint.
+    pub fn add_all(&mut self, warnings: impl IntoIterator<Item = (String, String)>) {
+        for (message, hint) in warnings {
             self.add(Warning::new(message, hint));
         }
     }

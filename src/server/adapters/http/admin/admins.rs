@@ -102,9 +102,12 @@ async fn create_admin(
     Path((channel, side, name)): Path<(Name, Side, Name)>,
     Json(body): Json<AdminRequest>,
 ) -> Reply {
-    let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(side.admin_level())?);
+    let admin = caller.admin();
+    let input = body.qos.unwrap_or_default();
+    let qos = input.qos(side.admin_level())?;
     let wanted = subscription(body.types, body.filter.as_deref());
     let mut warnings = Warnings::of_filter(wanted.filter());
+    warnings.check_units(&input.0);
     match repeated(|| admin.create_admin_with(&channel, side, &name, &qos, &wanted)).await {
         Err(error) if has_code(&error, Code::AdminExists) => {}
         outcome => {

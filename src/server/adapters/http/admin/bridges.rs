@@ -130,13 +130,14 @@ impl LegRequest {
 #[utoipa::path(post, path = "/v1/bridges", tag = "bridges", request_body = BridgeRequest,
     responses((status = 201, description = "It was defined.", body = Answer<Warned<BridgeView>>)))]
 async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
+    let input = body.qos.unwrap_or_default();
     let spec = BridgeSpec {
         tag: 0,
         servers: servers(&body.servers)?,
         token: body.token.unwrap_or_default().trim().into(),
         legs: body.legs.into_iter().flatten().map(LegRequest::into_leg).collect(),
         priorities: body.priorities.unwrap_or_default(),
-        qos: body.qos.unwrap_or_default().qos(Level::Proxy)?,
+        qos: input.qos(Level::Proxy)?,
         known_as: body.known_as,
         standby_for: body.standby_for,
     };
@@ -144,6 +145,7 @@ async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
     let (head, bridge) = split(admin.define_bridge(&body.name, &spec).await?);
     let filters = spec.legs.iter().map(|leg| LegFilter::new(&body.name, leg)).collect();
     let mut warnings = warnings_of(&admin, &body.name).await;
+    warnings.check_units(&input.0);
     spec.legs.iter().for_each(|leg| warnings.check_filter(leg.types.filter()));
     let view = BridgeView { bridge, details: BridgeDetails::default(), filters };
     made(true, &with(&head, warnings.about(view)))
@@ -253,7 +255,8 @@ async fn change_bridge(
         update.removed.extend(names.into_iter().flatten().map(|name| (way, name)));
     }
     update.priorities = body.priorities.unwrap_or_default();
-    let entries = body.qos.unwrap_or_default().entries(Level::Proxy)?;
+    let input = body.qos.unwrap_or_default();
+    let entries = input.entries(Level::Proxy)?;
     update.qos = entries.iter().map(QosEntry::setting).collect();
     update.known_as = body.known_as;
     update.standby_for = body.standby_for;
@@ -263,6 +266,7 @@ async fn change_bridge(
     let dropped = waiting(&admin, &name, is_removed).await?;
     let (head, updated) = split(admin.update_bridge(&name, &update).await?);
     let mut warnings = warnings_of(&admin, &name).await;
+    warnings.check_units(&input.0);
     update.legs.iter().for_each(|leg| warnings.check_filter(leg.filter.as_deref()));
     let removed = BridgeRemoved { name, left_at_peer: updated.left_at_peer };
     ok(&with(&head, warnings.about(Removal { removed, dropped })))

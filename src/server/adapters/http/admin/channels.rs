@@ -67,26 +67,31 @@ struct ChannelRequest {
 /// Create a channel, unless it exists with these properties
 #[utoipa::path(put, path = "/v1/channels/{channel}", tag = "channels", request_body = ChannelRequest,
     responses((status = 201, description = "It was created.", body = Answer<Warned<ChannelReport>>),
-        (status = 200, description = "It was there like this.", body = Answer<ChannelReport>)))]
+        (status = 200, description = "It was there like this.", body = Answer<Warned<ChannelReport>>)))]
 async fn create_channel(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<ChannelRequest>,
 ) -> Reply {
-    let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(Level::Channel)?);
+    let admin = caller.admin();
+    let input = body.qos.unwrap_or_default();
+    let qos = input.qos(Level::Channel)?;
+    let mut warnings = Warnings::default();
+    warnings.check_units(&input.0);
     let existing = match repeated(|| admin.create_channel_with(&channel, &qos)).await {
         Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
         outcome => {
             let (head, created) = super::split(outcome?);
             let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
-            let mut warnings = Warnings::default();
             warnings
                 .check_qos(&admin, &crate::wire::admin::Target::Channel { channel }, &set)
                 .await;
             return made(true, &super::with(&head, warnings.about(created)));
         }
     };
-    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else { return ok(&existing) };
+    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else {
+        return ok(&warned(existing, warnings));
+    };
     let message = format!("channel '{channel}' exists with other properties: {difference}");
     let hint = format!("PATCH /v1/channels/{channel}/qos changes its properties");
     Err(Rejection::new(Code::ChannelExists, message).hint(hint).into())

@@ -163,7 +163,8 @@ async fn create_proxy(
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<ProxyRequest>,
 ) -> Reply {
-    let qos = body.qos.unwrap_or_default().qos(Level::Proxy)?;
+    let input = body.qos.unwrap_or_default();
+    let qos = input.qos(Level::Proxy)?;
     let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
     let spec = ProxySpec {
         name,
@@ -175,6 +176,7 @@ async fn create_proxy(
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
     let mut warnings = Warnings::of_filter(filter.as_deref());
     warnings.check_start(spec.start);
+    warnings.check_units(&input.0);
     let (answer, webhook, secret) = match body.webhook {
         None => (admin.create_proxy(&channel, &spec).await?, None, None),
         Some(WebhookInput(webhook)) => {

@@ -58,6 +58,7 @@ async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<Q
     let (answer, cut) = repeated(|| admin.change_qos_as_text(&target, &body.0)).await?;
     let (head, values) = split(answer);
     let mut warnings = Warnings::default();
+    warnings.check_units(&body.0);
     warnings.check_qos(&admin, &target, &set).await;
     ok(&with(&head, warnings.about(QosChanged { values, cut })))
 }
@@ -76,7 +77,7 @@ struct QosCheck {
 /// Check whether QoS properties could be set on the target, and change nothing
 #[utoipa::path(post, path = "/qos/validate", tag = "qos",
     request_body(content = QosInput, example = json!({"ack_wait": "soon"})),
-    responses((status = 200, description = "The faults, if any.", body = Answer<QosCheck>)))]
+    responses((status = 200, description = "The faults, if any.", body = Answer<Warned<QosCheck>>)))]
 async fn validate_target_qos(
     ReadingCaller(caller): ReadingCaller,
     Named(target): Named,
@@ -85,7 +86,9 @@ async fn validate_target_qos(
     let (head, checked) = split(caller.admin().validate_qos(&target, &body.0).await?);
     let (level, errors) = (checked.level, checked.errors);
     let possible = QosKey::at(level).map(PropertyDefinition::of).collect();
-    ok(&with(&head, QosCheck { ok: checked.ok, level, errors, possible }))
+    let mut warnings = Warnings::default();
+    warnings.check_units(&body.0);
+    ok(&with(&head, warnings.about(QosCheck { ok: checked.ok, level, errors, possible })))
 }
 
 /// Suspend the target

@@ -36,6 +36,7 @@ function valueField({ own, inherited, allowed, unit }) {
 }
 
 function edit(route, row) {
+  let warnedValue = null;
   ask({
     title: `Set ${row.property}`,
     text: [
@@ -45,7 +46,14 @@ function edit(route, row) {
     fields: valueField(row),
     verb: "Save",
     async run({ value }) {
-      await api.patch(`${route}/qos`, { [row.property]: value === "" ? null : value });
+      const change = { [row.property]: value === "" ? null : value };
+      const { ok, warnings = [] } = await api.post(`${route}/qos/validate`, change);
+      if (ok && warnings.length > 0 && value !== warnedValue) {
+        warnedValue = value;
+        const text = warnings.map(({ message, hint }) => `${sentence(message)} ${sentence(hint)}`).join(" ");
+        throw Object.assign(new Error("nothing was changed yet"), { hint: `${text} To go on, save again` });
+      }
+      await api.patch(`${route}/qos`, change);
       return `${row.property} ${value === "" ? "is inherited" : "was set"}.`;
     },
   });
