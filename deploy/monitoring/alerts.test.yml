@@ -428,6 +428,8 @@ tests:
     input_series:
       - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="orders"}', values: 5x40 6x20}
       - {series: 'aqueduct_no_interest_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
+      - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="results"}', values: 5x40 6x20}
+      - {series: 'aqueduct_channel_limit_usage{job="aqueduct",instance="n1",channel="results",limit="keep_last_bytes"}', values: 0.1x60}
     alert_rule_test:
       - alertname: AqueductNoInterest
         eval_time: 45m

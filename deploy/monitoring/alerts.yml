@@ -236,6 +236,7 @@ groups:
         expr: |
           max by (job, channel) (aqueduct_no_interest_total)
             > max by (job, channel) (aqueduct_no_interest_total offset 10m)
+            unless on (job, channel) aqueduct_channel_limit_usage{limit="keep_last_bytes"}
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.channel }} accepts events while it has no durable consumer"

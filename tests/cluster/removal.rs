@@ -84,6 +84,26 @@ async fn a_terminal_is_asked_before_pending_events_are_dropped() {
 }
 
 #[tokio::test]
+async fn a_terminal_is_asked_before_last_values_are_forgotten() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "channel create c --qos keep_last=true,keep_last_age=1d").await;
+    for subject in ["a", "b", "a"] {
+        let text = both(&run(&cluster, &format!("pub c x --subject {subject}")).await);
+        assert!(!text.contains("no consumers"), "{text}");
+    }
+    for line in ["channel rm c", "qos set c keep_last=inherit", "qos set c keep_last_age=1ms"] {
+        let output = at_terminal(&cluster, line, "n").await;
+        let text = both(&output);
+        assert!(!output.status.success() && text.contains("2 last values"), "{line}: {text}");
+    }
+    let output = at_terminal(&cluster, "qos set c keep_last_age=0", "n").await;
+    assert!(output.status.success(), "{}", both(&output));
+    let text = both(&run(&cluster, "channel rm c --yes").await);
+    assert!(text.contains("forgets 2 last values") && text.contains("removed channel"), "{text}");
+}
+
+#[tokio::test]
 async fn deletion_protection_holds_for_the_command_line_http_and_sqs() {
     let cluster = with_backlog().await;
     must(&cluster, "qos set c deletion_protection=true").await;

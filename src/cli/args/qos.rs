@@ -37,7 +37,7 @@ pub enum Qos {
         /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosEntry>,
-        /// Do not ask for confirmation if pending events would be dropped.
+        /// Do not ask for confirmation if pending events or last values would be dropped.
         #[arg(long, short)]
         yes: bool,
     },

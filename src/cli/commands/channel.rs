@@ -8,7 +8,7 @@ use super::filter::report::own_filters;
 use super::qos::brief;
 use super::{admins, dropping};
 use crate::args::{Channel, ChannelCreate, Common};
-use crate::server::reports::{filters_of, if_supported, other_qos};
+use crate::server::reports::{filters_of, if_supported, last_values_lost_by_removal, other_qos};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{confirm, connect, output, values};
@@ -72,8 +72,12 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
         Channel::Rm { name, yes } => {
+            let lost = last_values_lost_by_removal(&admin, name).await?;
+            if let Some((message, hint)) = &lost {
+                output::warn(message, hint);
+            }
             if confirm::is_wanted(*yes) && !name.is_system() {
-                confirm_removal(&admin.channel(name).await?.value).await?;
+                confirm_removal(&admin.channel(name).await?.value, lost.is_some()).await?;
             }
             let answer = admin.remove_channel(name).await?;
             output::result(common.output, &answer, |a| format!("removed channel {}", a.value.name));
@@ -86,8 +90,8 @@ fn label_lines(labels: &BTreeMap<String, String>) -> impl Iterator<Item = String
     labels.iter().map(|(key, value)| output::escape(&format!("{key}={value}")).into_owned())
 }
 
-/// Asks for confirmation on the terminal if the channel has pending events or dead letters.
-async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
+/// Asks for confirmation on the terminal if the channel has pending events, last values or dead letters.
+async fn confirm_removal(channel: &ChannelReport, has_last_values: bool) -> Result<(), Failure> {
     if dropping::is_protected(channel) {
         return Ok(());
     }
@@ -98,6 +102,7 @@ async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
         Some(most) => {
             format!("pending events for {consumers} consumers, up to {}", output::count(most))
         }
+        None if has_last_values => "last values".to_string(),
         None => match &channel.dead_letters {
             Some(ledger) if ledger.dead_channel == *name && ledger.kept > 0 => {
                 format!("{} dead letters", output::count(ledger.kept))

@@ -21,6 +21,7 @@ use self::report::Report;
 use self::waiting::WaitNotes;
 use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
+use crate::server::qos_warnings;
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
 use crate::types::{EventBytes, limits};
@@ -57,7 +58,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     if skips_nothing {
         publisher.end_at_refusal();
     }
-    if !publisher.channel_interest() {
+    if !publisher.channel_interest() && !keeps_last(common, flags).await {
         eprintln!(
             "warning: channel '{0}' has no consumers; events are kept only within its \
             history limits (see `aqueduct channel show {0}`)",
@@ -73,6 +74,11 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         Some(_) => as_usage(failure),
         None => failure,
     })))
+}
+
+async fn keeps_last(common: &Common, flags: &Publish) -> bool {
+    let Ok(admin) = connect::admin(common) else { return false };
+    qos_warnings::keeps_last(&admin, &flags.channel).await
 }
 
 /// Prints a note if the channel is best effort, where an acknowledgement is not durable.

@@ -6,9 +6,9 @@ use serde::Serialize;
 use super::dropping::{self, Change};
 use crate::args::{Common, Qos};
 use crate::server::qos_warnings;
-use crate::server::reports::PropertyList;
+use crate::server::reports::{PropertyList, last_values_lost_by_change};
 use crate::support::exit::{Exit, Failure};
-use crate::support::{connect, output, values};
+use crate::support::{confirm, connect, output, values};
 use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation, Target};
 
@@ -26,6 +26,14 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let settings: Vec<_> = changes.iter().map(QosEntry::setting).collect();
             dropping::ask(common, &target, Change::Qos(&settings), *yes).await?;
             let admin = connect::admin(common)?;
+            if let Some((message, hint)) =
+                last_values_lost_by_change(&admin, &target, &settings).await?
+            {
+                output::warn(&message, &hint);
+                if confirm::is_wanted(*yes) {
+                    confirm::ask("Make the change?", "nothing was changed").await?;
+                }
+            }
             let (answer, cut) = admin.change_qos_as_text(&target, &spec).await?;
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
             warn_of(&admin, &target, &settings).await;

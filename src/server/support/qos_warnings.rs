@@ -79,6 +79,13 @@ pub async fn of_settings(admin: &Admin, target: &Target, set: &[QosKey]) -> Warn
     within_limit(lookup).await
 }
 
+/// Whether a channel is known to have `keep_last`, and so needs no consumer.
+pub async fn keeps_last(admin: &Admin, channel: &Name) -> bool {
+    let target = Target::Channel { channel: channel.clone() };
+    let found = tokio::time::timeout(LOOKUP_MAX, admin.qos_values(&target)).await;
+    matches!(found, Ok(Ok(answer)) if QosKey::KEEP_LAST.resolve(&[&answer.value.qos]) != 0)
+}
+
 /// Whether [`of_event`] has anything to look up for an event.
 pub fn is_checked(event: &EventQos) -> bool {
     event.priority != 0 || event.timeout_ms > 0 || event.start_ms > 0

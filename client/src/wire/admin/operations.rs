@@ -614,4 +614,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn set_time(dry_run: bool) -> Answer<TimeChange> = SetTime {
         kind: Idempotent, on: Leader, since: Some((16, "`cluster set-time`")), needs: Operator
     }
+
+    /// Counts the last values that a channel keeps.
+    #[doc(hidden)]
+    pub fn count_last_values(&channel: Name) -> u64 = CountLastValues {
+        kind: Read, on: Leader, since: Some((16, "the count of last values")), needs: View(channel)
+    }
 }}}

@@ -37,6 +37,7 @@ use super::extract::Path;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, limits};
 use crate::core::access::Need;
+use crate::support::qos_warnings;
 use crate::types::{Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -148,7 +149,12 @@ async fn publish_as(
     })?;
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
     let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
-    let outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    let mut outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    if outcomes.is_unconsumed {
+        // Boxed, so that this rare path does not add to the size of every request.
+        outcomes.is_unconsumed =
+            !Box::pin(qos_warnings::keeps_last(&caller.admin(), &channel)).await;
+    }
     dedup_ids::count(&caller, &channel, &events);
     if outcomes.each.iter().all(Result::is_ok) {
         event_warnings::check(&caller, &channel, &events, &mut warnings).await;

@@ -87,6 +87,7 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.explain(call.principal, &channel, seq, proxy.as_ref())).await,
             Events { channel, query } => call.read(admin.events(&channel, &query)).await,
             Event { channel, seq } => call.read(admin.event(&channel, seq)).await,
+            CountLastValues { channel } => admin.count_last_values(&channel).await,
             Subjects { channel, query } => call.read(admin.subjects(&channel, &query)).await,
             LastOfSubject { channel, subject, after, wait_ms } =>
                 admin.last_of_subject(&channel, &subject, after, wait_ms).await,

@@ -56,6 +56,14 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
+    /// Counts the last values that a channel keeps. Refused unless it has `keep_last`.
+    pub(crate) async fn count_last_values(&self, name: &Name) -> Result<u64, Rejection> {
+        self.linearize().await?;
+        self.replica().read(|machine| {
+            machine.channel_with_last_events(name).map(|channel| channel.subject_usage().events)
+        })
+    }
+
     /// Returns one page of the last events that `query` selects. It ignores `query.end`, which would hide a
     /// subject that changes between two pages.
     pub(crate) async fn subjects(

@@ -60,3 +60,20 @@ async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
     let script = script.replace("MIXED", r#"{"warnings":[{"message":"~left to right"}]}"#);
     run(&Http::new(&cluster.local.http_addrs()[0]), &script).await;
 }
+
+#[tokio::test]
+async fn last_values_need_no_consumer_and_are_not_forgotten_without_a_warning() {
+    let cluster = cluster(1, &[]).await;
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    let script = r#"
+        PUT /channels/c {"qos":{"keep_last":true}} -> 201
+        POST /channels/c/events?subject=a x -> 200
+    "#;
+    assert_eq!(run(&http, script).await.get("warnings"), None);
+    let script = r#"
+        POST /channels/c/qos/validate {"keep_last":false} -> 200 WARNED
+        PATCH /channels/c/qos {"keep_last_age":"1h"} -> 200 WARNED
+        DELETE /channels/c -> 200 WARNED
+    "#;
+    run(&http, &script.replace("WARNED", r#"{"warnings":[{"message":"~1 last value"}]}"#)).await;
+}

@@ -12,7 +12,9 @@ use super::{Reply, has_code, listing, made, not_found_if, ok, repeated, split, w
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
-use crate::support::reports::{explain_by_id, if_supported, other_qos};
+use crate::support::reports::{
+    explain_by_id, if_supported, last_values_lost_by_removal, other_qos,
+};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
@@ -99,9 +101,12 @@ async fn create_channel(
 
 /// Remove a channel with all its events and proxies
 #[utoipa::path(delete, path = "/v1/channels/{channel}", tag = "channels",
-    responses((status = 200, description = "Its last report.", body = Answer<ChannelReport>)))]
+    responses((status = 200, description = "Its last report.", body = Answer<Warned<ChannelReport>>)))]
 async fn remove_channel(caller: Caller, Path(channel): Path<Name>, _: NoOptions) -> Reply {
-    ok(&caller.admin().remove_channel(&channel).await?)
+    let admin = caller.admin();
+    let mut warnings = Warnings::default();
+    warnings.add_all(last_values_lost_by_removal(&admin, &channel).await?);
+    ok(&warned(admin.remove_channel(&channel).await?, warnings))
 }
 
 /// Report the labels of a channel

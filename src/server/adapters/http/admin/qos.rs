@@ -7,11 +7,11 @@ use utoipa_axum::routes;
 
 use super::input::QosInput;
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
-use super::{Reply, ok, repeated, split, with};
+use super::{Admin, Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, NoOptions};
 use crate::adapters::http::warning::{Warned, Warnings};
-use crate::adapters::http::{Api, Caller, ReadingCaller};
-use crate::support::reports::{PropertyDefinition, PropertyList};
+use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
+use crate::support::reports::{PropertyDefinition, PropertyList, last_values_lost_by_change};
 use crate::types::{Level, QosKey, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
 
@@ -55,12 +55,26 @@ struct QosChanged {
 async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
     let set: Vec<_> = body.entries(target.level())?.iter().map(|entry| entry.key()).collect();
     let admin = caller.admin();
+    let mut warnings = loss_warnings(&admin, &target, &body).await?;
     let (answer, cut) = repeated(|| admin.change_qos_as_text(&target, &body.0)).await?;
     let (head, values) = split(answer);
-    let mut warnings = Warnings::default();
-    warnings.check_units(&body.0);
     warnings.check_qos(&admin, &target, &set).await;
     ok(&with(&head, warnings.about(QosChanged { values, cut })))
+}
+
+/// The warnings about data that a change will delete. They need the state before the change.
+async fn loss_warnings(
+    admin: &Admin,
+    target: &Target,
+    change: &QosInput,
+) -> Result<Warnings, ApiError> {
+    let mut warnings = Warnings::default();
+    if let Ok(entries) = change.entries(target.level()) {
+        let settings: Vec<_> = entries.iter().map(|entry| entry.setting()).collect();
+        warnings.check_units(&change.0);
+        warnings.add_all(last_values_lost_by_change(admin, target, &settings).await?);
+    }
+    Ok(warnings)
 }
 
 /// Whether properties could be set.
@@ -86,8 +100,7 @@ async fn validate_target_qos(
     let (head, checked) = split(caller.admin().validate_qos(&target, &body.0).await?);
     let (level, errors) = (checked.level, checked.errors);
     let possible = QosKey::at(level).map(PropertyDefinition::of).collect();
-    let mut warnings = Warnings::default();
-    warnings.check_units(&body.0);
+    let warnings = loss_warnings(&caller.admin(), &target, &body).await?;
     ok(&with(&head, warnings.about(QosCheck { ok: checked.ok, level, errors, possible })))
 }
 

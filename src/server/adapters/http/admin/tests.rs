@@ -48,6 +48,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
+    ("CountLastValues", "the warnings of removals and QoS changes make it"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];

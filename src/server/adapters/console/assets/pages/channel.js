@@ -41,7 +41,7 @@ const TABS = [
 function deleteChannel(name) {
   askByName({
     title: `Delete ${name}?`,
-    text: "All its events and proxies are deleted, including events that no consumer has seen. This cannot be undone.",
+    text: "All its events, last values and proxies are deleted, including events that no consumer has seen. This cannot be undone.",
     label: "Name of the channel",
     name,
     verb: "Delete",
