@@ -172,6 +172,8 @@ async fn dead_letters_are_listed_read_replayed_and_dropped() {
         GET /channels/c.dead/dead-letters/1 -> 200 {"event":{"type":"first"},"body_base64":"~"}
         GET /overview?search=C -> 200 {"totals":{"channels":2,"accepted":2101,"dead_letters":2101},"channels":[{"name":"c","dead_letters":2101}]}
         GET /channels/c/dead-letters/9999 -> 404
+        PATCH /channels/c/qos {"deletion_protection":true} -> 200
+        DELETE /channels/c.dead -> 403 {"error":{"hint":"~qos set c deletion_protection=false"}}
         POST /channels/c/dead-letters/drop -> 400 {"error":{"message":"~either"}}
         POST /channels/c/dead-letters/drop {"seqs":[1],"all":true} -> 400
         POST /channels/c/dead-letters/drop {"seqs":[2,9999,18446744073709551615]} -> 200 {"dropped":1,"unknown":2}
@@ -180,6 +182,8 @@ async fn dead_letters_are_listed_read_replayed_and_dropped() {
         POST /channels/c/dead-letters/replay {"all":true} -> 200 {"replayed":2099,"refused":0}
         GET /channels/c/proxies/p -> 200 {"pending":2100}
         GET /channels/c/dead-letters -> 200 {"kept":0,"letters":[]}
+        PATCH /channels/c/qos {"deletion_protection":false} -> 200
+        DELETE /channels/c.dead -> 200
     "#;
     run(&http, script).await;
 }

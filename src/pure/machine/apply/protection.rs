@@ -3,6 +3,7 @@
 use crate::machine::{Command, Machine, Proxy};
 use crate::types::{
     BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
+    limits,
 };
 
 impl Machine {
@@ -34,6 +35,15 @@ impl Machine {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses the removal of `CHANNEL.dead` while `CHANNEL` is protected. Only the leader checks this,
+    /// before it proposes, because replicas of older builds would apply the removal.
+    pub fn check_origin_unprotected(&self, name: &Name) -> Result<(), Rejection> {
+        let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
+        let origin = origin.and_then(|origin| self.channel_by_name(&Name::new(origin).ok()?));
+        let Some(origin) = origin else { return Ok(()) };
+        self.check_unprotected(origin.id(), &format!("'{name}' cannot be removed"))
     }
 
     /// Whether a proxy is to be deleted for inactivity. A protected one never is.

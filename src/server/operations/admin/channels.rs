@@ -12,7 +12,7 @@ use crate::core::machine::{Channel, Command};
 use crate::core::session::Suppliers;
 use crate::support::env::TokioRuntime;
 use crate::transport::Net;
-use crate::types::{Name, Rejection};
+use crate::types::{Name, Rejection, limits};
 use crate::wire::admin::{ChannelList, ChannelReport, ProxyReport};
 
 impl<N: Net> AdminContext<N> {
@@ -65,6 +65,11 @@ impl<N: Net> AdminContext<N> {
     /// Removes a channel, and returns its last report.
     pub(super) async fn remove_channel(&self, name: &Name) -> Result<ChannelReport, Rejection> {
         let report = self.channel(name).await?;
+        if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
+            // A new leader may not have applied the protection yet.
+            self.linearize().await?;
+            self.replica().read(|machine| machine.check_origin_unprotected(name))?;
+        }
         self.execute(Command::DeleteChannel { channel: report.id }).await?;
         Ok(report)
     }
