@@ -1,8 +1,9 @@
 //! Questions before events are dropped, `deletion_protection`, `--if-missing`, and replays of a long history.
 
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
 use crate::http::client::Http;
@@ -101,6 +102,38 @@ async fn a_terminal_is_asked_before_last_values_are_forgotten() {
     assert!(output.status.success(), "{}", both(&output));
     let text = both(&run(&cluster, "channel rm c --yes").await);
     assert!(text.contains("forgets 2 last values") && text.contains("removed channel"), "{text}");
+}
+
+/// Publishes an event that becomes the dead letter with this number.
+async fn add_dead_letter(cluster: &Cluster, number: u64) {
+    must(cluster, "pub default x").await;
+    let has_it = |status: &Value| {
+        let channels = status["channels"].as_array().unwrap();
+        channels.iter().any(|channel| channel["proxies"][0]["dead_lettered"] == number)
+    };
+    cluster.until("the event is a dead letter", has_it).await;
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_arrives_during_the_question_is_not_dropped() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "proxy create default p --filter missing=1 --qos on_filter_error=dead_letter")
+        .await;
+    add_dead_letter(&cluster, 1).await;
+    let mut script = Command::new("script");
+    script.args(["-qec", "\"$AQ\" dead drop default --all --servers $SERVERS", "/dev/null"]);
+    script.env("AQ", binary()).env("SERVERS", cluster.servers()).kill_on_drop(true);
+    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut screen = BufReader::new(child.stdout.take().unwrap());
+    let mut question = Vec::new();
+    screen.read_until(b'?', &mut question).await.unwrap();
+    let question = String::from_utf8_lossy(&question);
+    assert!(question.contains("Drop all 1 of them?"), "{question}");
+    add_dead_letter(&cluster, 2).await;
+    child.stdin.as_mut().unwrap().write_all(b"y\n").await.unwrap();
+    assert!(child.wait().await.unwrap().success());
+    assert_eq!(must(&cluster, "dead ls default").await["letters"][0]["seq"], 2);
 }
 
 #[tokio::test]

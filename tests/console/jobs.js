@@ -71,6 +71,20 @@ browserTest("only the dead letters with a chosen reason are dropped", async (ope
   await until(reasons, ["terminated by consumer: timeout"]);
 });
 
+browserTest("drop all keeps a dead letter that came after its count", async (open) => {
+  const proxy = await queue("counted", ["one", "two"]);
+  const giveUp = async () => api("POST", `${proxy}/settle`, { give_up: [(await pull(proxy)).token] });
+  const seqs = async () => (await api("GET", "channels/counted/dead-letters")).letters.map(({ seq }) => seq);
+  await giveUp();
+  const tab = await open("channels/counted/dead-letters");
+  await tab.find("button", "Drop all").click();
+  await tab.find("dialog").getByText("Drop 1 dead letter of counted?").waitFor();
+  await giveUp();
+  await until(seqs, [1, 2]);
+  await tab.answer("Drop");
+  await until(seqs, [2]);
+});
+
 browserTest("a chart opens with what happened before, for those who see its channel", async (open) => {
   const proxy = await queue("earlier", ["one", "two", "three"]);
   const latest = async (headers) =>

@@ -33,38 +33,48 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
         }
         Dead::Replay { letters, to_all } => {
             let action = Action::Replay { to_all: *to_all };
-            return apply(common, &admin, letters, action).await;
+            return apply(common, &admin, letters, Seq::MAX, action).await;
         }
         Dead::Remove { letters, .. } | Dead::Drop(letters) => {
             let yes = matches!(command, Dead::Remove { yes: true, .. });
-            if confirm::is_wanted(yes) {
-                confirm_drop(&admin, letters).await?;
-            }
-            return apply(common, &admin, letters, Action::Drop).await;
+            let through = if confirm::is_wanted(yes) {
+                confirm_drop(&admin, letters).await?
+            } else {
+                Seq::MAX
+            };
+            return apply(common, &admin, letters, through, Action::Drop).await;
         }
     }
     Ok(Exit::Ok)
 }
 
-async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<(), Failure> {
+/// Asks, and returns the highest sequence that the question has counted.
+async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<Seq, Failure> {
+    let ledger = admin.dead_letters(&selection.channel, 0, 1).await?.value.ledger;
+    if ledger.kept == 0 {
+        return Ok(0);
+    }
+    // Read before the count, so that the count includes every letter up to it.
+    let through = admin.channel(&ledger.dead_channel).await?.value.last_seq;
     let filter = selection.matching.filter();
     let found = find_letters(admin, &selection.channel, &filter, 0, 1).await?.value;
     let ledger = found.list.ledger;
     if found.matched == 0 {
-        return Ok(());
+        return Ok(0);
     }
     let named: SeqRanges = selection.letters.iter().copied().collect();
     let which = if !filter.is_empty() {
         output::count(found.matched)
     } else if selection.all {
-        "all".to_string()
+        format!("all {}", output::count(found.matched))
     } else {
         format!("up to {}", output::count(named.count().min(ledger.kept)))
     };
     let kept = output::count(ledger.kept);
     let question =
         format!("dead letters in {}: {kept}. Drop {which} of them?", ledger.dead_channel);
-    confirm::ask(&question, "nothing was dropped").await
+    confirm::ask(&question, "nothing was dropped").await?;
+    Ok(through)
 }
 
 /// Fetches up to `limit` dead letters, page by page.
@@ -202,12 +212,13 @@ async fn apply(
     common: &Common,
     admin: &Admin,
     selection: &DeadLetterSelection,
+    through: Seq,
     action: Action,
 ) -> Result<Exit, Failure> {
     let channel = &selection.channel;
     let filter = selection.matching.filter();
     let done = if selection.all || !filter.is_empty() {
-        apply_to_all(admin, channel, &filter, action).await?
+        apply_to_all(admin, channel, &filter, through, action).await?
     } else {
         apply_to_named(admin, channel, &selection.letters, action).await?
     };
@@ -249,11 +260,12 @@ async fn apply_to_named(
     Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }
 
-/// Applies the action to as many dead letters as exist now, not to those that arrive meanwhile.
+/// Applies the action to as many dead letters as exist now, and to none after `through`.
 async fn apply_to_all(
     admin: &Admin,
     channel: &Name,
     filter: &DeadLetterFilter,
+    through: Seq,
     action: Action,
 ) -> Result<DeadLettersDone, Failure> {
     let page = limits::DEAD_LETTERS_PER_COMMAND_MAX as u32;
@@ -261,8 +273,9 @@ async fn apply_to_all(
     let mut done = Some(DeadLettersDone::new(first.list.ledger.dead_channel));
     let (mut letters, mut left) = (first.list.letters, first.matched);
     while left > 0
-        && let Some(last) = letters.last().map(|letter| letter.seq)
+        && let Some(last) = letters.iter().rfind(|of| of.seq <= through).map(|of| of.seq)
     {
+        letters.retain(|letter| letter.seq <= through);
         letters.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         left -= letters.len() as u64;
         let part: SeqRanges = letters.iter().map(|letter| letter.seq).collect();

@@ -172,6 +172,8 @@ struct DropRequest {
     proxy: Option<Name>,
     /// Only those whose reason contains this text. It needs the right `consume`.
     reason: Option<String>,
+    /// Keep the dead letters with a higher sequence, such as those that came after you looked.
+    through: Option<u64>,
 }
 
 /// Delete dead letters
@@ -184,13 +186,14 @@ async fn drop_dead_letters(
     Json(body): Json<DropRequest>,
 ) -> Reply {
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
-    Action::Drop.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
+    let action = Action::Drop { through: body.through.unwrap_or(Seq::MAX) };
+    action.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
 }
 
 #[derive(Clone, Copy)]
 enum Action {
     Replay { to_all: bool },
-    Drop,
+    Drop { through: Seq },
 }
 
 type Done = Result<Answer<DeadLettersDone>, AdminError>;
@@ -211,18 +214,24 @@ impl Action {
                 let message = format!("a request names at most {PAGE_MAX} dead letters");
                 Err(ApiError::malformed(message).hint(hint))
             }
-            (Some(seqs), false) => {
-                ok(&self.apply_to(admin, channel, seqs.into_iter().collect()).await?)
-            }
+            (Some(seqs), false) => ok(&self.apply_to(admin, channel, self.select(seqs)).await?),
             (None, true) => ok(&self.apply_to_all(admin, channel, filter).await?),
             _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
+        }
+    }
+
+    /// Those of the sequences that the action applies to.
+    fn select(self, seqs: impl IntoIterator<Item = Seq>) -> SeqRanges {
+        match self {
+            Action::Replay { .. } => seqs.into_iter().collect(),
+            Action::Drop { through } => seqs.into_iter().filter(|seq| *seq <= through).collect(),
         }
     }
 
     async fn apply_to(self, admin: &Admin, channel: &Name, letters: SeqRanges) -> Done {
         match self {
             Action::Replay { to_all } => admin.replay_letters(channel, &letters, to_all).await,
-            Action::Drop => admin.drop_letters(channel, &letters).await,
+            Action::Drop { .. } => admin.drop_letters(channel, &letters).await,
         }
     }
 
@@ -257,7 +266,10 @@ impl Action {
                 .list;
             let Some(last) = page.letters.last() else { break };
             (from, left) = (last.seq + 1, left.saturating_sub(page.letters.len() as u64));
-            let letters = page.letters.iter().map(|letter| letter.seq).collect();
+            let letters = self.select(page.letters.iter().map(|letter| letter.seq));
+            if letters.is_empty() {
+                break;
+            }
             let outcomes = self.apply_to(admin, channel, letters).await?.value.outcomes;
             outcomes.into_iter().for_each(|outcome| done.add(outcome));
         }

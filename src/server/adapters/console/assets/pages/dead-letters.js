@@ -10,9 +10,10 @@ import { h } from "../ui/dom.js";
 import { eventView, part } from "../ui/event-view.js";
 import { checkbox, textField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
-import { actions, button, card, chips, detail, empty, facts, link, muted } from "../ui/parts.js";
+import { actions, button, card, chips, detail, empty, errorText, facts, link, muted } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { toast } from "../ui/toast.js";
 
 const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
 
@@ -61,6 +62,19 @@ function drop(channel, which, what, onDone) {
       return message;
     },
   });
+}
+
+/** Counts the letters of a selection, and drops none that arrives while the question is open. */
+async function dropCounted(channel, deadChannel, selection, onDone) {
+  try {
+    // Read before the count, so that the count includes every letter up to it.
+    const { last_seq } = await api.get(path`channels/${deadChannel}`);
+    const { matched } = await api.get(lettersPath(channel), { ...selection, max: 1 });
+    const which = { ...selection, all: true, through: last_seq };
+    drop(channel, which, `${plural(matched, "dead letter")} of ${channel}`, onDone);
+  } catch (error) {
+    toast(errorText(error), "bad");
+  }
 }
 
 async function letterDetails(channel, seq, close) {
@@ -154,7 +168,7 @@ export function deadLettersTab(channel, { query, signal }) {
       page.matched > 0 &&
         may("manage", channel) && [
           button(`Replay ${scope}`, () => replay(...target), { kind: "small" }),
-          button(`Drop ${scope}`, () => drop(...target), { kind: "small danger" }),
+          button(`Drop ${scope}`, () => dropCounted(channel, page.dead_channel, selection, close), { kind: "small danger" }),
         ],
     ];
     const list = table({
