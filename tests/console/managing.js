@@ -144,7 +144,7 @@ browserTest("a timeout without a unit is saved only after a warning", async (ope
   const timeout = async () =>
     (await api("GET", "channels/brief/qos")).properties.find(({ property }) => property === "timeout").own;
   const tab = await open("channels/brief/qos");
-  await tab.find("button", /^Edit\W+timeout$/).click();
+  await pressInRow(tab, "timeout", "Edit");
   await tab.answer("Save", { Value: "60" });
   await tab.alerts("events expire after 60ms");
   assert.equal(await timeout(), null);
