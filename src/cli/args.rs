@@ -434,7 +434,7 @@ pub enum Channel {
     Rm {
         /// Name of the channel.
         name: Name,
-        /// Do not ask for confirmation if the channel has pending events or dead letters.
+        /// Do not ask for confirmation if the channel has pending events, last values or dead letters.
         #[arg(long, short)]
         yes: bool,
     },

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome, Slot, TimeOffset};
-use crate::types::{Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, Seq, Timestamp};
+use crate::types::{
+    Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, QosKey, Seq, Timestamp,
+};
 use crate::wire::admin::DeadLetterPlace;
 
 /// A channel, and the event that is asked about.
@@ -11,6 +13,7 @@ use crate::wire::admin::DeadLetterPlace;
 pub(super) struct ChannelFacts {
     pub name: Name,
     pub best_effort: bool,
+    pub keeps_last: bool,
     /// Whether events that would become dead letters are discarded instead.
     pub keeps_no_dead_letters: bool,
     /// The first sequence that the channel had; on a best-effort channel, under this leader.
@@ -40,6 +43,7 @@ impl ChannelFacts {
         ChannelFacts {
             name: channel.name().clone(),
             best_effort,
+            keeps_last: QosKey::KEEP_LAST.resolve(&[channel.qos()]) != 0,
             keeps_no_dead_letters: best_effort || channel.is_dead_letters(),
             first_seq: channel.first_seq(),
             next_seq: channel.next_seq(),

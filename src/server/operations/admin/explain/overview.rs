@@ -144,7 +144,7 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
         ),
         (Some(seq), None) => format!("Channel '{name}' no longer retains event {seq}."),
     };
-    if channel.proxies == 0 {
+    if channel.proxies == 0 && !channel.keeps_last {
         text += &format!(
             " The channel has no durable proxy, so it keeps events only as history, and does not \
              record who received them. Create one with `aqueduct proxy create {name} NAME`."

@@ -51,6 +51,7 @@ impl Facts {
             is_last: false,
             name: name("c"),
             best_effort: false,
+            keeps_last: false,
             keeps_no_dead_letters: false,
             first_seq: 1,
             next_seq: 10,
@@ -384,11 +385,12 @@ fn a_proxy_says_why_it_is_idle_or_behind() {
 
 #[test]
 fn the_summary_is_about_the_event_and_the_channel() {
-    let table: [(Edit, Option<Seq>, &str); 6] = [
+    let table: [(Edit, Option<Seq>, &str); 7] = [
         (|_| (), Some(SEQ), "Event 7 of channel 'c' was accepted at 1970-01-01T00:00:40Z."),
         (|f| f.channel.slot = None, Some(SEQ), "Channel 'c' no longer retains event 7."),
         (|f| f.channel.slot = None, Some(10), "has no event 10 yet; its next event is 10."),
         (|f| f.channel.proxies = 0, Some(SEQ), "Create one with `aqueduct proxy create c NAME`."),
+        (|f| (f.channel.proxies, f.channel.keeps_last) = (0, true), None, "is 9."),
         (|_| (), None, "The newest event of channel 'c' is 9."),
         (|f| f.channel.next_seq = 1, None, "Channel 'c' has no events yet."),
     ];
