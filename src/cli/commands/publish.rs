@@ -21,6 +21,7 @@ use self::report::Report;
 use self::waiting::WaitNotes;
 use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
+use crate::server::qos_warnings;
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
 use crate::types::{EventBytes, limits};
@@ -44,11 +45,6 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
-    if let Some(ms @ 1..1000) = flags.event_timeout {
-        eprintln!(
-            "note: these events expire {ms} ms after they are accepted; for seconds write {ms}s"
-        );
-    }
     let mut source = supply.start(input::event_bytes_max(&client));
     let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));
@@ -62,7 +58,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     if skips_nothing {
         publisher.end_at_refusal();
     }
-    if !publisher.channel_interest() {
+    if !publisher.channel_interest() && !keeps_last(common, flags).await {
         eprintln!(
             "warning: channel '{0}' has no consumers; events are kept only within its \
             history limits (see `aqueduct channel show {0}`)",
@@ -78,6 +74,11 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         Some(_) => as_usage(failure),
         None => failure,
     })))
+}
+
+async fn keeps_last(common: &Common, flags: &Publish) -> bool {
+    let Ok(admin) = connect::admin(common) else { return false };
+    qos_warnings::keeps_last(&admin, &flags.channel).await
 }
 
 /// Prints a note if the channel is best effort, where an acknowledgement is not durable.

@@ -619,4 +619,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     priv fn cancel_pending(channel: Name, subject: String) -> Answer<SubjectCancelled> = CancelPending {
         kind: Change, on: Leader, since: Some((16, "the cancellation of pending events")), needs: AnyOf(&[Right::Publish], channel)
     }
+
+    /// Counts the last values that a channel keeps.
+    #[doc(hidden)]
+    pub fn count_last_values(&channel: Name) -> u64 = CountLastValues {
+        kind: Read, on: Leader, since: Some((16, "the count of last values")), needs: View(channel)
+    }
 }}}
