@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, Publish};
+use super::{Channel, Machine, ProtocolLevel, Proxy, Publish, is_of_bridge};
 use crate::types::{ChannelId, Code, LaneId, Name, Rejection, Seq, Timestamp};
 
 /// All schedules, by channel and name.
@@ -44,12 +44,39 @@ pub struct Schedule {
     pub fired: u64,
     pub missed: u64,
     pub overlapped: u64,
+    /// Serialized in a separate snapshot section, which builds before protocol version 16 lack.
+    #[serde(skip)]
+    pub extras: ScheduleExtras,
+}
+
+/// The deadline of a schedule, and the runs that users have asked for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleExtras {
+    /// A time that would fire later than this is missed.
+    pub deadline_ms: Option<u64>,
+    /// The first of the latest times in a row that missed the deadline.
+    pub late_since: Option<Timestamp>,
+    pub runs: u64,
+    /// The event of the last run.
+    pub last_run: Option<Seq>,
 }
 
 impl Schedule {
+    /// Whether setting it so would change nothing.
+    pub fn is_set_to(&self, definition: &ScheduleDefinition, deadline_ms: Option<u64>) -> bool {
+        self.definition == *definition && self.extras.deadline_ms == deadline_ms
+    }
+
+    /// Labels the events of its runs, which are numbered apart from those of its times. No entry has
+    /// so many commands that a real lane has this position.
+    pub fn run_lane(&self) -> LaneId {
+        LaneId { position: self.lane.position | (1 << 31), ..self.lane }
+    }
+
     pub(super) fn pause(&mut self) {
         self.paused = true;
         self.next = None;
+        self.extras.late_since = None;
     }
 
     /// Counts overdue times as missed, unless a firing or another change has counted them meanwhile.
@@ -57,12 +84,6 @@ impl Schedule {
         if let Some(overdue) = overdue.filter(|overdue| self.next == Some(overdue.due)) {
             self.missed = self.missed.saturating_add(overdue.count);
         }
-    }
-
-    /// Whether a time is skipped now, because the last event is pending.
-    pub(super) fn overlaps(&self, channel: &Channel) -> bool {
-        let slot = self.last.and_then(|(seq, _)| channel.slot(seq));
-        self.definition.no_overlap && slot.is_some_and(|slot| slot.waiting > 0)
     }
 }
 
@@ -109,13 +130,56 @@ impl Machine {
         !self.schedules.is_empty()
     }
 
+    /// The pending event for which a schedule would skip a time now, and a proxy that has it pending.
+    pub fn overlap(&self, channel: &Channel, schedule: &Schedule) -> Option<(Seq, &Proxy)> {
+        self.own_overlap(channel, schedule).or_else(|| {
+            let seq = channel.pending_of_subject(&schedule.definition.template)?;
+            Some((seq, self.proxies(channel.id()).find(|of| self.is_pending(of.id(), seq))?))
+        })
+    }
+
+    /// The same for `no_overlap` alone. A bridge only forwards the event, so its proxy does not count.
+    pub(super) fn own_overlap(
+        &self,
+        channel: &Channel,
+        schedule: &Schedule,
+    ) -> Option<(Seq, &Proxy)> {
+        if !schedule.definition.no_overlap {
+            return None;
+        }
+        let counts = |proxy: &Proxy| self.level < ProtocolLevel::V16 || !is_of_bridge(proxy.name());
+        let events = [schedule.last.map(|(seq, _)| seq), schedule.extras.last_run];
+        events.into_iter().flatten().find_map(|seq| {
+            channel.slot(seq).filter(|slot| slot.waiting > 0)?;
+            let mut proxies = self.proxies(channel.id());
+            Some((seq, proxies.find(|of| counts(of) && self.is_pending(of.id(), seq))?))
+        })
+    }
+
+    /// The extras that are in use, by revision.
+    pub(super) fn schedule_extras(&self) -> BTreeMap<u64, ScheduleExtras> {
+        let all = self.schedules.values().map(|schedule| (schedule.revision, schedule.extras));
+        all.filter(|(_, extras)| *extras != ScheduleExtras::default()).collect()
+    }
+
+    pub(super) fn restore_schedule_extras(&mut self, mut all: BTreeMap<u64, ScheduleExtras>) {
+        for schedule in self.schedules_mut().values_mut() {
+            schedule.extras = all.remove(&schedule.revision).unwrap_or_default();
+        }
+    }
+
     pub(super) fn schedules_mut(&mut self) -> &mut Schedules {
         Arc::make_mut(&mut self.schedules)
     }
 
     /// The terms of the schedules in the state hash.
     pub(super) fn schedule_terms(&self) -> impl Iterator<Item = u64> {
-        self.schedules.iter().map(|entry| state_hash::of_value(HashKind::Schedule, &entry))
+        let extras = self.schedule_extras().into_iter();
+        let extras = extras.map(|entry| state_hash::of_value(HashKind::ScheduleExtras, &entry));
+        self.schedules
+            .iter()
+            .map(|entry| state_hash::of_value(HashKind::Schedule, &entry))
+            .chain(extras)
     }
 }
 

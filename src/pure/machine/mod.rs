@@ -102,7 +102,7 @@ pub use command::{
     Target,
 };
 pub use cron::unknown_schedule;
-pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
+pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition, ScheduleExtras};
 pub use federation::bridge::Bridge;
 pub use federation::bridge::is_of_bridge;
 pub use federation::has_passed;

@@ -62,6 +62,7 @@ pub(super) enum HashKind {
     Allowance = 56,
     Schedule = 64,
     TimeOffset = 65,
+    ScheduleExtras = 70,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

@@ -104,6 +104,8 @@ impl Machine {
             if let Some((_, last)) = schedule.last.as_mut().filter(|(_, last)| *last > now) {
                 *last = offset.date(old.log_time(*last));
             }
+            schedule.extras.late_since =
+                schedule.extras.late_since.map(|since| offset.date(old.log_time(since)));
             if !schedule.paused {
                 let next = next_times.get(&schedule.revision).copied().flatten();
                 schedule.next = schedule.next.into_iter().chain(next).min();

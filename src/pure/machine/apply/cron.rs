@@ -4,34 +4,33 @@ use super::append::{check_ordinary, default_supply};
 use super::step::{Answer, LogPosition};
 use crate::machine::rejections::{channel_full, unknown_channel};
 use crate::machine::{
-    Channel, Firing, Machine, Overdue, Reply, Schedule, ScheduleDefinition, unknown_schedule,
+    Channel, Firing, Machine, Overdue, Publish, Reply, Schedule, ScheduleDefinition,
+    ScheduleExtras, unknown_schedule,
 };
 use crate::planted::{Bug, planted};
 use crate::types::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Rejection, Timestamp};
 
-impl Schedule {
+impl Machine {
     /// Refuses a firing that would fail whatever its event is, so that the leader need not log it.
-    pub fn check_channel(&self, channel: &Channel) -> Result<(), Rejection> {
-        if self.overlaps(channel) {
+    pub fn check_firing(&self, channel: &Channel, schedule: &Schedule) -> Result<(), Rejection> {
+        if self.own_overlap(channel, schedule).is_some() {
             return Ok(());
         }
         default_supply(channel)?;
         if channel.is_full() { Err(channel_full(channel)) } else { Ok(()) }
     }
-}
 
-impl Machine {
     pub(super) fn set_schedule(
         &mut self,
         place: LogPosition,
         channel: ChannelId,
         name: &Name,
-        definition: &ScheduleDefinition,
+        (definition, deadline_ms): (&ScheduleDefinition, Option<u64>),
         next: Timestamp,
         overdue: Option<Overdue>,
     ) -> Answer {
-        if self.schedule(channel, name).is_some_and(|old| old.definition == *definition) {
+        if self.schedule(channel, name).is_some_and(|old| old.is_set_to(definition, deadline_ms)) {
             return Ok(Reply::Done);
         }
         let key = (channel, name.clone());
@@ -48,6 +47,7 @@ impl Machine {
             fired: 0,
             missed: 0,
             overlapped: 0,
+            extras: ScheduleExtras::default(),
         });
         let old = std::mem::replace(&mut schedule.definition, definition.clone());
         let has_other_times =
@@ -57,6 +57,8 @@ impl Machine {
             schedule.next = Some(next);
         }
         schedule.revision = revision;
+        schedule.extras.deadline_ms = deadline_ms;
+        schedule.extras.late_since = None;
         // This wakes the delivery task, which starts the timer.
         self.touched.insert(channel);
         Ok(Reply::Done)
@@ -137,7 +139,9 @@ impl Machine {
             self.schedule_mut(publish.channel, name)?.next = firing.next;
             return Ok(Reply::Done);
         }
-        let placement = if schedule.overlaps(channel) {
+        let deadline = schedule.extras.deadline_ms.map(|ms| firing.time.plus_millis(ms));
+        let is_late = deadline.is_some_and(|deadline| self.date() > deadline);
+        let placement = if is_late || self.own_overlap(channel, schedule).is_some() {
             None
         } else {
             let supply = default_supply(channel)?;
@@ -150,10 +154,42 @@ impl Machine {
                 schedule.fired += 1;
                 schedule.last = Some((placement.seq, firing.time));
             }
+            None if is_late => schedule.missed = schedule.missed.saturating_add(1),
             None => schedule.overlapped += 1,
         }
+        schedule.extras.late_since =
+            is_late.then_some(schedule.extras.late_since.unwrap_or(firing.due));
         schedule.missed = schedule.missed.saturating_add(firing.missed);
         schedule.next = firing.next;
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn run_schedule(
+        &mut self,
+        key: PayloadKey,
+        name: &Name,
+        revision: u64,
+        publish: &Publish,
+    ) -> Answer {
+        let channel = self.channel(publish.channel).ok_or_else(unknown_channel)?;
+        let schedule =
+            self.schedule(publish.channel, name).ok_or_else(|| unknown_schedule(name))?;
+        if schedule.revision != revision || publish.first_sequence != schedule.extras.runs + 1 {
+            return Err(changed_meanwhile(name));
+        }
+        let supply = default_supply(channel)?;
+        let placement = self.append_without_lane(key, publish, &supply, 0)?.pop();
+        if let Some(seq) = placement.as_ref().filter(|of| of.duplicate).map(|of| of.seq) {
+            let message = format!(
+                "event {seq} has the schedule's subject and is pending, so nothing was published"
+            );
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("wait until it is settled: the channel has on_same_subject=keep_first"));
+        }
+        let extras = &mut self.schedule_mut(publish.channel, name)?.extras;
+        extras.runs += 1;
+        extras.last_run = placement.map(|placement| placement.seq);
+        extras.late_since = None;
         Ok(Reply::Done)
     }
 

@@ -193,7 +193,21 @@ impl Machine {
             }
             Command::ChangeLabels { channel, changes } => self.change_labels(*channel, changes),
             Command::SetSchedule { channel, name, definition, next, overdue } => {
-                self.set_schedule(place, *channel, name, definition, *next, *overdue)
+                self.set_schedule(place, *channel, name, (&**definition, None), *next, *overdue)
+            }
+            Command::SetScheduleWithDeadline {
+                channel,
+                name,
+                definition,
+                next,
+                overdue,
+                deadline_ms,
+            } => {
+                let settings = (&**definition, Some(*deadline_ms));
+                self.set_schedule(place, *channel, name, settings, *next, *overdue)
+            }
+            Command::RunSchedule { name, revision, publish } => {
+                self.run_schedule(place.payload_key(), name, *revision, publish)
             }
             Command::PauseSchedule { channel, name, overdue } => {
                 self.pause_schedule(*channel, name, *overdue)

@@ -484,6 +484,22 @@ pub enum Command {
     },
     /// From here on, older commands have the effects of protocol version 16.
     BeginProtocol16,
+    /// Like `SetSchedule`, which removes a deadline.
+    SetScheduleWithDeadline {
+        channel: ChannelId,
+        name: Name,
+        definition: Box<ScheduleDefinition>,
+        next: Timestamp,
+        overdue: Option<Overdue>,
+        deadline_ms: u64,
+    },
+    /// Publishes a schedule's event apart from its times. Refused with `fenced` if the schedule has another
+    /// revision, or if `first_sequence` is not the number of its next run.
+    RunSchedule {
+        name: Name,
+        revision: u64,
+        publish: Box<Publish>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -500,6 +516,7 @@ impl Command {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
+            Command::RunSchedule { publish, .. } => slice::from_ref(&**publish),
             Command::Transact(transact) => transact.publishes.as_slice(),
             _ => &[],
         }
@@ -511,6 +528,7 @@ impl Command {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
+            Command::RunSchedule { publish, .. } => slice::from_mut(&mut **publish),
             Command::Transact(transact) => &mut transact.publishes,
             _ => &mut [],
         }

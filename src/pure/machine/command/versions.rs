@@ -68,6 +68,7 @@ impl Command {
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
             Command::SetTime { .. } | Command::BeginProtocol16 => 16,
+            Command::SetScheduleWithDeadline { .. } | Command::RunSchedule { .. } => 16,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -174,4 +174,11 @@ pub(super) const SECTIONS: &[Section] = &[
             Ok(())
         },
     },
+    // The deadlines and runs of schedules.
+    Section {
+        version: 26,
+        is_needed: |machine| !machine.schedule_extras().is_empty(),
+        write: |machine, out| put(out, &machine.schedule_extras()),
+        read: |machine, rest| take(rest).map(|read| machine.restore_schedule_extras(read)),
+    },
 ];

@@ -1,6 +1,6 @@
 //! Schedules: which firings count, their limits, and their stored samples.
 
-use super::filters::World;
+use super::filters::{World, define_bridge};
 use super::stored::sample;
 use super::time::{advance, set_time};
 use super::{batch, block};
@@ -8,7 +8,9 @@ use crate::machine::{
     Batch, Command, Firing, Machine, Overdue, Publish, Reply, Schedule, ScheduleDefinition,
 };
 use crate::types::limits::SCHEDULES_BYTES_MAX;
-use crate::types::{ChannelId, Code, LaneId, Name, Outcome, Tenure, Timestamp};
+use crate::types::{
+    ChannelId, Code, Direction, LaneId, Name, Outcome, Qos, Subscription, Tenure, Timestamp,
+};
 
 const CHANNEL: ChannelId = ChannelId(2);
 /// The first id after that of the world's proxy.
@@ -56,6 +58,19 @@ fn fire(revision: u64, due: u64, time: u64) -> Command {
     }))
 }
 
+/// Gives the world's schedule a deadline of 1 ms.
+fn set_deadline() -> Command {
+    let Command::SetSchedule { channel, name, definition, next, overdue } = set("a", 1, 1) else {
+        unreachable!()
+    };
+    Command::SetScheduleWithDeadline { channel, name, definition, next, overdue, deadline_ms: 1 }
+}
+
+fn run(revision: u64, number: u64) -> Command {
+    let publish = Publish { first_sequence: number, ..fire(0, 0, 0).events().unwrap().clone() };
+    Command::RunSchedule { name: name(), revision, publish: Box::new(publish) }
+}
+
 fn pause() -> Command {
     Command::PauseSchedule { channel: CHANNEL, name: name(), overdue: None }
 }
@@ -82,10 +97,10 @@ fn world() -> World {
 
 /// The next time, and the times that were fired, missed and overlapped.
 fn progress(machine: &Machine) -> (Option<u64>, [u64; 3]) {
-    let Schedule { next, fired, missed, overlapped, .. } =
+    let Schedule { next, fired, missed, overlapped, extras, .. } =
         *machine.schedule(CHANNEL, &name()).unwrap();
     assert_eq!(machine.check_ledger(), Ok(()));
-    assert_eq!(machine.channel(CHANNEL).unwrap().accepted(), fired);
+    assert_eq!(machine.channel(CHANNEL).unwrap().accepted(), fired + extras.runs);
     (next.map(|next| next.0), [fired, missed, overlapped])
 }
 
@@ -197,4 +212,67 @@ fn setting_the_time_drops_no_due_time_and_resumes_no_schedule() {
     world.apply(pause()).unwrap();
     world.apply(set_time(0, &[(REVISION, 10)])).unwrap();
     assert_eq!(progress(&world.machine).0, None);
+}
+
+#[test]
+fn the_proxy_of_a_bridge_causes_no_overlap_from_protocol_16_on() {
+    let mut world = world();
+    world.apply(define_bridge(Direction::Export, Qos::default(), Subscription::default())).unwrap();
+    world.apply(fire(REVISION, 1, 1)).unwrap();
+    world.settle(1, Outcome::Acked);
+    world.apply(fire(REVISION, 2, 2)).unwrap();
+    assert_eq!(progress(&world.machine).1, [1, 0, 1]);
+    world.apply(Command::BeginProtocol16).unwrap();
+    world.apply(fire(REVISION, 3, 3)).unwrap();
+    world.apply(fire(REVISION, 4, 4)).unwrap();
+    assert_eq!(progress(&world.machine).1, [2, 0, 2]);
+    let (channel, _, schedule) = world.machine.schedules().next().unwrap();
+    let (seq, proxy) = world.machine.overlap(channel, schedule).unwrap();
+    assert_eq!((seq, proxy.name().as_str()), (2, "p"));
+}
+
+#[test]
+fn a_time_is_missed_when_the_date_is_past_its_deadline() {
+    let extras = |world: &World| world.machine.schedule(CHANNEL, &name()).unwrap().extras;
+    let mut world = world();
+    world.apply(set_deadline()).unwrap();
+    advance(&mut world, 2);
+    world.apply(set_time(3, &[(REVISION + 1, 5001)])).unwrap();
+    world.apply(fire(REVISION + 1, 1, 3998)).unwrap();
+    world.apply(fire(REVISION + 1, 3999, 3999)).unwrap();
+    assert_eq!(progress(&world.machine), (Some(4000), [0, 3999, 0]));
+    assert_eq!(extras(&world).late_since, Some(Timestamp(1)));
+    world.apply(fire(REVISION + 1, 4000, 4000)).unwrap();
+    assert_eq!(progress(&world.machine).1, [1, 3999, 0]);
+    assert_eq!(extras(&world).late_since, None);
+    world.apply(set("a", 1, 1)).unwrap();
+    assert_eq!(extras(&world).deadline_ms, None);
+}
+
+#[test]
+fn a_run_takes_no_time_and_its_pending_event_causes_an_overlap() {
+    let mut world = world();
+    world.apply(run(REVISION, 1)).unwrap();
+    for refused in [run(REVISION, 1), run(1, 2)] {
+        assert_eq!(world.apply(refused), Err(Code::Fenced));
+    }
+    world.apply(fire(REVISION, 1, 1)).unwrap();
+    world.apply(pause()).unwrap();
+    world.apply(run(REVISION, 2)).unwrap();
+    assert_eq!(progress(&world.machine), (None, [0, 0, 1]));
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_a_deadline_and_a_run_are_read() {
+    let commands = vec![set_deadline(), run(REVISION + 1, 1), fire(REVISION + 1, 1, 1)];
+    let entry = batch(Tenure(0), Timestamp(5000), commands);
+    let stored = sample("entry-schedule-runs", &entry.encode());
+    assert_eq!(Batch::decode(stored.into()).as_ref(), Ok(&entry));
+    let mut world = world();
+    assert_eq!(world.machine.apply_batch(5, &entry), vec![Reply::Done; 3]);
+    let stored = sample("machine-version-26", &world.machine.encode());
+    assert_eq!(stored[4], 26);
+    let machine = Machine::decode(&stored).unwrap();
+    assert_eq!(machine.schedule(CHANNEL, &name()), world.machine.schedule(CHANNEL, &name()));
+    assert_eq!(progress(&machine), (Some(2), [0, 1, 0]));
 }

@@ -38,7 +38,7 @@ fn create_admin(side: Side, qos: Qos, types: Subscription) -> Command {
     Command::CreateAdmin { channel: CHANNEL, side, name: name("a"), qos, types }
 }
 
-fn define_bridge(way: Direction, qos: Qos, types: Subscription) -> Command {
+pub fn define_bridge(way: Direction, qos: Qos, types: Subscription) -> Command {
     let legs = vec![Leg { way, local: name("c"), remote: name("c"), types }];
     let spec = BridgeSpec { servers: vec!["there:1".into()], legs, qos, ..BridgeSpec::default() };
     Command::DefineBridge { name: name("b"), wish: Box::new(spec) }

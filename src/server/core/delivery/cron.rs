@@ -113,7 +113,7 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
             if let Some(blocked) = Blocked::find(&earlier, schedule).filter(|of| of.retry_at > now)
             {
                 self.blocked.insert(schedule.revision, blocked.clone());
-            } else if let Err(refusal) = schedule.check_channel(channel) {
+            } else if let Err(refusal) = machine.check_firing(channel, schedule) {
                 self.block(schedule, refusal, now);
             } else {
                 let target = Destination::of(channel, self.cluster.cluster_id());

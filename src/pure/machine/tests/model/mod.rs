@@ -526,6 +526,8 @@ impl Model {
             | Command::AdvanceMove { .. }
             | Command::CancelMove { .. }
             | Command::SetSchedule { .. }
+            | Command::SetScheduleWithDeadline { .. }
+            | Command::RunSchedule { .. }
             | Command::PauseSchedule { .. }
             | Command::ResumeSchedule { .. }
             | Command::RemoveSchedule { .. }

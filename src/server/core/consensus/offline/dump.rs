@@ -266,7 +266,10 @@ fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     hide_token(&mut command);
-    if let (Command::SetSchedule { definition, .. }, false) = (&mut command, bodies) {
+    if !bodies
+        && let Command::SetSchedule { definition, .. }
+        | Command::SetScheduleWithDeadline { definition, .. } = &mut command
+    {
         definition.template.clear();
     }
     let Command::Publish(publish) = command else {

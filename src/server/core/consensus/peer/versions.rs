@@ -134,6 +134,8 @@ fn feature(command: &Command) -> &'static str {
         Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",
         Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
+        Command::SetScheduleWithDeadline { .. } => "the deadline of a schedule",
+        Command::RunSchedule { .. } => "`cron run`",
         Command::CancelSubject { .. } => "subjects",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",

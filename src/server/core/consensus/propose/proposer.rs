@@ -471,9 +471,10 @@ fn command_bytes(command: &Command) -> usize {
         | Command::ReplayLetters { sequences, .. }
         | Command::ReplayLettersWithIds { sequences, .. }
         | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
-        Command::SettleUnwanted(_) | Command::Transact(_) | Command::SetSchedule { .. } => {
-            Batch::command_bytes(command)
-        }
+        Command::SettleUnwanted(_)
+        | Command::Transact(_)
+        | Command::SetSchedule { .. }
+        | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),
         Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
