@@ -641,6 +641,19 @@ tests:
             exp_annotations:
               summary: "Several agents report as the host web1"
               runbook: docs/operate/alerts.md#aqueducthostnameconflict
+  - name: AqueductScheduleStalled
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_schedule_stalled_seconds{job="aqueduct",instance="n1",channel="c",schedule="s",cause="overlapping"}', values: 0+60x60}
+      - {series: 'aqueduct_schedule_stalled_seconds{job="aqueduct-quiet",instance="n1",channel="c",schedule="s",cause="overlapping"}', values: 30x60}
+    alert_rule_test:
+      - alertname: AqueductScheduleStalled
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: c, schedule: s, cause: overlapping}
+            exp_annotations:
+              summary: "Schedule c/s does not fire: it is overlapping"
+              runbook: docs/operate/alerts.md#aqueductschedulestalled
   - name: AqueductWebhookFailing
     interval: 1m
     input_series:

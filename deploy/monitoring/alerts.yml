@@ -253,6 +253,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has more proxies than metrics_proxies_max"
           runbook: docs/operate/alerts.md#aqueductproxiesomitted
+      - alert: AqueductScheduleStalled
+        expr: max by (job, channel, schedule, cause) (aqueduct_schedule_stalled_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Schedule {{ $labels.channel }}/{{ $labels.schedule }} does not fire: it is {{ $labels.cause }}"
+          runbook: docs/operate/alerts.md#aqueductschedulestalled
 
   - name: aqueduct-filters
     rules:

@@ -82,19 +82,35 @@ browserTest("a label is set, shown as text, and removed", async (open) => {
   assert.deepEqual(await labels(), {});
 });
 
-browserTest("a schedule is set, paused, resumed and removed", async (open) => {
+browserTest("a schedule is set, run, paused, resumed and removed", async (open) => {
   await api("PUT", "channels/timed");
   const tab = await open("channels/timed");
   await tab.find("link", "Schedules").click();
   await tab.find("button", "Set a schedule").click();
-  await tab.answer("Save", { Name: "yearly", Schedule: "@yearly", "Time zone": "Asia/Tokyo", Data: '{"n": 1}' });
+  await tab.answer("Save", { Name: "yearly", Schedule: "@yearly", "Time zone": "Asia/Tokyo", Deadline: "90", Data: '{"n": 1}' });
   await tab.row("yearly").getByText("01-01 00:00:00+09:00").first().waitFor();
   assert.deepEqual((await api("GET", "channels/timed/schedules/yearly")).event.data, { n: 1 });
+  await pressInRow(tab, "yearly", "Run now");
+  await tab.answer("Run now");
+  await tab.page.getByText("has published its event").waitFor();
+  const { runs, deadline_ms } = await api("GET", "channels/timed/schedules/yearly");
+  assert.deepEqual([runs, deadline_ms], [1, 90_000]);
   for (const verb of ["Pause", "Resume", "Pause", "Remove"]) {
     await pressInRow(tab, "yearly", verb);
     await tab.answer(verb);
   }
   await tab.page.getByText("No schedules").waitFor();
+});
+
+browserTest("a schedule that skips its times has an alarm that leads to the cause", async (open) => {
+  await api("PUT", "channels/skipping");
+  await api("PUT", "channels/skipping/proxies/idle");
+  await api("PUT", "channels/skipping/schedules/tick", { schedule: "@every 1s", no_overlap: true });
+  const tab = await open("");
+  await tab.find("link", "Schedule skipping/tick is overlapping").click();
+  await tab.row("tick").getByText("proxy 'idle' has event 1 pending").waitFor();
+  await api("DELETE", "channels/skipping/schedules/tick");
+  await api("DELETE", "channels/skipping/proxies/idle");
 });
 
 browserTest("users and member clusters get a token, and are removed", async (open) => {

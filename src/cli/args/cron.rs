@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::publish::assignment;
-use crate::support::values::{event_timeout, priority};
+use crate::support::values::{event_timeout, priority, seconds};
 use crate::types::{Name, Value};
 
 /// A schedule publishes one event for each of its times.
@@ -50,6 +50,10 @@ Examples:
   aqueduct cron rm reports nightly"
     )]
     Rm(ScheduleName),
+    /// Publish a schedule's event now, also while it is paused; its times stay
+    #[command(after_help = "Example:
+  aqueduct cron run reports nightly")]
+    Run(ScheduleName),
 }
 
 /// The schedule that a command applies to.
@@ -80,6 +84,9 @@ pub struct CronSet {
     /// Skip a time while a proxy has the last event pending.
     #[arg(long)]
     pub no_overlap: bool,
+    /// Count a time as missed if it would fire more than this late. A bare number is seconds.
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    pub deadline: Option<f64>,
     /// Event type.
     #[arg(long = "type", value_name = "TYPE")]
     pub kind: Option<String>,

@@ -1,8 +1,9 @@
-//! `cron`: sets, lists, pauses and removes schedules.
+//! `cron`: sets, lists, runs, pauses and removes schedules.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -38,11 +39,19 @@ pub async fn run(common: &Common, command: &Cron) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |_| text);
             return Ok(Exit::Ok);
         }
+        Cron::Run(of) => {
+            let answer = admin.run_schedule(&of.channel, &of.name).await?;
+            let seq = answer.value.last_run_seq.unwrap_or_default();
+            let text = format!("schedule {} of {} published event {seq}", of.name, of.channel);
+            output::result(common.output, &answer, |_| text);
+            return Ok(Exit::Ok);
+        }
         Cron::Set(set) => admin.set_schedule(&set.of.channel, &set.of.name, &spec(set)?).await?,
         Cron::Show(of) => admin.schedule(&of.channel, &of.name).await?,
         Cron::Pause(of) => admin.pause_schedule(&of.channel, &of.name, true).await?,
         Cron::Resume(of) => admin.pause_schedule(&of.channel, &of.name, false).await?,
     };
+    answer.value.warnings.iter().for_each(|of| output::warn(&of.message, &of.hint));
     let text = schedule_text(&answer.value);
     let event = answer.value.cloud_event.take().and_then(|json| RawValue::from_string(json).ok());
     output::result(common.output, &Shown { answer, event }, |_| text);
@@ -67,6 +76,7 @@ fn spec(flags: &CronSet) -> Result<ScheduleSpec, Failure> {
         .map_err(|why| Failure::usage(why.to_string()))?;
     spec.zone = flags.zone.clone().unwrap_or_default();
     spec.no_overlap = flags.no_overlap;
+    spec.deadline_ms = flags.deadline.map(|seconds| (seconds * 1000.0).round() as u64);
     Ok(spec)
 }
 
@@ -83,13 +93,18 @@ fn read_body(path: &Path) -> Result<Vec<u8>, Failure> {
     Ok(body)
 }
 
-fn state(schedule: &ScheduleReport) -> &'static str {
+fn state(schedule: &ScheduleReport) -> &str {
     match schedule {
         ScheduleReport { paused: true, .. } => "paused",
         ScheduleReport { blocked: Some(_), .. } => "blocked",
+        ScheduleReport { stall: Some(stall), .. } => stall.cause.as_str(),
         ScheduleReport { next, .. } if next.is_empty() => "ended",
         _ => "active",
     }
+}
+
+fn reason(schedule: &ScheduleReport) -> Option<&str> {
+    schedule.blocked.as_deref().or(schedule.stall.as_ref().map(|stall| stall.reason.as_str()))
 }
 
 fn list_text(schedules: &[ScheduleReport]) -> String {
@@ -120,7 +135,7 @@ fn list_text(schedules: &[ScheduleReport]) -> String {
             &output::count(schedule.overlapped),
         ]);
     }
-    let reasons: Vec<_> = schedules.iter().map(|schedule| schedule.blocked.as_deref()).collect();
+    let reasons: Vec<_> = schedules.iter().map(reason).collect();
     table.add_optional_column("reason", &reasons);
     table.to_string()
 }
@@ -128,16 +143,22 @@ fn list_text(schedules: &[ScheduleReport]) -> String {
 fn schedule_text(report: &ScheduleReport) -> String {
     let ScheduleReport { channel, name, schedule, zone, fired, missed, overlapped, .. } = report;
     let overlap = if report.no_overlap { ", without overlap" } else { "" };
+    let deadline = report.deadline_ms.map(Duration::from_millis).map(humantime::format_duration);
+    let deadline = deadline.map(|late| format!(", with a deadline of {late}")).unwrap_or_default();
     let mut lines = vec![format!(
-        "schedule {name} of {channel} is {}: {schedule} in {zone}{overlap}",
+        "schedule {name} of {channel} is {}: {schedule} in {zone}{overlap}{deadline}",
         state(report)
     )];
-    lines.extend(report.blocked.iter().map(|reason| format!("reason  {reason}")));
+    lines.extend(reason(report).map(|reason| format!("reason  {reason}")));
+    lines.extend(report.stall.iter().map(|stall| format!("hint    {}", stall.hint)));
     lines.extend(report.next.iter().map(|time| format!("next    {time}")));
     if let (Some(time), Some(seq)) = (&report.last_time, report.last_seq) {
         lines.push(format!("last    {time}, event {seq}"));
     }
     lines.push(format!("times   {fired} fired, {missed} missed, {overlapped} overlapped"));
+    if let Some(seq) = report.last_run_seq {
+        lines.push(format!("runs    {} on request, the last as event {seq}", report.runs));
+    }
     lines.extend(report.cloud_event.iter().map(|event| format!("event   {event}")));
     lines.iter().map(|line| output::escape(line)).collect::<Vec<_>>().join("\n")
 }

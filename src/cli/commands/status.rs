@@ -59,8 +59,22 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
     let differences: String = differences.map(|of| warning(&of.message, &of.hint)).collect();
+    let schedules = stalled_schedules(&answer.value);
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
-    format!("{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{bridges}{hosts}")
+    format!(
+        "{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{bridges}{hosts}{schedules}"
+    )
+}
+
+fn stalled_schedules(report: &StatusReport) -> String {
+    let stalled = &report.stalled_schedules;
+    let mut text: String =
+        stalled.schedules.iter().map(|of| warning(&of.to_string(), &of.hint)).collect();
+    if stalled.omitted > 0 {
+        let message = format!("more schedules do not fire: {}", stalled.omitted);
+        text += &warning(&message, "`aqueduct cron ls` lists all");
+    }
+    text
 }
 
 fn warning(message: &str, hint: &str) -> String {

@@ -35,6 +35,7 @@ mod quarantine;
 mod ready;
 mod rejoin;
 mod router;
+mod schedules;
 mod server;
 mod serving;
 mod signals;

@@ -79,6 +79,9 @@ async fn a_node_has_every_metric_that_is_named() {
         &["proxy", "create", "default", "work"],
         &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
         &["pub", "default", r#"{"n": 1}"#],
+        &["channel", "create", "ticks"],
+        &["proxy", "create", "ticks", "idle"],
+        &["cron", "set", "ticks", "tick", "@every 1s", "--no-overlap"],
     ] {
         cluster.lines(command).await;
     }

@@ -111,6 +111,8 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Schedule", orders(json!({"name": "missing"})), VIEW),
         ("Schedules", orders(none()), VIEW),
         ("Schedules", none(), USERS),
+        ("RunSchedule", orders(json!({"name": "missing"})), PUBLISH_AND_MANAGE),
+        ("StalledSchedules", none(), MONITOR),
         ("AccessKeys", none(), MONITOR),
         ("AddAccessKey", json!({"name": "missing", "key": key}), OPERATE),
         ("RemoveAccessKey", json!({"id": "missing"}), OPERATE),

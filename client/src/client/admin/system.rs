@@ -39,10 +39,15 @@ impl<N: Net> AdminClient<N> {
             }
         }
         let mut host_warnings = Vec::new();
+        let mut stalled_schedules = Default::default();
         if !stale {
             match self.hosts().await {
                 Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
                 hosts => host_warnings = hosts?.value.warnings,
+            }
+            match self.stalled_schedules().await {
+                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
+                stalled => stalled_schedules = stalled?.value,
             }
         }
         Ok(answer.map(|status| StatusReport {
@@ -54,6 +59,7 @@ impl<N: Net> AdminClient<N> {
             differences: nodes.differences,
             bridge_details,
             host_warnings,
+            stalled_schedules,
         }))
     }
 

@@ -1,5 +1,7 @@
 //! Admin values that describe schedules.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::events::{decode, encode};
@@ -19,6 +21,9 @@ pub struct ScheduleSpec {
     /// The event. Its `id` and `time` are replaced each time.
     #[serde(rename = "event_base64", serialize_with = "encode", deserialize_with = "decode")]
     pub event: EventBytes,
+    /// A time that would fire more than so many milliseconds late is missed. From 1 s to 366 days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
 }
 
 impl ScheduleSpec {
@@ -33,6 +38,7 @@ impl ScheduleSpec {
             zone: String::new(),
             no_overlap: false,
             event,
+            deadline_ms: None,
         })
     }
 }
@@ -54,7 +60,8 @@ pub struct ScheduleReport {
     pub next: Vec<String>,
     /// The times for which an event was published.
     pub fired: u64,
-    /// The times that had no event yet when the next one came, or were blocked until a pause or a change.
+    /// The times that had no event yet at their deadline or when the next one came, or were blocked
+    /// until a pause or a change.
     pub missed: u64,
     /// The times that were skipped because an earlier event was pending.
     pub overlapped: u64,
@@ -72,6 +79,21 @@ pub struct ScheduleReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub cloud_event: Option<String>,
+    /// A time that would fire more than so many milliseconds late is missed.
+    #[serde(default)]
+    pub deadline_ms: Option<u64>,
+    /// The events that were published on request. `fired` does not include them.
+    #[serde(default)]
+    pub runs: u64,
+    /// The sequence of the last of those events.
+    #[serde(default)]
+    pub last_run_seq: Option<Seq>,
+    /// Why its times get no events.
+    #[serde(default)]
+    pub stall: Option<ScheduleStall>,
+    /// Likely mistakes in a schedule that this request has set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ScheduleWarning>,
 }
 
 impl ScheduleReport {
@@ -94,6 +116,11 @@ impl ScheduleReport {
             created: false,
             changed: false,
             cloud_event: None,
+            deadline_ms: None,
+            runs: 0,
+            last_run_seq: None,
+            stall: None,
+            warnings: Vec::new(),
         }
     }
 }
@@ -104,4 +131,57 @@ impl ScheduleReport {
 #[non_exhaustive]
 pub struct ScheduleList {
     pub schedules: Vec<ScheduleReport>,
+}
+
+/// A likely mistake in a schedule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ScheduleWarning {
+    pub message: String,
+    /// What to do instead.
+    pub hint: String,
+}
+
+/// Why the times of a schedule get no events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ScheduleStall {
+    pub channel: Name,
+    /// The schedule's name.
+    pub name: Name,
+    /// `blocked`, `overlapping` or `late`.
+    pub cause: String,
+    /// The milliseconds since the first of these times.
+    pub stalled_ms: u64,
+    /// The cause in words.
+    pub reason: String,
+    /// What to do.
+    pub hint: String,
+}
+
+impl ScheduleStall {
+    /// A stall that has just begun.
+    pub fn new(channel: Name, name: Name, cause: &str, reason: String, hint: String) -> Self {
+        ScheduleStall { channel, name, cause: cause.into(), stalled_ms: 0, reason, hint }
+    }
+}
+
+impl fmt::Display for ScheduleStall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ScheduleStall { channel, name, cause, reason, .. } = self;
+        write!(f, "schedule '{name}' of channel '{channel}' is {cause}: {reason}")
+    }
+}
+
+/// The schedules whose times get no events.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ScheduleStallList {
+    /// Up to 20, the longest stalled first.
+    pub schedules: Vec<ScheduleStall>,
+    /// The number of the others.
+    pub omitted: u64,
 }

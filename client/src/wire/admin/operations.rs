@@ -570,7 +570,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Creates or replaces a schedule. Its counts and a pause stay, and so does its next time if
     /// expression and zone are the same.
     pub fn set_schedule(&channel: Name, &name: Name, &spec: ScheduleSpec) -> Answer<ScheduleReport> = SetSchedule {
-        kind: Idempotent, on: Leader, since: SCHEDULES, needs: Schedule(channel)
+        kind: Idempotent, on: Leader, since: spec.deadline_ms.and(SCHEDULE_DEADLINE).or(SCHEDULES), needs: Schedule(channel)
     }
 
     /// Pauses a schedule, or resumes it with its next time from now.
@@ -613,5 +613,16 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// delays keep their lengths. With `dry_run`, it only reports what would change.
     pub fn set_time(dry_run: bool) -> Answer<TimeChange> = SetTime {
         kind: Idempotent, on: Leader, since: Some((16, "`cluster set-time`")), needs: Operator
+    }
+
+    /// Publishes a schedule's event now, under an id of its own, also while it is paused or its last event
+    /// is pending. Its times stay as they are.
+    pub fn run_schedule(&channel: Name, &name: Name) -> Answer<ScheduleReport> = RunSchedule {
+        kind: Change, on: Leader, since: Some((16, "`cron run`")), needs: Schedule(channel)
+    }
+
+    /// Reports the schedules whose times get no events.
+    pub fn stalled_schedules() -> Answer<ScheduleStallList> = StalledSchedules {
+        kind: Read, on: Leader, since: Some((16, "the list of stalled schedules")), needs: Monitor
     }
 }}}

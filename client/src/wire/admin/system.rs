@@ -47,6 +47,9 @@ pub struct StatusReport {
     /// The trouble of pools, balancers and names. Empty in a stale answer.
     #[serde(default)]
     pub host_warnings: Vec<super::HostWarning>,
+    /// The schedules whose times get no events. Empty in a stale answer.
+    #[serde(default)]
+    pub stalled_schedules: super::ScheduleStallList,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

@@ -22,6 +22,7 @@ pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
 pub(super) const PROXY_FILTERS: Since = Some((14, "the filters of one proxy"));
 pub(super) const RELAY: Since = Some((15, "the right to relay"));
 pub(super) const SCHEDULES: Since = Some((15, "a schedule"));
+pub(super) const SCHEDULE_DEADLINE: Since = Some((16, "the deadline of a schedule"));
 pub(super) const SUBJECTS: Since = Some((15, "`subjects`"));
 pub(super) const SYSTEM: Since = Some((SYSTEM_SINCE, "the channel `@system`"));
 pub(super) const USERS: Since = Some((USERS_SINCE, "`user`"));
@@ -64,7 +65,7 @@ impl Request {
 mod tests {
     use super::*;
     use crate::types::{Direction, Leg, Name, Side, Start};
-    use crate::wire::admin::{ProxySpec, Target};
+    use crate::wire::admin::{ProxySpec, ScheduleSpec, Target};
 
     #[test]
     fn only_requests_that_use_new_features_are_refused_for_an_old_node() {
@@ -108,6 +109,17 @@ mod tests {
             let refused = request.check_version("node 1", FILTERS_SINCE - 1).err().map(|r| r.code);
             assert_eq!(refused, is_new.then_some(Code::VersionMismatch), "{request:?}");
             assert_eq!(request.check_version("node 1", FILTERS_SINCE), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_deadline_is_not_sent_to_a_node_that_would_ignore_it() {
+        let name = Name::default_channel;
+        for deadline_ms in [None, Some(1000)] {
+            let mut spec = ScheduleSpec::new("@daily", &Default::default()).unwrap();
+            spec.deadline_ms = deadline_ms;
+            let request = Request::SetSchedule { channel: name(), name: name(), spec };
+            assert_eq!(request.check_version("node 1", 15).is_err(), deadline_ms.is_some());
         }
     }
 }

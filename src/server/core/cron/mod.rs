@@ -3,26 +3,39 @@
 //! `times` evaluates expressions. The machine stores the results, and the leader's timer is in
 //! `delivery`.
 
+mod identity;
 mod spelling;
 #[cfg(test)]
 mod tests;
 mod times;
+mod warnings;
 
+use std::ops::RangeInclusive;
+
+pub(crate) use self::identity::Clashes;
 pub(crate) use self::times::Times;
+pub(crate) use self::warnings::warnings;
 use crate::core::filter::{Filter, Origin, Subject};
 use crate::core::machine::{
     Channel, Command, Firing, Overdue, Publish, Schedule, ScheduleDefinition,
 };
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
 use crate::types::{
-    ChannelId, ClusterId, Code, Event, EventBytes, EventError, Name, Rejection, Side, Timestamp,
-    Value,
+    ChannelId, ClusterId, Code, Event, EventBytes, EventError, LaneId, Name, Rejection, Side,
+    Timestamp, Value,
 };
 use crate::wire::EventsBlockBuilder;
 use crate::wire::admin::ScheduleSpec;
 
+/// Schedules fire once a second, so a shorter deadline could miss every time.
+const DEADLINES_MS: RangeInclusive<u64> = 1000..=366 * 86_400_000;
+
 /// The form in which a schedule is stored and compared.
 pub(crate) fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Rejection> {
+    if let Some(ms) = spec.deadline_ms.filter(|ms| !DEADLINES_MS.contains(ms)) {
+        return Err(Rejection::new(Code::BadRequest, format!("a deadline cannot be {ms} ms"))
+            .hint("give one from 1s to 366d, or none"));
+    }
     let mut event = spec.event.decode().map_err(invalid_event)?;
     if event.start_ms > 0 || event.stop_ms > 0 || event.route.is_some() {
         let message = "the event of a schedule cannot have a start time, a stop time or a route";
@@ -68,7 +81,17 @@ pub fn set_command(
         )
         .hint("check that its months have that day, and that its year has not passed")
     })?;
-    Ok(Command::SetSchedule { channel, name, definition, next, overdue })
+    Ok(match spec.deadline_ms {
+        Some(deadline_ms) => Command::SetScheduleWithDeadline {
+            channel,
+            name,
+            definition,
+            next,
+            overdue,
+            deadline_ms,
+        },
+        None => Command::SetSchedule { channel, name, definition, next, overdue },
+    })
 }
 
 /// The times of a schedule that have come by `now`, and have no event.
@@ -84,21 +107,14 @@ pub(crate) fn fire_command(
     target: &Destination,
     name: &Name,
     schedule: &Schedule,
+    id_suffix: &str,
     now: Timestamp,
 ) -> Result<Command, Rejection> {
     let times = Times::of(&schedule.definition)?;
     let due = schedule.next.unwrap_or(now);
     let (time, missed) = times.latest(due, now);
-    let mut block = EventsBlockBuilder::new();
-    block.push(&target.admit(&event(name, &schedule.definition, time)?)?);
-    let publish = Publish {
-        channel: target.channel,
-        lane: schedule.lane,
-        epoch: 0,
-        first_sequence: schedule.fired + 1,
-        count: 1,
-        events: block.finish().into_bytes(),
-    };
+    let event = event(name, &schedule.definition, time, id_suffix)?;
+    let publish = target.publish(&event, schedule.lane, schedule.fired + 1)?;
     Ok(Command::FireSchedule(Box::new(Firing {
         name: name.clone(),
         revision: schedule.revision,
@@ -110,16 +126,33 @@ pub(crate) fn fire_command(
     })))
 }
 
+/// The command that publishes a schedule's event at `now`, apart from its times.
+pub(crate) fn run_command(
+    target: &Destination,
+    name: Name,
+    schedule: &Schedule,
+    now: Timestamp,
+) -> Result<Command, Rejection> {
+    let number = schedule.extras.runs + 1;
+    // The revision keeps the id apart from those of all other schedules with this name.
+    let id_suffix = format!("@run-{}-{number}", schedule.revision);
+    let event = event(&name, &schedule.definition, now, &id_suffix)?;
+    let publish = Box::new(target.publish(&event, schedule.run_lane(), number)?);
+    Ok(Command::RunSchedule { name, revision: schedule.revision, publish })
+}
+
 /// The event of one time. It has no dedup key, so no supplier can suppress it by using its id first.
 pub(crate) fn event(
     name: &Name,
     definition: &ScheduleDefinition,
     time: Timestamp,
+    id_suffix: &str,
 ) -> Result<Event, Rejection> {
     let template = EventBytes::check(definition.template.clone(), SCHEDULE_EVENT_BYTES_MAX);
     let mut event = template.and_then(|template| template.decode()).map_err(invalid_event)?;
+    event.header.variable.retain(|entry| !identity::is_default_source(entry));
     let time = times::instant(time).to_string();
-    event.header.variable.push(("id".into(), Value::Text(format!("{name}@{time}"))));
+    event.header.variable.push(("id".into(), Value::Text(format!("{name}@{time}{id_suffix}"))));
     event.header.variable.push(("time".into(), Value::Text(time)));
     Ok(event)
 }
@@ -136,6 +169,20 @@ impl Destination {
         let text = admin.and_then(|admin| admin.types.filter().map(String::from));
         let filter = text.map(|text| (text, Origin::new(cluster, channel.name(), channel.id())));
         Destination { channel: channel.id(), filter }
+    }
+
+    fn publish(&self, event: &Event, lane: LaneId, sequence: u64) -> Result<Publish, Rejection> {
+        let mut block = EventsBlockBuilder::new();
+        block.push(&self.admit(event)?);
+        let events = block.finish().into_bytes();
+        Ok(Publish {
+            channel: self.channel,
+            lane,
+            epoch: 0,
+            first_sequence: sequence,
+            count: 1,
+            events,
+        })
     }
 
     /// Encodes an event that passes the filter. Only the hint of a refusal quotes the event.

@@ -158,3 +158,27 @@ fn a_refusal_names_its_cause() {
         assert!(message.contains(cause), "{message}");
     }
 }
+
+#[test]
+fn only_schedules_that_usually_mean_other_times_get_a_warning() {
+    for (expression, zone, expected) in [
+        ("0 0 12 ? * 2", "", Some("2 is TUE here, as in cron, but MON in Quartz")),
+        ("0 0 12 * * 2-6 2200", "", Some("2 is TUE")),
+        ("0 0 12 ? * 6#3", "", Some("6 is SAT")),
+        ("0 12 ? * 7L", "", Some("7 is SUN")),
+        ("0 0 12 ? * FRI#3", "", None),
+        ("0 0 12 * * 0-4", "", None),
+        ("0 0 12 * * */2", "", None),
+        ("0 12 * * 2", "CET", None),
+        ("@daily", "est", Some("no daylight saving")),
+        ("TZ=MST @daily", "", Some("no daylight saving")),
+        ("@daily", "Etc/GMT+5", Some("is UTC-5")),
+        ("@Every 24h", "Asia/Tokyo", Some("interval")),
+        ("@every 24h", "utc", None),
+    ] {
+        let found = warnings(&definition(&spec(expression, zone)).unwrap()).pop();
+        let matches =
+            found.as_ref().map(|of| expected.is_some_and(|text| of.message.contains(text)));
+        assert_eq!(matches, expected.and(Some(true)), "{expression} in {zone}: {found:?}");
+    }
+}

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
 use super::handle::Shared;
-use crate::core::cron::{Destination, fire_command};
+use crate::core::cron::{Clashes, Destination, fire_command};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply, Schedule};
 use crate::support::env::Runtime;
@@ -47,12 +47,14 @@ struct Due {
     target: Destination,
     name: Name,
     schedule: Schedule,
+    id_suffix: String,
 }
 
 struct Timer<C, E> {
     cluster: C,
     env: E,
     blocked: BlockedSchedules,
+    clashes: Clashes,
 }
 
 /// Fires schedules until the tenure ends.
@@ -62,7 +64,12 @@ pub(super) async fn run<C: Cluster, E: Runtime>(
     tenure: Tenure,
     shared: Arc<Shared>,
 ) {
-    let mut timer = Timer { cluster: cluster.clone(), env, blocked: BTreeMap::new() };
+    let mut timer = Timer {
+        cluster: cluster.clone(),
+        env,
+        blocked: BTreeMap::new(),
+        clashes: Clashes::default(),
+    };
     tokio::select! { biased;
         _ = cluster.tenure_after(Some(tenure)) => {}
         () = timer.run(&shared) => {}
@@ -105,6 +112,7 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
         let mut earlier = std::mem::take(&mut self.blocked);
         // The time may have been set back since a refusal.
         earlier.retain(|_, blocked| blocked.retry_at <= now.plus_millis(RETRY_MS));
+        self.clashes.update(machine);
         let mut found = Vec::new();
         for (channel, name, schedule) in machine.schedules() {
             if schedule.next.is_none_or(|next| next > now) {
@@ -117,7 +125,13 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
                 self.block(schedule, refusal, now);
             } else {
                 let target = Destination::of(channel, self.cluster.cluster_id());
-                found.push(Due { target, name: name.clone(), schedule: schedule.clone() });
+                let id_suffix = self.clashes.id_suffix(channel.name(), schedule);
+                found.push(Due {
+                    target,
+                    name: name.clone(),
+                    schedule: schedule.clone(),
+                    id_suffix,
+                });
             }
         }
         found.sort_by_key(|due| due.schedule.next);
@@ -126,7 +140,7 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
 
     async fn fire(&mut self, due: Vec<Due>, now: Timestamp) {
         let prepare = move |due: Due| {
-            (fire_command(&due.target, &due.name, &due.schedule, now), due.schedule)
+            (fire_command(&due.target, &due.name, &due.schedule, &due.id_suffix, now), due.schedule)
         };
         // Filters, and counting the times of a long outage, can take long.
         let prepared =

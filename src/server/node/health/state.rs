@@ -11,16 +11,17 @@ use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Proxy};
 use crate::node::config::SeriesLimit;
 use crate::node::router::Services;
-use crate::node::{hosts, system};
+use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId};
-use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostList};
+use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostList, ScheduleStall};
 
 /// The state of a node in service, as one scrape sees it.
 pub(super) struct State {
     copy: StateCopy,
     hosts: HostList,
+    stalls: Vec<ScheduleStall>,
     bridges: Option<(BridgeList, BridgeDetailList)>,
     clusters: Vec<ClusterEntry>,
     subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
@@ -52,6 +53,7 @@ impl State {
             copy,
             backlogs,
             hosts: admin.hosts().unwrap_or_default(),
+            stalls: admin.schedule_stalls().await.unwrap_or_default(),
             bridges: if leads { Some(admin.bridge_reports().await) } else { None },
             clusters: if leads { admin.clusters().await.clusters } else { Vec::new() },
             subscriber_errors,
@@ -62,6 +64,7 @@ impl State {
     pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
         let machines = self.copy.machines();
         hosts::metrics(&self.hosts, sample);
+        schedules::metrics(&self.stalls, sample);
         self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));
         bridges::member_metrics(&self.clusters, sample);
         filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);

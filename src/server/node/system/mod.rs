@@ -14,6 +14,7 @@ use serde_json::json;
 use self::bridges::BridgeWatch;
 use self::members::MemberWatch;
 pub use self::out_of_service::announce_outage;
+use super::schedules::log_stalls;
 use crate::core::machine::Channel;
 use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
@@ -30,7 +31,7 @@ const CREATION_MAX: Duration = Duration::from_secs(2);
 
 /// Runs while the node is in service. Never completes.
 pub async fn run(admin: AdminContext<Network>, announcer: Announcer) {
-    tokio::join!(watch(&admin, &announcer), send::forever(&admin, &announcer));
+    tokio::join!(watch(&admin, &announcer), send::forever(&admin, &announcer), log_stalls(&admin));
 }
 
 /// Waits until a new cluster has the channel, so that a client finds it right after the ready line.

@@ -1,16 +1,16 @@
 //! Admin operations on schedules.
 
 use std::collections::BTreeSet;
-use std::iter::successors;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use super::context::{AdminContext, after_change};
+use super::cron_report::{Observed, report};
 use super::qos::find_channel;
 use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
-use crate::core::cron::{self, Destination, Times};
+use crate::core::cron::{self, Clashes, Destination, Times};
 use crate::core::delivery::Blocked;
 use crate::core::machine::{Command, Overdue, Schedule, unknown_schedule};
 use crate::core::system::{Announcer, Kind};
@@ -18,8 +18,6 @@ use crate::transport::Net;
 use crate::types::{ChannelId, CloudDefaults, Code, Name, Rejection, Right, Seq, Timestamp};
 use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 
-/// How many of the coming times a report shows.
-const TIMES_SHOWN: usize = 3;
 /// How long a change waits for the firing of a time that has come, and how often it looks.
 const FIRING_WAIT_MAX: Duration = Duration::from_secs(2);
 const FIRING_CHECK: Duration = Duration::from_millis(10);
@@ -35,19 +33,18 @@ impl<N: Net> AdminContext<N> {
         // Every worker may set it at its start, so an equal schedule is answered without a log entry.
         self.linearize().await?;
         let old = self.find_schedule(channel, name).ok().map(|(_, old)| old);
-        let changed = old.as_ref().is_none_or(|old| old.definition != definition);
+        let changed = old.as_ref().is_none_or(|old| !old.is_set_to(&definition, spec.deadline_ms));
+        let warnings = cron::warnings(&definition);
         if changed {
             let _same_time = self.time_change().read().await;
 
-            let target = self.replica().read(|machine| {
-                find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
-            })?;
+            let target = self.destination(channel)?;
             let now = self.date();
             let overdue = self.overdue_times(channel, name, now).await?;
             let name = name.clone();
             let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
             let command = off_runtime(move || {
-                let event = target.admit(&cron::event(&name, &definition, now)?)?;
+                let event = target.admit(&cron::event(&name, &definition, now, "")?)?;
                 check_size(event.len(), bytes_max)?;
                 cron::set_command(target.channel, name, &spec, now, overdue)
             });
@@ -56,6 +53,7 @@ impl<N: Net> AdminContext<N> {
         let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
         report.created = old.is_none();
         report.changed = changed;
+        report.warnings = warnings;
         Ok(report)
     }
 
@@ -87,6 +85,22 @@ impl<N: Net> AdminContext<N> {
         Ok(report)
     }
 
+    pub(crate) async fn run_schedule(
+        &self,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<ScheduleReport, Rejection> {
+        // Runs take turns, so that each gets the next number and reports its own event.
+        let _alone = self.time_change().write().await;
+        let (_, schedule) = self.find_schedule(channel, name)?;
+        let target = self.destination(channel)?;
+        let now = self.date();
+        let own_name = name.clone();
+        let command = off_runtime(move || cron::run_command(&target, own_name, &schedule, now));
+        self.execute(command.await??).await?;
+        self.schedule_report(channel, name).await.map_err(after_change)
+    }
+
     pub(crate) async fn remove_schedule(
         &self,
         channel: &Name,
@@ -95,7 +109,7 @@ impl<N: Net> AdminContext<N> {
         let (id, schedule) = self.find_schedule(channel, name)?;
         self.execute(Command::RemoveSchedule { channel: id, name: name.clone() }).await?;
         let mut report =
-            report(channel.clone(), name.clone(), &Schedule { next: None, ..schedule }, None);
+            report(channel.clone(), name.clone(), &Schedule { next: None, ..schedule });
         report.changed = true;
         Ok(report)
     }
@@ -114,7 +128,10 @@ impl<N: Net> AdminContext<N> {
                 .replica()
                 .read(|machine| find_channel(machine, channel).map(|found| self.origin(found)))?;
             let time = schedule.next.unwrap_or_else(|| self.date());
-            let event = cron::event(name, &schedule.definition, time)?;
+            let mut clashes = Clashes::default();
+            self.replica().read(|machine| clashes.update(machine));
+            let id_suffix = clashes.id_suffix(channel, &schedule);
+            let event = cron::event(name, &schedule.definition, time, &id_suffix)?;
             let defaults = CloudDefaults::in_channel(&event, 0, origin.source(Seq::MAX));
             report.cloud_event = Some(event.to_cloud_event_json(defaults));
         }
@@ -130,25 +147,11 @@ impl<N: Net> AdminContext<N> {
         if let Some(only) = only {
             self.replica().read(|machine| find_channel(machine, only).map(drop))?;
         }
-        let mut found: Vec<_> = self.replica().read(|machine| {
-            let chosen =
-                machine.schedules().filter(|(of, ..)| only.is_none_or(|only| only == of.name()));
-            chosen
-                .map(|(of, name, schedule)| (of.name().clone(), name.clone(), schedule.clone()))
-                .collect()
-        });
-        found.retain(|(channel, ..)| principal.meets(Need::View(channel)));
-        let blocked = self.delivery().blocked_schedules();
+        let mut found = self.observe_schedules(|of, _| only.is_none_or(|only| only == of));
+        found.retain(|observed| principal.meets(Need::View(&observed.channel)));
         off_runtime(move || {
             let mut list = ScheduleList::default();
-            for (channel, name, schedule) in found {
-                list.schedules.push(report(
-                    channel,
-                    name,
-                    &schedule,
-                    Blocked::find(&blocked, &schedule),
-                ));
-            }
+            list.schedules = found.into_iter().map(Observed::report).collect();
             list.schedules.sort_by(|one, other| one.channel.cmp(&other.channel));
             list
         })
@@ -206,12 +209,14 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         name: &Name,
     ) -> Result<ScheduleReport, Rejection> {
-        let (_, schedule) = self.find_schedule(channel, name)?;
-        let blocked = self.delivery().blocked_schedules();
-        let channel = channel.clone();
-        let name = name.clone();
-        off_runtime(move || report(channel, name, &schedule, Blocked::find(&blocked, &schedule)))
-            .await
+        let observed = self.observe_schedule(channel, name)?;
+        off_runtime(move || observed.report()).await
+    }
+
+    fn destination(&self, channel: &Name) -> Result<Destination, Rejection> {
+        self.replica().read(|machine| {
+            find_channel(machine, channel).map(|found| Destination::of(found, self.cluster()))
+        })
     }
 
     fn find_schedule(
@@ -234,32 +239,4 @@ fn check_size(bytes: usize, max: usize) -> Result<(), Rejection> {
         format!("the event has {bytes} bytes with its id and time, and event_bytes_max is {max}");
     Err(Rejection::new(Code::EventTooLarge, message)
         .hint("shorten the event, or raise the setting"))
-}
-
-fn report(
-    channel: Name,
-    name: Name,
-    schedule: &Schedule,
-    blocked: Option<&Blocked>,
-) -> ScheduleReport {
-    let definition = &schedule.definition;
-    let mut report =
-        ScheduleReport::new(channel, name, definition.expression.clone(), definition.zone.clone());
-    report.no_overlap = definition.no_overlap;
-    report.paused = schedule.paused;
-    report.fired = schedule.fired;
-    report.missed = schedule.missed;
-    report.overlapped = schedule.overlapped;
-    report.last_seq = schedule.last.map(|(seq, _)| seq);
-    report.blocked = blocked.map(|blocked| blocked.reason.clone());
-    match Times::of(definition) {
-        Ok(times) => {
-            let next = successors(schedule.next, |time| times.after(*time));
-            report.next = next.take(TIMES_SHOWN).map(|time| times.text(time)).collect();
-            report.last_time = schedule.last.map(|(_, time)| times.text(time));
-        }
-        // A later build may have set a zone that this one lacks.
-        Err(unreadable) => report.blocked = Some(unreadable.message),
-    }
-    report
 }

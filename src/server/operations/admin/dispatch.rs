@@ -140,6 +140,8 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.set_schedule(&channel, &name, spec).await),
             PauseSchedule { channel, name, paused } =>
                 call.changed(admin.pause_schedule(&channel, &name, paused).await),
+            RunSchedule { channel, name } => call.changed(admin.run_schedule(&channel, &name).await),
+            StalledSchedules {} => call.read(admin.stalled_schedules()).await,
             RemoveSchedule { channel, name } =>
                 call.changed(admin.remove_schedule(&channel, &name).await),
             Schedule { channel, name } =>

@@ -30,6 +30,7 @@ mod connections;
 mod context;
 mod copies;
 mod cron;
+mod cron_report;
 mod dead_letters;
 mod dedup;
 mod dispatch;

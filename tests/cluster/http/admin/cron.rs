@@ -1,5 +1,6 @@
 //! Schedules on real nodes: the routes, the command line, failovers, refusals and copies.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -49,6 +50,12 @@ async fn schedules_are_set_read_paused_and_removed() {
         PUT S/a {"schedule":"@yearly","event":{"id":"1"}} -> 200 {"changed":true,"next":["~Z","~Z","~Z"]}
         PUT S/a {"schedule":" @yearly","event":{"id":"2"}} -> 200 {"changed":false}
         POST S/a/pause -> 200 {"paused":true,"next":[]}
+        POST S/a/run -> 200 {"paused":true,"fired":0,"runs":1,"last_run_seq":1}
+        POST S/none/run -> 404
+        PUT S/a {"schedule":"@yearly","deadline_ms":60} -> 400 {"error":{"message":"~60 ms"}}
+        PUT S/a {"schedule":"@yearly","deadline_ms":60000} -> 200 {"changed":true,"deadline_ms":60000}
+        PUT S/a {"schedule":"@yearly","zone":"EST"} -> 200 {"warnings":[{"hint":"~New_York"}]}
+        PUT S/a {"schedule":"@yearly"} -> 200 {"deadline_ms":null}
         GET /channels/default/schedules -> 200 {"schedules":[{"name":"a","paused":true}]}
         POST S/a/resume -> 200 {"paused":false,"next":["~Z","~Z","~Z"]}
         DELETE S/a -> 200
@@ -57,6 +64,10 @@ async fn schedules_are_set_read_paused_and_removed() {
     run(&http, &script.replace(" S/", " /channels/default/schedules/")).await;
     let shown = both(&cluster.run(&["cron", "show", "default", "b"]).await);
     assert!(shown.contains(r#"{"z": 1.50,"secret":1}"#), "{shown}");
+
+    let quartz = ["cron", "set", "default", "q", "0 0 12 ? * 2", "--deadline", "90"];
+    let shown = both(&cluster.run(&quartz).await);
+    assert!(shown.contains("MON in Quartz") && shown.contains("deadline of 1m 30s"), "{shown}");
 
     let large = "x".repeat(4090);
     let refusal = both(&cluster.run(&["cron", "set", "default", "c", "@daily", &large]).await);
@@ -123,6 +134,8 @@ async fn a_full_channel_blocks_a_schedule_and_a_copy_pauses_it() {
     assert_eq!(announced["data"]["schedule"], "tick");
     let summary = must(&cluster, "explain default").await["summary"].to_string();
     assert!(summary.contains("is blocked: channel 'default' is full"), "{summary}");
+    let status = both(&cluster.run(&["status"]).await);
+    assert!(status.contains("is blocked: channel 'default' is full"), "{status}");
     must(&cluster, "qos set default max_queue_length=1000").await;
     let report = until_tick(&cluster, &|report| report["fired"] != 1).await;
     assert!(report["missed"] != 0 && report["blocked"].is_null(), "{report}");
@@ -150,4 +163,55 @@ async fn a_full_channel_blocks_a_schedule_and_a_copy_pauses_it() {
     cluster.lines(&["cron", "set", "default", "tick", "@every 1s", "other"]).await;
     let paused = must(&cluster, "cron pause default tick").await;
     assert!(paused["missed"].as_u64() > blocked["missed"].as_u64(), "{paused}");
+}
+
+#[tokio::test]
+async fn a_schedule_that_skips_its_times_names_the_proxy_until_that_is_gone() {
+    let cluster = cluster(1, &[]).await;
+    cluster.consumer("default", "w").await;
+    cluster.lines(&[&TICK[..], &["--no-overlap"]].concat()).await;
+    let cause = "is overlapping: it skips its times while proxy 'w' has event 1 pending";
+    until_tick(&cluster, &|report| report["stall"].is_object() && cluster.logs().contains(cause))
+        .await;
+    let status = both(&cluster.run(&["status"]).await);
+    assert!(status.contains(cause), "{status}");
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let metrics = String::from_utf8(http.get("/metrics").await.body.to_vec()).unwrap();
+    assert!(metrics.contains(r#"cause="overlapping""#), "{metrics}");
+    run(&http, "DELETE /channels/default/proxies/w -> 200").await;
+    until_tick(&cluster, &|report| report["stall"].is_null() && report["fired"] != 1).await;
+}
+
+#[tokio::test]
+async fn no_two_events_of_schedules_share_source_and_id() {
+    let cluster = cluster(1, &[]).await;
+    let schedules =
+        [("a", "aqueduct-client"), ("b", "aqueduct-client"), ("c", "app"), ("d", "app")];
+    for (channel, _) in schedules {
+        cluster.lines(&["channel", "create", channel]).await;
+        cluster.consumer(channel, "w").await;
+    }
+    // All exist before the first one fires.
+    for expression in ["0 0 0 1 1 * 2200", "@every 1s"] {
+        for (channel, source) in schedules {
+            let source = format!("source={source}");
+            cluster.lines(&["cron", "set", channel, "tick", expression, "--header", &source]).await;
+        }
+    }
+    let mut sources = BTreeSet::new();
+    let mut runs = BTreeSet::new();
+    for (channel, source) in schedules {
+        let event =
+            must(&cluster, &format!("sub {channel} --from all --max 1 --cloud-events")).await;
+        let suffix = if source == "app" { format!("@{channel}") } else { String::new() };
+        assert_eq!(event["id"], format!("tick@{}{suffix}", event["time"].as_str().unwrap()));
+        assert!(sources.insert((event["source"].to_string(), suffix)), "{event}");
+        for _ in 0..2 {
+            let seq =
+                must(&cluster, &format!("cron run {channel} tick")).await["last_run_seq"].take();
+            let read = format!("sub {channel} --from all --max {seq} --cloud-events");
+            let id = must(&cluster, &read).await["id"].to_string();
+            assert!(id.contains("@run-") && runs.insert(id.clone()), "{id}");
+        }
+    }
 }

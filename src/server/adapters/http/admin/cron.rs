@@ -25,6 +25,7 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(get_schedule, set_schedule, remove_schedule))
         .routes(routes!(pause_schedule))
         .routes(routes!(resume_schedule))
+        .routes(routes!(run_schedule))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -38,6 +39,8 @@ struct ScheduleRequest {
     zone: Option<String>,
     /// Whether a time is skipped while the last event is pending.
     no_overlap: Option<bool>,
+    /// A time that would fire more than so many milliseconds late is missed. At least 1000.
+    deadline_ms: Option<u64>,
     /// A CloudEvent in which all members are optional. Its `id` and `time` are replaced each time.
     #[schema(value_type = Option<BTreeMap<String, Value>>)]
     event: Option<BTreeMap<String, Box<RawValue>>>,
@@ -58,6 +61,7 @@ impl ScheduleRequest {
         let mut spec = ScheduleSpec::new(&self.schedule, &event)?;
         spec.zone = self.zone.unwrap_or(spec.zone);
         spec.no_overlap = self.no_overlap.unwrap_or(false);
+        spec.deadline_ms = self.deadline_ms;
         Ok(spec)
     }
 }
@@ -141,6 +145,20 @@ async fn resume_schedule(
     _: NoOptions,
 ) -> Reply {
     ok(&found(&name, caller.admin().pause_schedule(&channel, &name, false).await)?)
+}
+
+/// Publish a schedule's event now
+///
+/// The caller needs `manage` and `publish`. Each request publishes an event with an id of its own, also
+/// while the schedule is paused.
+#[utoipa::path(post, path = "/v1/channels/{channel}/schedules/{schedule}/run", tag = "schedules",
+    responses((status = 200, description = "`last_run_seq` is the event.", body = Answer<ScheduleReport>)))]
+async fn run_schedule(
+    caller: Caller,
+    Path((channel, name)): Path<(Name, Name)>,
+    _: NoOptions,
+) -> Reply {
+    ok(&found(&name, caller.admin().run_schedule(&channel, &name).await)?)
 }
 
 /// Gives 404 to a missing schedule, for which the cluster has no code.

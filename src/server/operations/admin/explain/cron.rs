@@ -30,7 +30,9 @@ impl<N: Net> AdminContext<N> {
                 .unwrap_or_default());
         }
         let mut schedules = self.schedules(principal, Some(channel)).await?.schedules;
-        schedules.sort_by_key(|schedule| (schedule.blocked.is_none(), !schedule.paused));
+        schedules.sort_by_key(|schedule| {
+            (schedule.blocked.is_none(), schedule.stall.is_none(), !schedule.paused)
+        });
         let mut text: String = schedules.iter().take(DESCRIBED_MAX).map(describe).collect();
         if schedules.len() > DESCRIBED_MAX {
             text +=
@@ -44,7 +46,8 @@ impl<N: Net> AdminContext<N> {
         let lane = self.events_cluster().payloads(vec![slot.key()]).await.pop()?.ok()?.lane;
         self.replica().read(|machine| {
             let mut own = machine.schedules().filter(|(of, ..)| of.name() == channel);
-            own.find(|(.., schedule)| schedule.lane == lane).map(|(_, name, _)| name.clone())
+            own.find(|(.., schedule)| [schedule.lane, schedule.run_lane()].contains(&lane))
+                .map(|(_, name, _)| name.clone())
         })
     }
 }
@@ -53,7 +56,10 @@ fn describe(schedule: &ScheduleReport) -> String {
     let ScheduleReport { channel, name, missed, overlapped, .. } = schedule;
     let state = match (&schedule.blocked, schedule.next.first()) {
         (Some(reason), _) => format!("is blocked: {reason}"),
-        (None, Some(next)) => format!("fires next at {next}"),
+        (None, Some(next)) => match &schedule.stall {
+            Some(stall) => format!("is {}: {}", stall.cause, stall.reason),
+            None => format!("fires next at {next}"),
+        },
         _ if schedule.paused => format!("is paused until `aqueduct cron resume {channel} {name}`"),
         _ => "has no more times".into(),
     };

@@ -37,6 +37,11 @@ function ofProxy({ channel, proxy, ...activity }, webhooks) {
   return alarm(trouble.tone, title, sentence(trouble.text), ["channels", channel, "proxies", proxy]);
 }
 
+function ofSchedule({ channel, name, cause, reason }) {
+  const title = `Schedule ${channel}/${name} is ${cause}`;
+  return alarm(cause === "blocked" ? "bad" : "warn", title, sentence(reason), ["channels", channel, "schedules"]);
+}
+
 function ofMore(what, more) {
   const title = `${what}: ${count(more)} more`;
   return more > 0 && alarm("bad", title, "Their channels list them.", ["channels"]);
@@ -90,6 +95,7 @@ export function alarms({
   failingWebhooks,
   proxies = [],
   troubledProxies,
+  stalled = { schedules: [], omitted: 0 },
   deadLetters,
   hasLeader = true,
 }) {
@@ -103,6 +109,8 @@ export function alarms({
     ofMore("Failing or blocked webhooks", failingWebhooks - webhooks.length),
     ...proxies.map((proxy) => ofProxy(proxy, webhooks)),
     ofMore("Stuck, failing or abandoned proxies", troubledProxies - proxies.length),
+    ...stalled.schedules.map(ofSchedule),
+    ofMore("Schedules that do not fire", stalled.omitted),
     ...bridges.map(ofBridge),
     ...members.map(ofMember),
     ...hostWarnings.map(ofPool),

@@ -54,6 +54,7 @@ function alarmsCard() {
     clocks: status?.clocks?.warnings,
     differences: status?.differences,
     hostWarnings: status?.host_warnings,
+    stalled: status?.stalled_schedules,
     webhooks: overview?.failing_webhooks,
     failingWebhooks: overview?.totals.failing_webhooks,
     proxies: overview?.troubled_proxies,

@@ -1,7 +1,7 @@
-// The schedules of a channel: look, set, pause, resume, remove.
+// The schedules of a channel: look, set, run, pause, resume, remove.
 
 import { api, call, path } from "../lib/api.js";
-import { visible } from "../lib/format.js";
+import { duration, sentence, visible } from "../lib/format.js";
 import { may } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
 import { checkbox, fieldRow, nameField, textArea, textField } from "../ui/fields.js";
@@ -34,24 +34,35 @@ function setSchedule(channel) {
         textField("Schedule", "schedule", { required: true, help: "30 2 * * MON-FRI, @daily or @every 5m" }),
         textField("Time zone", "zone", { value: ownZone, help: "Such as Europe/Berlin" }),
       ),
-      textField("Type", "type"),
+      fieldRow(
+        textField("Type", "type"),
+        textField("Deadline", "deadline", { pattern: "[0-9]+", help: "Seconds after which a time is missed. Optional." }),
+      ),
       textArea("Data", "data", { help: "JSON or text. Optional." }),
       checkbox("Skip a time while the last event is pending", "noOverlap"),
     ],
     verb: "Save",
-    async run({ name, schedule, zone, type, data, noOverlap }) {
+    async run({ name, schedule, zone, type, data, deadline, noOverlap }) {
       const event = [`"type":${JSON.stringify(type || "event")}`, ...dataMembers(data)].join(",");
-      const settings = JSON.stringify({ schedule, zone, no_overlap: Boolean(noOverlap) });
-      const { next } = await call("PUT", routeOf({ channel, name }), {
+      const deadline_ms = deadline ? deadline * 1000 : undefined;
+      const settings = JSON.stringify({ schedule, zone, deadline_ms, no_overlap: Boolean(noOverlap) });
+      const { next, warnings = [] } = await call("PUT", routeOf({ channel, name }), {
         headers: { "Content-Type": "application/json" },
         body: `{"event":{${event}},${settings.slice(1)}`,
       });
-      return next.length > 0 ? `Schedule ${name} fires next at ${timeText(next[0])}.` : `Schedule ${name} was set.`;
+      const done = next.length > 0 ? `Schedule ${name} fires next at ${timeText(next[0])}.` : `Schedule ${name} was set.`;
+      return [done, ...warnings.map(({ message, hint }) => sentence(`${message}: ${hint}`))].join(" ");
     },
   });
 }
 
 const CHANGES = {
+  "Run now": {
+    title: (name) => `Run ${name} now?`,
+    text: "Its event is published once, even if the last one is pending. Its times stay as they are.",
+    done: "has published its event",
+    send: (route) => api.post(`${route}/run`, {}),
+  },
   Pause: {
     text: "Its times are neither published nor counted until it is resumed.",
     done: "is paused",
@@ -66,30 +77,33 @@ const CHANGES = {
 };
 
 function changeButton(verb, schedule) {
-  const { text, done, send } = CHANGES[verb];
+  const { title = (name) => `${verb} ${name}?`, text, done, send } = CHANGES[verb];
   async function run() {
     await send(routeOf(schedule));
     return `Schedule ${schedule.name} ${done}.`;
   }
-  const question = { title: `${verb} ${schedule.name}?`, text, verb, danger: verb === "Remove", run };
+  const question = { title: title(schedule.name), text, verb, danger: verb === "Remove", run };
   return button(verb, () => ask(question), { kind: "quiet small", about: schedule.name });
 }
 
 function scheduleActions(schedule) {
   return actions(
+    may("publish", schedule.channel) && changeButton("Run now", schedule),
     !schedule.paused && changeButton("Pause", schedule),
     schedule.paused && may("publish", schedule.channel) && changeButton("Resume", schedule),
     changeButton("Remove", schedule),
   );
 }
 
-function expression({ schedule, zone, no_overlap }) {
-  return [code(schedule), detail(visible(zone), no_overlap && ", no overlap")];
+function expression({ schedule, zone, no_overlap, deadline_ms }) {
+  const deadline = deadline_ms > 0 && `, deadline ${duration(deadline_ms)}`;
+  return [code(schedule), detail(visible(zone), no_overlap && ", no overlap", deadline)];
 }
 
-function nextTimes({ paused, blocked, next }) {
+function nextTimes({ paused, blocked, stall, next }) {
   if (paused) return badge("paused", "warn");
   if (blocked) return [badge("blocked", "bad"), detail(visible(blocked))];
+  if (stall) return [badge(stall.cause, "warn"), detail(visible(stall.reason))];
   const [first, ...later] = next.map(timeText);
   return first ? [first, later.map((time) => detail(time))] : badge("ended");
 }
