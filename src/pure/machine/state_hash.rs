@@ -64,6 +64,7 @@ pub(super) enum HashKind {
     Obsolete = 58,
     Schedule = 64,
     TimeOffset = 65,
+    ScheduleExtras = 70,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

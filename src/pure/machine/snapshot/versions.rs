@@ -181,4 +181,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &OrderSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: OrderSection| read.restore(machine)),
     },
+    // The deadlines and runs of schedules.
+    Section {
+        version: 27,
+        is_needed: |machine| !machine.schedule_extras().is_empty(),
+        write: |machine, out| put(out, &machine.schedule_extras()),
+        read: |machine, rest| take(rest).map(|read| machine.restore_schedule_extras(read)),
+    },
 ];
