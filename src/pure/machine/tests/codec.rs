@@ -324,7 +324,7 @@ fn damaged_image_is_refused(machine: &Machine) {
     let good = machine.encode();
     assert_eq!(Machine::decode(&good).map(|m| m.hash()), Ok(machine.hash()));
     assert_eq!(Machine::decode(b"AQM").err(), Some(SnapshotError::Magic));
-    assert_eq!(Machine::decode(b"AQMS\x19").err(), Some(SnapshotError::Version(25)));
+    assert_eq!(Machine::decode(b"AQMS\xff").err(), Some(SnapshotError::Version(255)));
     for at in 0..good.len() {
         for bit in 0..8 {
             let mut bytes = good.clone();

@@ -4,7 +4,7 @@ use super::*;
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};
 use crate::machine::{FilterResults, Settle, SettlePart};
 use crate::machine_pair::MachinePair;
-use crate::types::{ConsumerIdentity, SeqRanges, limits};
+use crate::types::{ConsumerIdentity, SeqRanges, Value, limits};
 
 struct Leader {
     world: World,
@@ -65,7 +65,7 @@ impl Leader {
         let of_kind = |kind: &&str| {
             let mut event = event("a", 0);
             event.header.kind = kind.to_string();
-            event.header.variable.push(("key".into(), "a".into()));
+            event.header.variable.push(("key".into(), Value::Text("a".into())));
             event
         };
         publish(&mut self.world, &kinds.iter().map(of_kind).collect::<Vec<_>>());
