@@ -378,6 +378,11 @@ bugs! {
     InheritedLeasesUncounted, "inherited-leases-uncounted", Simulation,
         "The limit of a key counts the deliveries of this leader.",
         "no key has more running jobs than its limit";
+
+    // Subjects.
+    SupersededByUnselected, "superseded-by-unselected", Simulation,
+        "A newer event of a subject makes the older ones needless, whatever its type is.",
+        "a proxy skips a job only for a newer one that it selects";
 }
 
 impl std::str::FromStr for Bug {

@@ -5,6 +5,7 @@ use crate::dispatch::StateView;
 use crate::dispatch::channel::index::EventIndex;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
+use crate::planted::{Bug, planted};
 use crate::types::{Outcome, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The pause between two checks of acks that wait for filters.
@@ -71,7 +72,7 @@ impl Queue {
                 return false;
             };
             self.subjects.scanned = newer + 1;
-            if !self.selects(view, index, newer) {
+            if !self.selects(view, index, newer) && !planted(Bug::SupersededByUnselected) {
                 continue;
             }
             for older in view.superseded_by(self.id, newer) {

@@ -67,8 +67,11 @@ impl Command {
             | Command::RemoveSchedule { .. }
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
-            Command::SetTime { .. } | Command::BeginProtocol16 | Command::CancelPending { .. } |
-            Command::SetScheduleWithDeadline { .. } | Command::RunSchedule { .. } => 16,
+            Command::SetTime { .. }
+            | Command::BeginProtocol16
+            | Command::CancelPending { .. }
+            | Command::SetScheduleWithDeadline { .. }
+            | Command::RunSchedule { .. } => 16,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -191,6 +191,9 @@ fn compare_subjects(channel: &Channel, expected: &ChannelModel) {
     let subjects = &expected.subjects;
     let latest = channel.slots.subjects.entries().map(|entry| (entry.seq, entry.subject));
     assert_eq!(latest.collect::<BTreeMap<_, _>>(), subjects.latest);
+    let earlier =
+        channel.slots.subjects.order.records().filter_map(|(seq, of)| Some((seq, of.subject()?)));
+    assert_eq!(earlier.collect::<BTreeMap<_, _>>(), subjects.earlier);
     for seq in expected.retained().into_keys() {
         assert_eq!(channel.is_last_of_subject(seq), subjects.kept.contains(&seq), "event {seq}");
         assert_eq!(channel.is_cancelled(seq), subjects.cancelled.contains(&seq), "event {seq}");
@@ -227,6 +230,8 @@ fn compare_proxies(machine: &Machine, model: &Model) {
             assert_eq!(machine.is_pending(*id, seq), unsettled(seq) == Some(seq));
             let attempts = expected.attempts.get(&seq).copied().unwrap_or(0);
             assert_eq!(proxy.attempts(seq), attempts);
+            let is_obsolete = expected.obsolete.contains(&seq) && expected.waits_for(seq);
+            assert_eq!(proxy.obsolete.contains(seq), is_obsolete, "event {seq} of proxy {id}");
             let delay = expected.delays.get(&seq).filter(|_| !expected.outcomes.contains_key(&seq));
             assert_eq!(proxy.delay(seq), delay.copied());
         }

@@ -9,7 +9,8 @@ use crate::machine::{
     Transact, TransactionId,
 };
 use crate::types::{
-    ChannelId, DedupKey, Event, Header, LaneId, MoveSpec, Name, Outcome, ProxyId, QosKey, Timestamp,
+    ChannelId, ClusterId, DedupKey, Event, Header, LaneId, MoveSpec, Name, Outcome, ProxyId,
+    QosKey, Route, Timestamp,
 };
 
 /// A command before it is known what exists. It has too many choices to name, so a seed makes them.
@@ -68,6 +69,7 @@ impl JobOp {
     pub fn command(&self, model: &Model) -> Command {
         let mut draw = Draw { model, rng: fastrand::Rng::with_seed(self.seed) };
         let command = match self.kind {
+            Kind::BeginProtocol if draw.one_in(2) => Some(Command::BeginProtocol16),
             Kind::BeginProtocol => Some(Command::BeginProtocol15),
             Kind::Configure => Some(draw.configure()),
             Kind::Publish => draw.publish(),
@@ -120,10 +122,26 @@ impl Draw<'_> {
         Event { header, start_ms, dedup, ..Event::of_body(vec![b'e'; 8 * self.rng.usize(..2)]) }
     }
 
+    /// The route of an event of one other cluster. They come in any order.
+    fn route(&mut self) -> Route {
+        let seq = self.rng.u64(1..200);
+        Route {
+            path: vec![ClusterId(9)],
+            proxy: ProxyId(1),
+            seq,
+            floor: 0,
+            accepted: Timestamp(seq),
+            first: None,
+        }
+    }
+
     fn events(&mut self, channel: ChannelId, count: u32) -> Publish {
+        // Only lanes carry several events, and only they carry bridged ones.
+        let is_bridged = count > 1 && self.one_in(2);
         let mut block = Vec::new();
         for _ in 0..count {
-            let bytes = self.event().encode().unwrap();
+            let route = is_bridged.then(|| self.route());
+            let bytes = Event { route, ..self.event() }.encode().unwrap();
             block.extend((bytes.len() as u32).to_le_bytes());
             block.extend_from_slice(bytes.as_bytes());
         }
@@ -145,7 +163,7 @@ impl Draw<'_> {
             (QosKey::HISTORY_EVENTS, 0),
         ];
         let mut settings = vec![
-            (QosKey::ON_SAME_SUBJECT, Some(self.rng.i64(0..3))),
+            (QosKey::ON_SAME_SUBJECT, Some(self.rng.i64(0..4))),
             (QosKey::KEEP_LAST, Some(self.rng.i64(0..2))),
         ];
         settings.extend(limits.map(|(key, value)| (key, self.one_in(4).then_some(value))));
@@ -182,7 +200,11 @@ impl Draw<'_> {
     fn cancel(&mut self) -> Command {
         let channel = self.channel();
         let subject = SubjectKey::of(self.subject());
-        Command::CancelSubject { channel, subject }
+        if self.one_in(3) {
+            Command::CancelPending { channel, subject }
+        } else {
+            Command::CancelSubject { channel, subject }
+        }
     }
 
     fn transact(&mut self) -> Command {
@@ -230,7 +252,19 @@ impl Draw<'_> {
             template: Default::default(),
         });
         let overdue = self.overdue(channel, &name);
-        Command::SetSchedule { channel, name, definition, next: self.time(), overdue }
+        let next = self.time();
+        if self.one_in(4) {
+            Command::SetScheduleWithDeadline {
+                channel,
+                name,
+                definition,
+                next,
+                overdue,
+                deadline_ms: 90_000,
+            }
+        } else {
+            Command::SetSchedule { channel, name, definition, next, overdue }
+        }
     }
 
     fn use_schedule(&mut self) -> Option<Command> {
@@ -242,6 +276,11 @@ impl Draw<'_> {
             0 => Command::RemoveSchedule { channel, name },
             1 => Command::PauseSchedule { overdue: self.overdue(channel, &name), channel, name },
             2..5 => Command::ResumeSchedule { channel, name, revision, next: Some(self.time()) },
+            5..7 => {
+                let first_sequence = schedule.extras.runs + 1 - self.error();
+                let publish = Box::new(Publish { first_sequence, ..self.events(channel, 1) });
+                Command::RunSchedule { name, revision, publish }
+            }
             _ => {
                 let missed = self.rng.u64(..2);
                 let time = Timestamp(due.0 + missed);

@@ -19,13 +19,16 @@ impl Model {
     }
 
     /// The event of which this one is a duplicate, by its id or else by its subject.
-    pub(super) fn original(&self, id: ChannelId, event: &[u8]) -> Option<Seq> {
+    pub(super) fn original(&self, id: ChannelId, event: &[u8], acked: &[Seq]) -> Option<Seq> {
         let channel = &self.channels[&id];
         let dedup = DedupKey::read(event);
         let window = Qos::resolve(&[&channel.qos], Property::DedupWindow) as u64;
         let same = channel.keys.iter().rev().find(|(known, ..)| Some(*known) == dedup);
         let seen = same.filter(|(.., accepted)| accepted.plus_millis(window) > self.stamp);
-        seen.map(|(_, seq, _)| *seq).or_else(|| self.holder_of_subject(id, event))
+        let holder = self
+            .holder_of_subject(id, event)
+            .filter(|seq| !self.has_version_16 || !acked.contains(seq));
+        seen.map(|(_, seq, _)| *seq).or(holder)
     }
 
     fn store(
@@ -104,23 +107,23 @@ impl Model {
         Ok([Qos::default(), admin.clone()])
     }
 
-    /// Publishes one event of a transaction or a schedule.
+    /// Publishes one event of a schedule, or of a transaction that has `acked` these in its channel.
     pub(super) fn place(
         &mut self,
         key: PayloadKey,
         publish: &Publish,
-        passed: usize,
+        acked: &[Seq],
     ) -> Result<Placement, Rejection> {
         let id = publish.channel;
         let supply = self.default_supply(id)?;
         let event = events(publish).next().unwrap();
-        if let Some(seq) = self.original(id, &event) {
+        if let Some(seq) = self.original(id, &event, acked) {
             return Ok(Placement::new(seq, true));
         }
         if self.exceeds_subjects(id, &event) {
             return Err(refuse(Code::ChannelFull));
         }
-        let seq = self.append(id, key, &event, &supply, passed)?;
+        let seq = self.append(id, key, &event, &supply, usize::from(!acked.is_empty()))?;
         self.skip_cancelled(id);
         Ok(Placement::new(seq, false))
     }

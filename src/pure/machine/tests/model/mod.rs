@@ -33,8 +33,9 @@ pub struct Model {
     applied: u64,
     /// Whether a command of protocol version 14 was applied.
     has_version_14: bool,
-    /// Whether the rules of that version have begun.
+    /// Whether the rules of these versions have begun.
     has_version_15: bool,
+    has_version_16: bool,
     pub tenure: Tenure,
     last_id: u64,
     pub channels: BTreeMap<ChannelId, ChannelModel>,
@@ -168,6 +169,8 @@ pub struct ProxyModel {
     pub delays: BTreeMap<Seq, Delay>,
     /// Its ids before each seek.
     pub former_ids: Vec<ProxyId>,
+    /// What the leader is to skip; also events that are settled by now.
+    pub obsolete: BTreeSet<Seq>,
     pub filter: FilterModel,
     pub webhook: Option<Webhook>,
 }
@@ -433,6 +436,7 @@ impl Model {
         let gone: Vec<Seq> = (1..channel.history_start).filter(is_free).collect();
         channel.gone.extend(gone);
         channel.allowance.retain(|seq| waited.contains(seq));
+        channel.subjects.earlier.retain(|seq, _| !channel.gone.contains(seq));
         channel.subjects.latest.retain(|seq, _| !channel.gone.contains(seq));
     }
 
@@ -459,7 +463,9 @@ impl Model {
                     | Command::CreateChannel { .. }
                     | Command::ChangeQos { .. }
             );
-            self.has_version_15 |= answer.is_ok() && begins && command.since() >= 15;
+            self.has_version_16 |= answer.is_ok() && command.since() >= 16;
+            self.has_version_15 |=
+                self.has_version_16 || (answer.is_ok() && begins && command.since() == 15);
             base += command.publishes().map(|publish| publish.count).sum::<u32>();
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             self.forget();
@@ -494,7 +500,9 @@ impl Model {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 | Command::BeginProtocol16 => {
+                Ok(Reply::Done)
+            }
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
@@ -539,7 +547,7 @@ impl Model {
             }
             Command::Publish(publish) => self.publish(place.1, publish),
             Command::SkipSequences { lane, epoch, through } => self.skip(*lane, *epoch, *through),
-            Command::Settle(settle) => self.settle(settle),
+            Command::Settle(settle) => self.settle_by_consumer(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
             Command::OpenSeatedLane { .. } => unreachable!("seats are tested with sessions"),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
@@ -570,8 +578,29 @@ impl Model {
             Command::AdvanceMove { channel, id } => Ok(self.advance_move(*channel, *id)),
             Command::CancelMove { channel, id } => Ok(self.cancel_move(*channel, *id)),
             Command::Transact(transact) => Ok(Reply::Transacted(self.transact(place.1, transact))),
-            Command::SetSchedule { channel, name, definition, next, overdue } => {
-                self.set_schedule(place.0, (*channel, name.clone()), definition, *next, *overdue)
+            Command::SetSchedule { channel, name, definition, next, overdue } => self.set_schedule(
+                place.0,
+                (*channel, name.clone()),
+                (definition, None),
+                *next,
+                *overdue,
+            ),
+            Command::SetScheduleWithDeadline {
+                channel,
+                name,
+                definition,
+                next,
+                overdue,
+                deadline_ms,
+            } => self.set_schedule(
+                place.0,
+                (*channel, name.clone()),
+                (definition, Some(*deadline_ms)),
+                *next,
+                *overdue,
+            ),
+            Command::RunSchedule { name, revision, publish } => {
+                self.run_schedule(place.1, name, *revision, publish)
             }
             Command::PauseSchedule { channel, name, overdue } => {
                 self.pause_schedule(&(*channel, name.clone()), *overdue)
@@ -583,7 +612,12 @@ impl Model {
                 self.remove_schedule(&(*channel, name.clone()))
             }
             Command::FireSchedule(firing) => self.fire_schedule(place.1, firing),
-            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
+            Command::CancelSubject { channel, subject } => {
+                self.cancel_subject(*channel, *subject, false)
+            }
+            Command::CancelPending { channel, subject } => {
+                self.cancel_subject(*channel, *subject, true)
+            }
             Command::SetTime { .. }
             | Command::EndDelays { .. }
             | Command::ChangeLabels { .. }
@@ -729,6 +763,7 @@ impl Model {
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
             former_ids: Vec::new(),
+            obsolete: BTreeSet::new(),
             filter: FilterModel::default(),
             webhook: None,
         };
@@ -1138,7 +1173,7 @@ impl Model {
         }
         let supply = [lane.qos.clone(), admin];
         let passed = route.as_ref().map_or(0, |route| route.path.len());
-        let original = self.original(publish.channel, event);
+        let original = self.original(publish.channel, event, &[]);
         let seq = match original {
             Some(seq) => seq,
             None if self.exceeds_subjects(publish.channel, event) => {

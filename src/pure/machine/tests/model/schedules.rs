@@ -1,7 +1,9 @@
 //! The reference model of schedules.
 
 use super::{Answer, Model, refuse};
-use crate::machine::{Firing, Overdue, Reply, Schedule, ScheduleDefinition};
+use crate::machine::{
+    Firing, Overdue, Publish, Reply, Schedule, ScheduleDefinition, ScheduleExtras,
+};
 use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Timestamp};
 
 type Key = (ChannelId, Name);
@@ -17,7 +19,7 @@ impl Model {
         &mut self,
         lane: LaneId,
         key: Key,
-        definition: &ScheduleDefinition,
+        (definition, deadline_ms): (&ScheduleDefinition, Option<u64>),
         next: Timestamp,
         overdue: Option<Overdue>,
     ) -> Answer {
@@ -26,13 +28,16 @@ impl Model {
         }
         let definition = definition.clone();
         let schedule = match self.schedules.remove(&key) {
-            Some(old) if old.definition == definition => old,
+            Some(old) if old.definition == definition && old.extras.deadline_ms == deadline_ms => {
+                old
+            }
             Some(mut old) => {
                 let times = |of: &ScheduleDefinition| (of.expression.clone(), of.zone.clone());
                 if !old.paused && times(&old.definition) != times(&definition) {
                     leave_times(&mut old, overdue, Some(next));
                 }
-                Schedule { definition, revision: self.next_id(), ..old }
+                let extras = ScheduleExtras { deadline_ms, late_since: None, ..old.extras };
+                Schedule { definition, revision: self.next_id(), extras, ..old }
             }
             None => Schedule {
                 definition,
@@ -45,6 +50,7 @@ impl Model {
                 fired: 0,
                 missed: 0,
                 overlapped: 0,
+                extras: ScheduleExtras { deadline_ms, ..ScheduleExtras::default() },
             },
         };
         self.schedules.insert(key, schedule);
@@ -55,6 +61,7 @@ impl Model {
         let schedule = self.schedules.get_mut(key).ok_or(refuse(Code::BadRequest))?;
         leave_times(schedule, overdue, None);
         schedule.paused = true;
+        schedule.extras.late_since = None;
         Ok(Reply::Done)
     }
 
@@ -89,10 +96,20 @@ impl Model {
         schedule.next = firing.next;
         if schedule.last.is_none_or(|(_, time)| time < firing.time) {
             schedule.missed += firing.missed;
-            let is_running = schedule.last.is_some_and(|(seq, _)| self.waiting(key.0, seq) > 0);
+            let mut own =
+                schedule.last.map(|(seq, _)| seq).into_iter().chain(schedule.extras.last_run);
+            let is_running = own.any(|seq| self.waiting(key.0, seq) > 0);
             let seq = self.channels[&key.0].next_seq();
-            if (schedule.definition.no_overlap && is_running)
-                || self.place(payload, &firing.publish, 0)?.duplicate
+            let late_since = schedule.extras.late_since.take();
+            if schedule
+                .extras
+                .deadline_ms
+                .is_some_and(|ms| firing.time.plus_millis(ms) < self.stamp)
+            {
+                schedule.missed += 1;
+                schedule.extras.late_since = late_since.or(Some(firing.due));
+            } else if (schedule.definition.no_overlap && is_running)
+                || self.place(payload, &firing.publish, &[])?.duplicate
             {
                 schedule.overlapped += 1;
             } else {
@@ -101,6 +118,30 @@ impl Model {
             }
         }
         self.schedules.insert(key, schedule);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn run_schedule(
+        &mut self,
+        payload: PayloadKey,
+        name: &Name,
+        revision: u64,
+        publish: &Publish,
+    ) -> Answer {
+        let key = (publish.channel, name.clone());
+        self.channel(key.0)?;
+        let schedule = self.schedules.get(&key).ok_or(refuse(Code::BadRequest))?;
+        let runs = schedule.extras.runs + 1;
+        if (revision, publish.first_sequence) != (schedule.revision, runs) {
+            return Err(refuse(Code::Fenced));
+        }
+        let placement = self.place(payload, publish, &[])?;
+        if placement.duplicate {
+            return Err(refuse(Code::NotAllowed));
+        }
+        let extras = &mut self.schedules.get_mut(&key).unwrap().extras;
+        *extras =
+            ScheduleExtras { runs, last_run: Some(placement.seq), late_since: None, ..*extras };
         Ok(Reply::Done)
     }
 }

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Answer, ChannelModel, Model, refuse};
-use crate::machine::{Cancellation, Reply, SubjectKey, Target};
-use crate::types::{ChannelId, Code, Outcome, QosKey, QosSetting, Rejection, Seq, Timestamp};
+use super::{Answer, ChannelModel, Model, ProxyModel, refuse};
+use crate::machine::{Cancellation, Reply, Settle, SubjectKey, Target};
+use crate::types::{
+    ChannelId, Code, Outcome, ProxyId, QosKey, QosSetting, Rejection, Route, Seq, Timestamp,
+};
 
 pub const KEYS: [QosKey; 5] = [
     QosKey::ON_SAME_SUBJECT,
@@ -15,6 +17,7 @@ pub const KEYS: [QosKey; 5] = [
 ];
 const KEEP_FIRST: u64 = 1;
 const REPLACE: u64 = 2;
+const KEEP_LATEST: u64 = 3;
 
 #[derive(Debug, Clone, Default)]
 pub struct SubjectModel {
@@ -23,6 +26,14 @@ pub struct SubjectModel {
     /// Those of them that `keep_last` retains.
     pub kept: BTreeSet<Seq>,
     pub cancelled: BTreeSet<Seq>,
+    /// Those that were cancelled before their start, and that the current command is to skip.
+    withdrawn: Vec<Seq>,
+    /// The other retained events whose subjects are known.
+    pub earlier: BTreeMap<Seq, SubjectKey>,
+    /// The sequences of bridged events at their source, which is the same for all that have subjects.
+    remote: BTreeMap<Seq, Seq>,
+    /// The events that crossed after a newer one.
+    late: BTreeSet<Seq>,
 }
 
 impl ChannelModel {
@@ -36,6 +47,32 @@ impl ChannelModel {
 
     fn uses_subjects(&self) -> bool {
         self.keeps_last() || self.setting(QosKey::ON_SAME_SUBJECT) > 0
+    }
+
+    fn keeps_latest(&self) -> bool {
+        self.setting(QosKey::ON_SAME_SUBJECT) == KEEP_LATEST
+    }
+
+    fn events_of(&self, subject: SubjectKey) -> Vec<Seq> {
+        let earlier = self.subjects.earlier.iter().filter(|(_, of)| **of == subject);
+        earlier.map(|(seq, _)| *seq).chain(self.latest(subject)).collect()
+    }
+
+    fn can_supersede(&self, seq: Seq) -> bool {
+        self.keeps_latest()
+            && !self.subjects.cancelled.contains(&seq)
+            && !self.subjects.late.contains(&seq)
+    }
+
+    fn is_wanted(&self, seq: Seq, proxy: &ProxyModel) -> bool {
+        proxy.filter.selection.as_ref().unwrap().0.wants(self.types[seq as usize - 1].borrow())
+    }
+
+    /// Cancels an event if it has not started, and returns whether it did.
+    fn withdraw(&mut self, seq: Seq, now: Timestamp) -> bool {
+        let is_new = self.starts[&seq] > now && self.subjects.cancelled.insert(seq);
+        self.subjects.withdrawn.extend(is_new.then_some(seq));
+        is_new
     }
 
     fn latest(&self, subject: SubjectKey) -> Option<Seq> {
@@ -69,7 +106,9 @@ impl Model {
     /// With `keep_first`, the pending event that has the subject of this one.
     pub(super) fn holder_of_subject(&self, id: ChannelId, event: &[u8]) -> Option<Seq> {
         let channel = &self.channels[&id];
-        let seq = channel.latest(SubjectKey::read(event)?)?;
+        let seq = channel
+            .latest(SubjectKey::read(event)?)
+            .filter(|seq| !channel.subjects.cancelled.contains(seq))?;
         (channel.setting(QosKey::ON_SAME_SUBJECT) == KEEP_FIRST && self.waiting(id, seq) > 0)
             .then_some(seq)
     }
@@ -95,12 +134,23 @@ impl Model {
 
     pub(super) fn record_subject(&mut self, id: ChannelId, seq: Seq, event: &[u8]) {
         let Some(subject) = SubjectKey::read(event) else { return };
+        let waited = self.waited(id);
         let channel = self.channels.get_mut(&id).unwrap();
+        let has_order = self.has_version_16 && channel.uses_subjects();
+        if has_order && (channel.keeps_last() || channel.keeps_latest()) {
+            channel.subjects.remote.extend(Route::read(event).map(|route| (seq, route.seq)));
+        }
         if let Some(earlier) = channel.latest(subject) {
-            if channel.setting(QosKey::ON_SAME_SUBJECT) == REPLACE
-                && channel.starts[&earlier] > self.stamp
-            {
-                channel.subjects.cancelled.insert(earlier);
+            let remote = |seq| channel.subjects.remote.get(&seq);
+            if remote(seq).is_some() && remote(seq) < remote(earlier) {
+                return self.record_late(id, (seq, subject), earlier);
+            }
+            if channel.setting(QosKey::ON_SAME_SUBJECT) == REPLACE {
+                channel.withdraw(earlier, self.stamp);
+            }
+            let matters = channel.keeps_latest() || waited.contains(&earlier);
+            if has_order && matters && !channel.subjects.cancelled.contains(&earlier) {
+                channel.subjects.earlier.insert(earlier, subject);
             }
             channel.subjects.latest.remove(&earlier);
             channel.subjects.kept.remove(&earlier);
@@ -128,24 +178,86 @@ impl Model {
     }
 
     pub(super) fn skip_cancelled(&mut self, id: ChannelId) {
-        for seq in self.channels[&id].subjects.cancelled.clone() {
+        for seq in std::mem::take(&mut self.channel(id).unwrap().subjects.withdrawn) {
             self.end_for_all(id, seq, Outcome::Skipped, None);
         }
         self.forget_in(id);
     }
 
-    pub(super) fn cancel_subject(&mut self, id: ChannelId, subject: SubjectKey) -> Answer {
-        let now = self.stamp;
-        let channel = self.channel(id)?;
+    /// A late event is obsolete wherever the newer one is known to be selected.
+    fn record_late(&mut self, id: ChannelId, (seq, subject): (Seq, SubjectKey), newer: Seq) {
+        let channel = self.channels.get_mut(&id).unwrap();
+        channel.subjects.earlier.insert(seq, subject);
+        channel.subjects.late.insert(seq);
+        for proxy in self.proxies.values_mut().filter(|of| of.channel == id) {
+            let selects = if proxy.filter.is_set() {
+                newer < proxy.filter.watermark && proxy.waits_for(newer)
+            } else {
+                proxy.start <= newer && channel.is_wanted(newer, proxy)
+            };
+            if selects && channel.can_supersede(newer) {
+                proxy.obsolete.insert(seq);
+            }
+        }
+    }
+
+    /// The events that become obsolete when a consumer of the proxy settles `newer`.
+    pub(super) fn superseded(&self, id: ProxyId, newer: Seq) -> Vec<Seq> {
+        let proxy = &self.proxies[&id];
+        let channel = &self.channels[&proxy.channel];
+        let subject = channel.subjects.latest.get(&newer).or(channel.subjects.earlier.get(&newer));
+        let subject = subject.filter(|_| proxy.waits_for(newer) && channel.can_supersede(newer));
+        subject
+            .into_iter()
+            .flat_map(|of| channel.events_of(*of))
+            .filter(|seq| *seq < newer)
+            .collect()
+    }
+
+    pub(super) fn settle_by_consumer(&mut self, settle: &Settle) -> Answer {
+        let id = settle.proxy;
+        self.find(&Target::Proxy(id))?;
+        let done = settle
+            .parts
+            .iter()
+            .filter(|part| matches!(part.outcome, Outcome::Acked | Outcome::DeadLettered));
+        let done = done.flat_map(|part| self.offered(id, &part.sequences));
+        let superseded: Vec<Seq> = done.flat_map(|seq| self.superseded(id, seq)).collect();
+        let reply = self.settle(settle)?;
+        self.proxies.get_mut(&id).unwrap().obsolete.extend(superseded);
+        Ok(reply)
+    }
+
+    pub(super) fn cancel_subject(
+        &mut self,
+        id: ChannelId,
+        subject: SubjectKey,
+        pending: bool,
+    ) -> Answer {
+        let channel = self.channels.get_mut(&id).ok_or(refuse(Code::UnknownChannel))?;
         if !channel.uses_subjects() {
             return Err(refuse(Code::BadRequest));
         }
         let latest = channel.latest(subject);
-        let cancelled = latest
-            .filter(|seq| channel.starts[seq] > now && channel.subjects.cancelled.insert(*seq));
+        let mut proxies: Vec<_> = self.proxies.values_mut().filter(|of| of.channel == id).collect();
+        let mut starts = BTreeMap::new();
+        for seq in channel.events_of(subject) {
+            let is_meant = pending || channel.keeps_latest() || Some(seq) == latest;
+            let is_awaited =
+                proxies.iter().any(|of| of.waits_for(seq) && channel.is_wanted(seq, of));
+            if is_meant && channel.withdraw(seq, self.stamp) {
+                starts.insert(seq, channel.starts[&seq]);
+            } else if pending && is_awaited && channel.subjects.cancelled.insert(seq) {
+                starts.insert(seq, Timestamp(0));
+                proxies.iter_mut().for_each(|proxy| proxy.obsolete.extend([seq]));
+            }
+        }
         let forgotten = latest.filter(|seq| channel.subjects.kept.remove(seq));
-        let deliverable_from = cancelled.map_or(Timestamp(0), |seq| channel.starts[&seq]);
         self.skip_cancelled(id);
-        Ok(Reply::Cancelled(Cancellation { cancelled, forgotten, deliverable_from }))
+        Ok(Reply::Cancelled(Cancellation {
+            cancelled: starts.keys().max().copied(),
+            forgotten,
+            deliverable_from: starts.into_values().min().unwrap_or_default(),
+        }))
     }
 }

@@ -36,7 +36,9 @@ impl Model {
         for (i, &(proxy, seq, fencing)) in transact.acks.iter().enumerate() {
             self.check_ack(proxy, seq, fencing)
                 .map_err(|why| TransactionRefused::of_ack(i, why))?;
+            let superseded = self.superseded(proxy, seq);
             let proxy = trial.proxies.get_mut(&proxy).unwrap();
+            proxy.obsolete.extend(superseded);
             proxy.outcomes.insert(seq, Outcome::Acked);
             proxy.attempts.remove(&seq);
             acked.push((proxy.channel, seq));
@@ -78,13 +80,13 @@ impl Model {
                 .map_err(|why| TransactionRefused::of_event(i, why))?;
         }
         let mut accepted = Vec::new();
-        let mut stored = BTreeMap::new();
+        let mut stored = Vec::new();
         for (i, publish) in transact.publishes.iter().enumerate() {
             let id = publish.channel;
             let event = events(publish).next().unwrap();
-            let passed = usize::from(acked.iter().any(|(channel, _)| *channel == id));
-            let own = stored.keys().filter(|(channel, _)| *channel == id).count() as u64;
-            let placement = self.place(key, publish, passed).map_err(|why| {
+            let here: Vec<Seq> = acked.iter().filter(|of| of.0 == id).map(|of| of.1).collect();
+            let own = stored.iter().filter(|channel| **channel == id).count() as u64;
+            let placement = self.place(key, publish, &here).map_err(|why| {
                 let never_fits = why.code == Code::ChannelFull
                     && !self.exceeds_subjects(id, &event)
                     && self.queued(id).events <= own;
@@ -94,7 +96,7 @@ impl Model {
                 )
             })?;
             if !placement.duplicate {
-                stored.insert((id, placement.seq), event);
+                stored.push(id);
             }
             accepted.push(placement);
             key.position += 1;
