@@ -45,8 +45,9 @@ fn entry_of(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Entry> {
 fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
     let entry = entry_of(prop_oneof![3 => job_op().prop_map(Op::Job), 1 => op()]);
     let alone = |op| Entry { ops: vec![op], late: false, minutes: 1, restart: false };
-    prop::collection::vec(entry, 1..60)
-        .prop_map(move |entries| preparation().into_iter().map(alone).chain(entries).collect())
+    (0..1u64 << 32, prop::collection::vec(entry, 1..60)).prop_map(move |(seed, entries)| {
+        preparation(seed).into_iter().map(alone).chain(entries).collect()
+    })
 }
 
 fn wordless(rejection: Rejection) -> Rejection {

@@ -46,14 +46,14 @@ pub fn job_op() -> impl Strategy<Value = JobOp> {
         2 => Just(Kind::SetSchedule),
         8 => Just(Kind::UseSchedule),
         2 => Just(Kind::Divert),
-        2 => Just(Kind::StartMove),
-        4 => Just(Kind::UseMove),
+        4 => Just(Kind::StartMove),
+        8 => Just(Kind::UseMove),
     ];
     (kind, any::<u64>().no_shrink()).prop_map(|(kind, seed)| JobOp { kind, seed })
 }
 
-/// Gives two channels a lane and two proxies each, so that most commands have an effect.
-pub fn preparation() -> Vec<Op> {
+/// Gives two channels a lane and two proxies each, and some settings, so that most commands have an effect.
+pub fn preparation(seed: u64) -> Vec<Op> {
     let mut ops = vec![Op::CreateChannel { name: 1, settings: 1 }];
     for pick in 0..2 {
         ops.push(Op::OpenLane { pick, target: 1, client: 0, attempt: 0 });
@@ -61,6 +61,8 @@ pub fn preparation() -> Vec<Op> {
             ops.push(Op::CreateProxy { pick, name, flight: 1, start: 3, types });
         }
     }
+    let kinds = [Kind::Configure, Kind::Divert, Kind::Divert, Kind::Divert, Kind::Divert];
+    ops.extend((seed..).zip(kinds).map(|(seed, kind)| Op::Job(JobOp { kind, seed })));
     ops
 }
 
@@ -305,7 +307,12 @@ impl Draw<'_> {
     }
 
     fn start_move(&mut self) -> Option<Command> {
-        let source = self.proxy()?;
+        let model = self.model;
+        let begins_with_letter = |id: &ProxyId| {
+            let letters = &model.channels[&model.proxies[id].channel].failed_in;
+            model.backlog(*id).first().is_some_and(|seq| letters.contains_key(seq))
+        };
+        let source = model.proxies.keys().copied().find(begins_with_letter).or(self.proxy())?;
         let channel = self.model.proxies[&source].channel;
         let destination =
             self.proxy().filter(|_| self.rng.bool()).map(|id| self.model.queue_name(id));
