@@ -236,6 +236,7 @@ groups:
         expr: |
           max by (job, channel) (aqueduct_no_interest_total)
             > max by (job, channel) (aqueduct_no_interest_total offset 10m)
+            unless on (job, channel) aqueduct_channel_limit_usage{limit="keep_last_bytes"}
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.channel }} accepts events while it has no durable consumer"
@@ -253,6 +254,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has more proxies than metrics_proxies_max"
           runbook: docs/operate/alerts.md#aqueductproxiesomitted
+      - alert: AqueductScheduleStalled
+        expr: max by (job, channel, schedule, cause) (aqueduct_schedule_stalled_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Schedule {{ $labels.channel }}/{{ $labels.schedule }} does not fire: it is {{ $labels.cause }}"
+          runbook: docs/operate/alerts.md#aqueductschedulestalled
 
   - name: aqueduct-filters
     rules:

@@ -75,6 +75,7 @@ mod shared;
 mod snapshot;
 mod state;
 mod state_hash;
+mod subjects;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -102,7 +103,7 @@ pub use command::{
     Target,
 };
 pub use cron::unknown_schedule;
-pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition};
+pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition, ScheduleExtras};
 pub use federation::bridge::Bridge;
 pub use federation::bridge::is_of_bridge;
 pub use federation::has_passed;

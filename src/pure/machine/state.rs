@@ -347,8 +347,9 @@ impl Machine {
             .chain([self.move_tasks_hash()])
             .chain(spared)
             .chain(
-                (self.level >= ProtocolLevel::V15)
-                    .then(|| state_hash::of_words(HashKind::Protocol, [15])),
+                (self.level >= ProtocolLevel::V15).then(|| {
+                    state_hash::of_words(HashKind::Protocol, [self.level.version().into()])
+                }),
             )
             .chain(self.channels().flat_map(Channel::predecessor_terms))
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
@@ -380,6 +381,9 @@ impl Machine {
         let mut channel = Channel::new(id, name, qos);
         if self.level >= ProtocolLevel::V14 {
             channel.slots.allow_thinning();
+        }
+        if self.level >= ProtocolLevel::V16 {
+            channel.begin_subject_order();
         }
         self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);

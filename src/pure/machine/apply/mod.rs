@@ -185,13 +185,29 @@ impl Machine {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 | Command::BeginProtocol15 => Ok(Reply::Done),
+            Command::BeginProtocol14 | Command::BeginProtocol15 | Command::BeginProtocol16 => {
+                Ok(Reply::Done)
+            }
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }
             Command::ChangeLabels { channel, changes } => self.change_labels(*channel, changes),
             Command::SetSchedule { channel, name, definition, next, overdue } => {
-                self.set_schedule(place, *channel, name, definition, *next, *overdue)
+                self.set_schedule(place, *channel, name, (&**definition, None), *next, *overdue)
+            }
+            Command::SetScheduleWithDeadline {
+                channel,
+                name,
+                definition,
+                next,
+                overdue,
+                deadline_ms,
+            } => {
+                let settings = (&**definition, Some(*deadline_ms));
+                self.set_schedule(place, *channel, name, settings, *next, *overdue)
+            }
+            Command::RunSchedule { name, revision, publish } => {
+                self.run_schedule(place.payload_key(), name, *revision, publish)
             }
             Command::PauseSchedule { channel, name, overdue } => {
                 self.pause_schedule(*channel, name, *overdue)
@@ -206,7 +222,12 @@ impl Machine {
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
-            Command::CancelSubject { channel, subject } => self.cancel_subject(*channel, *subject),
+            Command::CancelSubject { channel, subject } => {
+                self.cancel_subject(*channel, *subject, false)
+            }
+            Command::CancelPending { channel, subject } => {
+                self.cancel_subject(*channel, *subject, true)
+            }
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
             Command::ChangeUser { name, change } => self.change_user(name, change, None),

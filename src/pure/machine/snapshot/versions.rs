@@ -12,7 +12,7 @@ use super::sections::{
     BridgeSection, DatedSection, LabelSection, LearnedSection, LeaseSection, PredecessorSection,
     RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
-use super::subjects::SubjectSection;
+use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
 
@@ -161,5 +161,31 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: Machine::was_time_set,
         write: |machine, out| put(out, &machine.time_offset),
         read: |machine, rest| take(rest).map(|read| machine.time_offset = read),
+    },
+    // Whether the level is 16.
+    Section {
+        version: 25,
+        is_needed: |machine| machine.level >= ProtocolLevel::V16,
+        write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V16)),
+        read: |machine, rest| {
+            if take::<bool>(rest)? {
+                machine.raise_level(ProtocolLevel::V16);
+            }
+            Ok(())
+        },
+    },
+    // The order of each subject's events, and obsolete events.
+    Section {
+        version: 26,
+        is_needed: |machine| !OrderSection::of(machine).is_empty(),
+        write: |machine, out| put(out, &OrderSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: OrderSection| read.restore(machine)),
+    },
+    // The deadlines and runs of schedules.
+    Section {
+        version: 27,
+        is_needed: |machine| !machine.schedule_extras().is_empty(),
+        write: |machine, out| put(out, &machine.schedule_extras()),
+        read: |machine, rest| take(rest).map(|read| machine.restore_schedule_extras(read)),
     },
 ];

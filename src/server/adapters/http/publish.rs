@@ -10,6 +10,7 @@
 //! | `event_warnings` | warns of priorities and times that have no effect |
 //! | `answer` | turns the outcome of each event into a status and a body |
 //! | `transactions` | the route that publishes and acknowledges in one step |
+//! | `stored_ids` | finds the ids of a repeated transaction's events |
 
 pub(super) mod answer;
 mod dedup_ids;
@@ -20,9 +21,11 @@ mod mode;
 mod options;
 mod plain;
 pub(super) mod publishers;
+mod stored_ids;
 mod transactions;
 
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::response::Response;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -36,6 +39,7 @@ use super::extract::Path;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, limits};
 use crate::core::access::Need;
+use crate::support::qos_warnings;
 use crate::types::{Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -137,10 +141,22 @@ async fn publish_as(
         Mode::Structured | Mode::Batch => limits::BODY_BYTES_MAX,
     };
     // The events replace the body in memory, so its room stays taken until they are answered.
-    let mut body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await?;
+    let body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await;
+    let mut body = body.map_err(|error| {
+        if error.status == StatusCode::PAYLOAD_TOO_LARGE && body_bytes_max == event_bytes_max {
+            error.hint("publish a reference to the data, or raise the nodes' event_bytes_max")
+        } else {
+            error
+        }
+    })?;
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
     let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
-    let outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    let mut outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    if outcomes.is_unconsumed {
+        // Boxed, so that this rare path does not add to the size of every request.
+        outcomes.is_unconsumed =
+            !Box::pin(qos_warnings::keeps_last(&caller.admin(), &channel)).await;
+    }
     dedup_ids::count(&caller, &channel, &events);
     if outcomes.each.iter().all(Result::is_ok) {
         event_warnings::check(&caller, &channel, &events, &mut warnings).await;

@@ -87,11 +87,14 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.explain(call.principal, &channel, seq, proxy.as_ref())).await,
             Events { channel, query } => call.read(admin.events(&channel, &query)).await,
             Event { channel, seq } => call.read(admin.event(&channel, seq)).await,
+            CountLastValues { channel } => admin.count_last_values(&channel).await,
             Subjects { channel, query } => call.read(admin.subjects(&channel, &query)).await,
             LastOfSubject { channel, subject, after, wait_ms } =>
                 admin.last_of_subject(&channel, &subject, after, wait_ms).await,
             CancelSubject { channel, subject } =>
-                call.changed(admin.cancel_subject(&channel, &subject).await),
+                call.changed(admin.cancel_subject(&channel, &subject, false).await),
+            CancelPending { channel, subject } =>
+                call.changed(admin.cancel_subject(&channel, &subject, true).await),
             Purge { channel, proxy, filter, cursor } =>
                 call.changed(admin.purge(&channel, &proxy, filter.as_deref(), cursor).await),
             Seek { channel, proxy, start } =>
@@ -140,6 +143,8 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.set_schedule(&channel, &name, spec).await),
             PauseSchedule { channel, name, paused } =>
                 call.changed(admin.pause_schedule(&channel, &name, paused).await),
+            RunSchedule { channel, name } => call.changed(admin.run_schedule(&channel, &name).await),
+            StalledSchedules {} => call.read(admin.stalled_schedules()).await,
             RemoveSchedule { channel, name } =>
                 call.changed(admin.remove_schedule(&channel, &name).await),
             Schedule { channel, name } =>

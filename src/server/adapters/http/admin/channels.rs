@@ -12,7 +12,9 @@ use super::{Reply, has_code, listing, made, not_found_if, ok, repeated, split, w
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
-use crate::support::reports::{explain_by_id, if_supported, other_qos};
+use crate::support::reports::{
+    explain_by_id, if_supported, last_values_lost_by_removal, other_qos,
+};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
@@ -67,26 +69,31 @@ struct ChannelRequest {
 /// Create a channel, unless it exists with these properties
 #[utoipa::path(put, path = "/v1/channels/{channel}", tag = "channels", request_body = ChannelRequest,
     responses((status = 201, description = "It was created.", body = Answer<Warned<ChannelReport>>),
-        (status = 200, description = "It was there like this.", body = Answer<ChannelReport>)))]
+        (status = 200, description = "It was there like this.", body = Answer<Warned<ChannelReport>>)))]
 async fn create_channel(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<ChannelRequest>,
 ) -> Reply {
-    let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(Level::Channel)?);
+    let admin = caller.admin();
+    let input = body.qos.unwrap_or_default();
+    let qos = input.qos(Level::Channel)?;
+    let mut warnings = Warnings::default();
+    warnings.check_units(&input.0);
     let existing = match repeated(|| admin.create_channel_with(&channel, &qos)).await {
         Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
         outcome => {
             let (head, created) = super::split(outcome?);
             let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
-            let mut warnings = Warnings::default();
             warnings
                 .check_qos(&admin, &crate::wire::admin::Target::Channel { channel }, &set)
                 .await;
             return made(true, &super::with(&head, warnings.about(created)));
         }
     };
-    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else { return ok(&existing) };
+    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else {
+        return ok(&warned(existing, warnings));
+    };
     let message = format!("channel '{channel}' exists with other properties: {difference}");
     let hint = format!("PATCH /v1/channels/{channel}/qos changes its properties");
     Err(Rejection::new(Code::ChannelExists, message).hint(hint).into())
@@ -94,9 +101,12 @@ async fn create_channel(
 
 /// Remove a channel with all its events and proxies
 #[utoipa::path(delete, path = "/v1/channels/{channel}", tag = "channels",
-    responses((status = 200, description = "Its last report.", body = Answer<ChannelReport>)))]
+    responses((status = 200, description = "Its last report.", body = Answer<Warned<ChannelReport>>)))]
 async fn remove_channel(caller: Caller, Path(channel): Path<Name>, _: NoOptions) -> Reply {
-    ok(&caller.admin().remove_channel(&channel).await?)
+    let admin = caller.admin();
+    let mut warnings = Warnings::default();
+    warnings.add_all(last_values_lost_by_removal(&admin, &channel).await?);
+    ok(&warned(admin.remove_channel(&channel).await?, warnings))
 }
 
 /// Report the labels of a channel

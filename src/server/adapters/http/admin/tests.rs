@@ -29,6 +29,7 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
     SetSchedule set_schedule, PauseSchedule pause_schedule, RemoveSchedule remove_schedule, \
     Schedule get_schedule, Schedules list_schedules, \
+    RunSchedule run_schedule, StalledSchedules get_status, \
     System get_status, ProxyFilters create_proxy, Labels get_labels, ChangeLabels change_labels, \
     Jobs list_jobs, RetryJobs retry_jobs, GiveUpJobs give_up_jobs, FindLetters list_dead_letters, \
     Backlogs list_proxies, AddAccessKey add_access_key, AccessKeys list_access_keys, \
@@ -38,7 +39,10 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
-    ("Events Event Subjects LastOfSubject CancelSubject", "the routes of `browse` make them"),
+    (
+        "Events Event Subjects LastOfSubject CancelSubject CancelPending",
+        "the routes of `browse` make them",
+    ),
     (
         "BackupBegin BackupPlan BackupPiece BackupEnd",
         "`aqueduct backup` checks and writes the files",
@@ -48,6 +52,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
+    ("CountLastValues", "the warnings of removals and QoS changes make it"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];

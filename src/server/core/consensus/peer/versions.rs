@@ -71,7 +71,7 @@ impl Versions {
     /// `members` is called only if the command is newer than some peer.
     ///
     /// Members never contacted are ignored: one that is down must not stop an operator's change. So
-    /// for a command that nobody asked for, a leader first asks `Replica::may_log_version_14`.
+    /// for a command that nobody asked for, a leader first asks `Replica::may_log`.
     pub fn check_command(
         &self,
         command: &Command,
@@ -134,7 +134,10 @@ fn feature(command: &Command) -> &'static str {
         Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",
         Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
+        Command::SetScheduleWithDeadline { .. } => "the deadline of a schedule",
+        Command::RunSchedule { .. } => "`cron run`",
         Command::CancelSubject { .. } => "subjects",
+        Command::CancelPending { .. } => "the cancellation of pending events",
         Command::AddAccessKey(_) => "access keys",
         _ => "this operation",
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome, Slot, TimeOffset};
-use crate::types::{Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, Seq, Timestamp};
+use crate::types::{
+    Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, QosKey, Seq, Timestamp,
+};
 use crate::wire::admin::DeadLetterPlace;
 
 /// A channel, and the event that is asked about.
@@ -11,6 +13,7 @@ use crate::wire::admin::DeadLetterPlace;
 pub(super) struct ChannelFacts {
     pub name: Name,
     pub best_effort: bool,
+    pub keeps_last: bool,
     /// Whether events that would become dead letters are discarded instead.
     pub keeps_no_dead_letters: bool,
     /// The first sequence that the channel had; on a best-effort channel, under this leader.
@@ -20,8 +23,10 @@ pub(super) struct ChannelFacts {
     pub proxies: usize,
     /// The event, if it is retained.
     pub slot: Option<Slot>,
-    /// Whether it was cancelled or replaced before its start time.
+    /// Whether it was cancelled or replaced.
     pub is_cancelled: bool,
+    /// Whether a newer event of its subject supersedes it, at the proxies that select that one.
+    pub is_superseded: bool,
     /// Whether it is kept as the last of its subject.
     pub is_last: bool,
     pub now: Timestamp,
@@ -40,12 +45,14 @@ impl ChannelFacts {
         ChannelFacts {
             name: channel.name().clone(),
             best_effort,
+            keeps_last: QosKey::KEEP_LAST.resolve(&[channel.qos()]) != 0,
             keeps_no_dead_letters: best_effort || channel.is_dead_letters(),
             first_seq: channel.first_seq(),
             next_seq: channel.next_seq(),
             proxies: channel.proxies().count(),
             slot: seq.and_then(|seq| channel.slot(seq)),
             is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),
+            is_superseded: seq.is_some_and(|seq| channel.is_superseded(seq)),
             is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),
             now,
             offset,
