@@ -7,7 +7,7 @@
 use std::iter::successors;
 
 use super::channel::subjects::order::Record;
-use super::{Channel, Machine, Proxy, SubjectKey};
+use super::{Channel, Machine, Proxy, SubjectKey, is_of_bridge};
 use crate::types::{ChannelId, ProxyId, Seq};
 
 impl Machine {
@@ -33,10 +33,17 @@ impl Machine {
         })
     }
 
+    /// The proxy's channel, if events are superseded at this proxy. A bridge forwards them all, because a
+    /// proxy at its destination may select only the older one.
+    fn channel_that_supersedes(&self, proxy: ProxyId) -> Option<&Channel> {
+        let proxy = self.proxy(proxy).filter(|proxy| !is_of_bridge(proxy.name()))?;
+        self.channel(proxy.channel()).filter(|channel| channel.keeps_latest())
+    }
+
     /// The pending events of a proxy that `newer` supersedes if the proxy selects it, descending.
     pub(crate) fn superseded_by(&self, proxy: ProxyId, newer: Seq) -> impl Iterator<Item = Seq> {
         let before = move |seq: &Seq| {
-            let channel = self.channel(self.proxy(proxy)?.channel())?;
+            let channel = self.channel_that_supersedes(proxy)?;
             let subject = channel.subject_superseded_by(newer)?;
             let mut upto = seq.checked_sub(1)?;
             // Each set skips ahead in the other, so the smaller one bounds the work.
@@ -54,8 +61,7 @@ impl Machine {
     /// The pending events of a proxy that supersede `older` if the proxy selects them, ascending.
     pub(crate) fn superseding(&self, proxy: ProxyId, older: Seq) -> impl Iterator<Item = Seq> {
         let after = move |seq: &Seq| {
-            let channel =
-                self.channel(self.proxy(proxy)?.channel()).filter(|of| of.keeps_latest())?;
+            let channel = self.channel_that_supersedes(proxy)?;
             let subject = channel.slots.subjects.order.get(older).and_then(Record::subject)?;
             let mut found = *seq;
             loop {

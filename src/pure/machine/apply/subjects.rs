@@ -107,7 +107,8 @@ impl Machine {
                     && proxy.selection.interest.wants(late.newer_type.borrow())
             }
         };
-        let proxies: Vec<ProxyId> = self.proxies(id).filter(selects).map(Proxy::id).collect();
+        let consumers = self.proxies(id).filter(|proxy| !is_of_bridge(proxy.name()));
+        let proxies: Vec<ProxyId> = consumers.filter(selects).map(Proxy::id).collect();
         proxies.into_iter().for_each(|proxy| self.make_obsolete(proxy, late.seq));
     }
 
