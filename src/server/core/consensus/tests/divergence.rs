@@ -104,8 +104,9 @@ async fn uncommitted_entries_of_a_deposed_leader_are_no_evidence() {
 
 #[tokio::test]
 async fn a_working_majority_refuses_a_diverged_leader_and_goes_on() {
-    let (rig, node, last) = single_node().await;
+    let (rig, node, _) = single_node().await;
     let admitted = node.admit(super::rig::member(2)).await.unwrap();
+    let last = node.key_entries().last().unwrap().id;
     let prev = Some(log_id(EntryId { term: 50, node: admitted, ..last }));
     let other = vote(50, admitted, true);
     assert!(node.lacks_committed(prev) && !node.lacks_committed(Some(log_id(last))));
