@@ -88,10 +88,10 @@ pub struct Event {
 }
 
 impl Event {
-    /// Its settlement came to nothing.
+    /// Its settlement came to nothing. Failed attempts that wait to be recorded still do.
     fn returned(&self) -> Event {
-        let Event { is_out, was_out, unseen, .. } = *self;
-        Event { is_out: is_out && !unseen, was_out, ..Event::new(Place::Returned) }
+        let Event { is_out, was_out, unseen, uncounted, .. } = *self;
+        Event { is_out: is_out && !unseen, was_out, uncounted, ..Event::new(Place::Returned) }
     }
 
     /// It ends in the poll that turns keys on, so perhaps before they count: then it holds up nobody.
