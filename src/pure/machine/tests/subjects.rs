@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::batch;
-use super::filters::{PROXY, World};
+use super::filters::{PROXY, World, define_bridge};
 use super::stored::sample;
 use crate::machine::{
     Batch, Cancellation, Channel, Command, Machine, Publish, Published, Reply, SubjectKey, Target,
     Transact, TransactionId,
 };
 use crate::types::{
-    ChannelId, Code, Event, Header, LaneId, Name, Outcome, ProxyId, Qos, QosKey, Route, Seq,
-    SeqRange, Side, Start, Subscription, Tenure, Timestamp,
+    ChannelId, Code, Direction, Event, Header, LaneId, Name, Outcome, ProxyId, Qos, QosKey, Route,
+    Seq, SeqRange, Side, Start, Subscription, Tenure, Timestamp,
 };
 
 const CHANNEL: ChannelId = ChannelId(2);
@@ -375,6 +375,24 @@ fn from_level_16_an_event_that_crosses_late_is_not_the_last() {
         assert_eq!((last(&world, "a"), channel(&world).pending().events), (Some(expected), 2));
         cross(&mut world, 6, 1);
         assert_eq!(last(&world, "a"), Some(3));
+    }
+}
+
+#[test]
+fn no_event_is_superseded_at_the_proxy_of_a_bridge() {
+    let mut world = world_with(&[KEEP_LATEST]);
+    world.apply(define_bridge(Direction::Export, Qos::default(), Subscription::default())).unwrap();
+    let bridge = world.machine.proxies(CHANNEL).find(|proxy| proxy.id() != PROXY).unwrap().id();
+    // The second event supersedes the first, and the third arrives late.
+    for seq in [1, 3, 2] {
+        cross(&mut world, 7, seq);
+    }
+    let machine = &world.machine;
+    for (proxy, supersedes) in [(PROXY, true), (bridge, false)] {
+        assert!((1..=3).all(|seq| machine.is_pending(proxy, seq)));
+        assert_eq!(machine.superseding(proxy, 1).next(), supersedes.then_some(2));
+        assert_eq!(machine.superseded_by(proxy, 2).next(), supersedes.then_some(1));
+        assert_eq!(machine.proxy(proxy).unwrap().obsolete.contains(3), supersedes);
     }
 }
 
