@@ -90,6 +90,9 @@ pub struct Overview {
     /// Likewise, the first 20 proxies that are stuck, failing or abandoned.
     #[serde(default)]
     pub troubled_proxies: Vec<TroubledProxy>,
+    /// Likewise, the first 20 schedules whose times get no events. Empty without the role `monitor`.
+    #[serde(default)]
+    pub stalled_schedules: super::ScheduleStallList,
     /// If the query asks for it: a sample for every 20 s that the answering node has run, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_hour: Vec<RateSample>,

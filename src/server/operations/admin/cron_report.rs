@@ -128,7 +128,10 @@ impl Observed {
         };
         let late_since = schedule.extras.late_since;
         if let Some(reason) = &self.blocked {
-            let hint = format!("remove the cause, or run `aqueduct cron pause {channel} {name}`");
+            let hint = format!(
+                "`aqueduct channel show {channel}` shows its limits and backlogs; \
+                 `aqueduct cron pause {channel} {name}` stops the schedule"
+            );
             return stall("blocked", late_since.or(schedule.next)?, reason.clone(), hint);
         }
         if let Some(since) = late_since {

@@ -39,6 +39,7 @@ impl<N: Net> AdminContext<N> {
             times.compared = principal.meets(Need::Monitor).then(|| self.compared_values());
             return times;
         }
+        let is_monitor = principal.meets(Need::Monitor);
         let (principal, query, admin) = (principal.clone(), query.clone(), self.clone());
         let read = move |machines: MachinePair<'_>| {
             let mut overview = admin.times();
@@ -53,6 +54,9 @@ impl<N: Net> AdminContext<N> {
         };
         let (mut overview, candidates) = self.read_copy(read).await;
         self.add_troubled(&mut overview, &candidates).await;
+        if is_monitor {
+            overview.stalled_schedules = self.stalled_schedules().await.unwrap_or_default();
+        }
         overview
     }
 

@@ -53,8 +53,7 @@ function alarmsCard() {
     nodes: status ? shownNodes(status) : [],
     clocks: status?.clocks?.warnings,
     differences: status?.differences,
-    hostWarnings: status?.host_warnings,
-    stalled: status?.stalled_schedules,
+    stalled: overview?.stalled_schedules,
     webhooks: overview?.failing_webhooks,
     failingWebhooks: overview?.totals.failing_webhooks,
     proxies: overview?.troubled_proxies,
@@ -128,7 +127,11 @@ function watchDetails(signal) {
   const readers = {
     channels: async () => (await api.get("overview", { order: "fullness", max: 20 })).channels,
     ...(isMonitor() && {
-      hosts: async () => (await api.get("hosts")).hosts,
+      hosts: async () => {
+        const { hosts, warnings } = await api.get("hosts");
+        known.hostWarnings = warnings;
+        return hosts;
+      },
       bridges: async () => (await api.get("bridges")).bridges,
       members: async () => (await api.get("clusters")).clusters,
       activity: readActivity,
