@@ -24,10 +24,10 @@ async fn every_changing_route_refuses_an_unknown_option_by_name() {
                 _ => part,
             };
             let path = template.split('/').map(fill).collect::<Vec<_>>().join("/");
-            let query = format!("{path}?dry_run=true");
-            for (path, body) in [(&query, ""), (&path, r#"{"dry_run":true}"#)] {
+            let query = format!("{path}?pretend=true");
+            for (path, body) in [(&query, ""), (&path, r#"{"pretend":true}"#)] {
                 let error = http.send(&method.to_uppercase(), path, body).await.json(400);
-                assert!(error.to_string().contains("dry_run"), "{id}: {error}");
+                assert!(error.to_string().contains("pretend"), "{id}: {error}");
             }
             count += 1;
         }
