@@ -314,3 +314,6 @@ impl StateView for MachinePair<'_> {
         self.of_proxy(proxy).proxy(proxy).map_or(0, |proxy| proxy.attempts(seq))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -77,7 +77,7 @@ mod state;
 mod state_hash;
 mod subjects;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod time;
 mod transaction;
 mod transaction_ids;

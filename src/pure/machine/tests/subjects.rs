@@ -1,7 +1,5 @@
 //! `on_same_subject`, `keep_last` and cancellations against a model, and their limits and formats.
 
-mod delivery;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -18,13 +16,13 @@ use crate::types::{
     Seq, SeqRange, Side, Start, Subscription, Tenure, Timestamp,
 };
 
-const CHANNEL: ChannelId = ChannelId(2);
+pub const CHANNEL: ChannelId = ChannelId(2);
 const LANE: LaneId = LaneId { index: 3, position: 0 };
-const KEEP_FIRST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 1);
-const REPLACE: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 2);
-const KEEP_LATEST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 3);
+pub const KEEP_FIRST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 1);
+pub const REPLACE: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 2);
+pub const KEEP_LATEST: (QosKey, i64) = (QosKey::ON_SAME_SUBJECT, 3);
 const KEEP_LAST: (QosKey, i64) = (QosKey::KEEP_LAST, 1);
-const NO_HISTORY: (QosKey, i64) = (QosKey::HISTORY_EVENTS, 0);
+pub const NO_HISTORY: (QosKey, i64) = (QosKey::HISTORY_EVENTS, 0);
 
 fn set(target: Target, settings: &[(QosKey, i64)]) -> Command {
     let settings = settings.iter().map(|(key, value)| (*key, Some(*value))).collect();
@@ -35,13 +33,13 @@ fn configure(world: &mut World, settings: &[(QosKey, i64)]) {
     world.apply(set(Target::Channel(CHANNEL), settings)).unwrap();
 }
 
-fn world_with(settings: &[(QosKey, i64)]) -> World {
+pub fn world_with(settings: &[(QosKey, i64)]) -> World {
     let mut world = World::new(None);
     configure(&mut world, settings);
     world
 }
 
-fn channel(world: &World) -> &Channel {
+pub fn channel(world: &World) -> &Channel {
     assert_eq!(world.machine.check_ledger(), Ok(()));
     world.machine.channel(CHANNEL).unwrap()
 }
@@ -50,7 +48,7 @@ fn last(world: &World, subject: &str) -> Option<Seq> {
     channel(world).last_of_subject(SubjectKey::of(subject))
 }
 
-fn event(subject: &str, start_ms: u64) -> Event {
+pub fn event(subject: &str, start_ms: u64) -> Event {
     let header = Header { kind: "k".into(), name: subject.into(), ..Header::default() };
     Event { header, start_ms, ..Event::of_body("body") }
 }
@@ -67,7 +65,7 @@ fn next_publish(world: &World, events: &[Event]) -> Publish {
     Publish { channel: CHANNEL, lane: LANE, epoch: 1, first_sequence, count, events: block.into() }
 }
 
-fn publish(world: &mut World, events: &[Event]) -> Published {
+pub fn publish(world: &mut World, events: &[Event]) -> Published {
     let command = Command::Publish(next_publish(world, events));
     match world.apply(command) {
         Ok(Reply::Published(published)) => published,
@@ -316,11 +314,11 @@ fn the_stored_entry_and_snapshot_with_subjects_are_read() {
     assert!(channel(&world).is_cancelled(1));
 }
 
-fn cancel_pending(subject: &str) -> Command {
+pub fn cancel_pending(subject: &str) -> Command {
     Command::CancelPending { channel: CHANNEL, subject: SubjectKey::of(subject) }
 }
 
-fn add_proxy(world: &mut World, types: Subscription) -> ProxyId {
+pub fn add_proxy(world: &mut World, types: Subscription) -> ProxyId {
     let name = Name::new("other").unwrap();
     let qos = Qos::default();
     match world.apply(Command::CreateProxy {

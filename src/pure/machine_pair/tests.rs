@@ -1,10 +1,17 @@
 //! Superseded and cancelled events, with the dispatcher on the real machine.
 
-use super::*;
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};
-use crate::machine::{FilterResults, Settle, SettlePart};
+use crate::machine::tests::filters::{PROXY, World};
+use crate::machine::tests::subjects::{
+    CHANNEL, KEEP_FIRST, KEEP_LATEST, NO_HISTORY, REPLACE, add_proxy, cancel_pending, channel,
+    event, publish, world_with,
+};
+use crate::machine::{Command, FilterResults, Machine, Settle, SettlePart, SubjectKey};
 use crate::machine_pair::MachinePair;
-use crate::types::{ConsumerIdentity, SeqRanges, Value, limits};
+use crate::types::{
+    ConsumerIdentity, Outcome, ProxyId, QosKey, Seq, SeqRange, SeqRanges, Start, Subscription,
+    Tenure, Timestamp, Value, limits,
+};
 
 struct Leader {
     world: World,
