@@ -136,9 +136,10 @@ impl<E: RaftRuntime> Replica<E> {
         if membership.get_node(&node.0).is_none() {
             return Err(MembershipError::Unknown(node));
         }
-        // In a joint configuration the promotion is not complete yet.
+        // The promotion is not complete in a joint configuration, or before its entry is committed.
         if let [voters] = &membership.get_joint_config()[..]
             && voters.contains(&node.0)
+            && self.committed_voters().iter().any(|voter| voter.id == node)
         {
             return Ok(());
         }

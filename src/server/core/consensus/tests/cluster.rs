@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
+
 use crate::core::machine::Command;
 use crate::types::NodeId;
 
@@ -196,10 +198,9 @@ async fn a_single_node_serves_and_cannot_remove_itself() {
     assert!(tokio::time::timeout(Duration::from_secs(5), node.stopped()).await.is_ok());
 }
 
-/// openraft makes two entries of it, and with the first alone either of the old voters could stop
-/// the cluster.
+/// A node that is told too early that it votes stops asking, and stays a learner if the entry is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_that_nobody_waits_for_any_more_is_finished() {
+async fn an_abandoned_promotion_is_finished_and_its_repeat_waits_for_the_commit() {
     let mut rig = Rig::new(2, 64 << 20).await;
     let leader = rig.leader().await;
     let (here, other) = (leader.me().0, 3 - leader.me().0);
@@ -213,17 +214,20 @@ async fn a_promotion_that_nobody_waits_for_any_more_is_finished() {
         found.and_then(|info| info.matched).filter(|index| *index >= leader.status().applied)
     })
     .await;
-    // The first entry needs both.
+    // The entry is committed by any two of the three.
     rig.net.hold(&host(here), &host(other));
+    rig.net.hold(&host(here), &host(newcomer.0));
     {
         let votes = |info: &super::super::MemberInfo| info.member.id == newcomer && info.voter;
         let asked = until("it votes", || leader.members().iter().any(votes).then_some(()));
         tokio::select! { biased;
-            promoted = leader.promote(newcomer) => panic!("without {other}: {promoted:?}"),
+            promoted = leader.promote(newcomer) => panic!("without a majority: {promoted:?}"),
             () = asked => {}
         }
     }
+    assert_ne!(leader.promote(newcomer).now_or_never(), Some(Ok(())));
     rig.net.heal(&host(here), &host(other));
+    rig.net.heal(&host(here), &host(newcomer.0));
     rig.leader().await.promote(newcomer).await.unwrap();
     rig.kill(other).await;
     let leader = rig.leader().await;
