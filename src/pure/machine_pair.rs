@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -284,6 +284,10 @@ impl StateView for MachinePair<'_> {
         is_persistent.then(|| proxy.leases())
     }
 
+    fn job_records(&self, proxy: ProxyId) -> Option<&JobRecords> {
+        self.replicated().proxy(proxy).map(|proxy| &proxy.jobs)
+    }
+
     fn attempted(&self, proxy: ProxyId) -> Vec<Seq> {
         self.of_proxy(proxy).proxy(proxy).map(Proxy::attempted).unwrap_or_default()
     }
@@ -315,5 +319,7 @@ impl StateView for MachinePair<'_> {
     }
 }
 
+#[cfg(test)]
+mod job_tests;
 #[cfg(test)]
 mod tests;

@@ -31,7 +31,7 @@ impl JobState {
 }
 
 /// One job. `worker` and `last_error` are users' text: escape them for a terminal or a page. They
-/// need the right `consume`, and a new leader learns them from the next renewal or failure.
+/// need the right `consume`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -43,7 +43,7 @@ pub struct JobReport {
     pub worker: Option<String>,
     /// Milliseconds since the event was accepted.
     pub age_ms: u64,
-    /// Milliseconds since its worker got it, or since the leader changed.
+    /// Milliseconds since its worker got it.
     pub running_ms: Option<u64>,
     /// When its lease ends, in microseconds since the Unix epoch.
     pub lease_ends_us: Option<u64>,
@@ -99,7 +99,7 @@ pub enum ProxyCondition {
     /// A worker has had a job for over a minute, and for longer than the proxy's `ack_wait`.
     Stuck,
     /// A job has failed three times, all due jobs have failed, or nothing has succeeded since a
-    /// failure in the last minute.
+    /// failure in the last minute whose job is still pending or a dead letter.
     Failing,
     /// Events have waited for a minute, in which no worker has asked for them.
     Abandoned,
@@ -132,7 +132,7 @@ pub struct ProxyActivity {
     pub retrying: u64,
     /// The jobs that wait for their start time.
     pub delayed: u64,
-    /// The attempts that have failed. It begins at 0 under a new leader, and after a seek.
+    /// The attempts that have failed. It begins at 0 after a seek.
     pub failed_attempts: u64,
     /// Milliseconds since the oldest pending event was accepted or reached its start time; 0 if none has.
     pub oldest_due_ms: u64,

@@ -59,6 +59,8 @@ pub struct Dispatcher {
     pub(super) recent_work: RecentWork,
     /// Whether leases are recorded.
     pub(super) is_recording: bool,
+    /// Whether job records go with them.
+    pub(super) records_jobs: bool,
     pub(super) lease_actions: LeaseActions,
     /// Channels whose replicated state changed since their last refresh.
     pub(super) stale: BTreeSet<ChannelId>,
@@ -87,6 +89,7 @@ impl Dispatcher {
             filter_work: FilterWork::default(),
             recent_work: RecentWork::default(),
             is_recording: false,
+            records_jobs: false,
             lease_actions: LeaseActions::default(),
             stale: BTreeSet::new(),
             initialized: false,
@@ -162,6 +165,7 @@ impl Dispatcher {
             let records = view.leases(proxy);
             queue.records.is_on = self.is_recording && records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
+            queue.records.may_have_jobs = self.records_jobs;
             queue.seek_end = view.seek_end(proxy);
             queue
         };
@@ -304,7 +308,7 @@ impl Dispatcher {
             let entries = events.iter().flat_map(|range| queue.window.range(range));
             let attempts = entries.filter(|entry| entry.state.is_in_flight()).count();
             if attempts > 0 {
-                queue.failures.count(attempts as u64, Failure::reported(why));
+                queue.failures.count(attempts as u64, Failure::reported(why), true);
             }
             events.iter().for_each(|range| queue.terminate(view, range, &reason));
         })
@@ -636,7 +640,6 @@ impl Dispatcher {
         queue.update_definition(known);
         queue.forget_cancelled(view);
         queue.pass_time(view, now);
-        self.failure_counts.collect(view, queue, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();
         queue.take_filter_results(view, index);
         let more = queue.settle_unattended(view, index, now);
@@ -647,9 +650,13 @@ impl Dispatcher {
         if given > 0 || queue.unproposed.has_acks() {
             self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
         }
+        self.failure_counts.collect(view, queue, &self.recent_work, now);
         queue.record_lasting(now);
-        let records = queue.records.propose(now);
-        self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));
+        if let Some(mut leases) = queue.records.propose(now) {
+            let totals = self.failure_counts.get(proxy);
+            let jobs = queue.job_records(view, &mut leases, &self.workers, totals);
+            self.lease_actions.proposals.push((proxy, leases, jobs));
+        }
         self.lease_actions.deferred.append(&mut queue.records.deferred);
         queue.hold_acks(view, index, now);
         queue.flush(now, out);

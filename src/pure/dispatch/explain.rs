@@ -81,7 +81,7 @@ pub struct Explanation<C = String> {
     pub activity: ProxyActivity,
     /// The event as a job, if it is one.
     pub job: Option<JobReport>,
-    /// The time of the proxy's latest failure under this leader, and its reason.
+    /// The time of the proxy's latest failure, and its reason.
     pub failed_at: Option<Timestamp>,
     pub last_error: Option<String>,
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use super::owner::Owner;
 use super::{Claim, ConsumerKey, Dispatcher, Protected, StateView, Terms};
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq, Timestamp};
 
 /// What a poll has found for the driver to do, ahead of its actions.
 #[derive(Debug, Default)]
 pub struct LeaseActions {
     /// Records to propose. Report each with [`Dispatcher::recorded`].
-    pub proposals: Vec<(ProxyId, LeaseTable)>,
+    pub proposals: Vec<(ProxyId, LeaseTable, JobRecords)>,
     /// The consumers whose deliveries of this poll wait for [`Dispatcher::latest_batch`].
     pub deferred: BTreeSet<ConsumerKey>,
 }
@@ -27,6 +27,7 @@ impl Dispatcher {
                 queue.inherit(view, now);
                 self.run_queue.wake(Owner::Proxy(proxy));
             }
+            self.inherit_jobs(view, proxy);
         }
         if !self.handed_over {
             view.channels().into_iter().for_each(|channel| self.defer_discards(view, channel, now));

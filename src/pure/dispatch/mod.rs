@@ -3,8 +3,8 @@
 //! The replicated state says only which events exist and which are settled for each durable proxy.
 //! Everything else about delivery is *soft state* of the leader and lives here: attached consumers,
 //! events in flight, leases, delays, credit and waiting pulls. Each tenure starts with only the leases
-//! that have a record (`leases`). Every other unsettled event is delivered again, at its own position in
-//! the order.
+//! and failures that have a record (`leases`). Every unsettled event without a lease is delivered again,
+//! at its own position in the order.
 //!
 //! The driver (`delivery`) feeds inputs in, calls [`Dispatcher::poll`] after inputs or when
 //! [`Dispatcher::next_wakeup`] has passed, and carries out the returned [`Action`]s.
@@ -54,8 +54,8 @@
 //!   latest without writing anything.
 //! - Pulled events stay leased when their client leaves, because another process may settle them by
 //!   token. Pushed events are released at once.
-//! - A planned hand-over counts no failed attempts. Attempts are replicated only where
-//!   `max_deliveries` is set.
+//! - A planned hand-over counts no failed attempts. Those that did fail are replicated with their
+//!   reasons: see `jobs/records.rs`.
 //! - Redelivery delays are replicated, or a failover would end all backoff at once.
 //! - With `order_by_key` the next event of a key waits for the *commit* of the previous ack. An ack
 //!   that is lost with the leader would otherwise let an event come again after its successor.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -135,6 +135,11 @@ pub trait StateView {
 
     /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
     fn leases(&self, proxy: ProxyId) -> Option<&LeaseTable>;
+
+    /// The job records of a proxy.
+    fn job_records(&self, _proxy: ProxyId) -> Option<&JobRecords> {
+        None
+    }
 
     /// A number that changes whenever an event of the channel is cancelled.
     fn cancellations(&self, channel: ChannelId) -> u64;

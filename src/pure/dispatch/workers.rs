@@ -16,7 +16,7 @@ const FORGET_AT: usize = 4096;
 pub struct WorkerKey(u64);
 
 impl WorkerKey {
-    /// The worker of a delivery in an earlier tenure, until it renews its lease.
+    /// The worker of an inherited lease that has no job record, until it renews its lease.
     pub const UNKNOWN: WorkerKey = WorkerKey(0);
 }
 
@@ -28,6 +28,13 @@ pub(super) struct Workers {
     latest: WorkerKey,
     /// The number of names after the last cleanup.
     kept: usize,
+}
+
+impl Workers {
+    /// Empty for an unknown worker.
+    pub fn name(&self, key: WorkerKey) -> Arc<str> {
+        self.names.get(&key).cloned().unwrap_or_default()
+    }
 }
 
 impl Dispatcher {
@@ -73,7 +80,7 @@ impl Dispatcher {
         self.workers.names.get(&key).map(|name| &**name)
     }
 
-    fn worker_key(&mut self, name: &str) -> WorkerKey {
+    pub(super) fn worker_key(&mut self, name: &str) -> WorkerKey {
         let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
         if let Some(key) = self.workers.keys.get(name) {
             return *key;

@@ -5,7 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::core::consensus::{self, Prepare, RaftRuntime, Replica, needs_version};
 use crate::core::delivery::{self, Changes, Cluster as Current, Handle, MachinePair, Transient};
-use crate::core::machine::{Command, Machine};
+use crate::core::machine::{Command, Machine, ProtocolLevel};
 use crate::core::session::{self, End, Options};
 use crate::support::env::Runtime;
 use crate::transport::{FrameReader, FrameWriter};
@@ -28,6 +28,10 @@ pub trait Cluster: Clone + Send + Sync + 'static {
 
     fn may_record_leases(&self) -> bool {
         self.common_version() >= RECORDED_LEASES_SINCE
+    }
+
+    fn may_record_jobs(&self) -> bool {
+        self.common_version() >= ProtocolLevel::V16.version()
     }
 
     fn before_handover(&self, _prepare: Prepare) {}
@@ -80,6 +84,7 @@ macro_rules! unchanged_methods {
             fn common_version() -> u16;
             fn check_version(since: u16, feature: &str) -> Result<(), Rejection>;
             fn may_record_leases() -> bool;
+            fn may_record_jobs() -> bool;
             fn before_handover(prepare: Prepare) -> ();
             fn cluster_id() -> ClusterId;
             fn now() -> Timestamp;

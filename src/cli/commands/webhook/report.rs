@@ -44,7 +44,7 @@ pub fn lines(webhook: &WebhookReport) -> String {
         let (delivered, failed) = (count(*delivered), count(*failed));
         lines.push((
             "requests",
-            format!("{delivered} succeeded, {failed} failed under this leader"),
+            format!("{delivered} succeeded, {failed} failed since the last election"),
         ));
         lines.push(("answer", answer(last)));
     }

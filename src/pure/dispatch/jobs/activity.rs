@@ -53,6 +53,11 @@ impl RecentWork {
         }
     }
 
+    /// The time of a proxy's last success, or 0 if that is long ago.
+    pub fn succeeded_at(&self, proxy: ProxyId) -> Timestamp {
+        self.times.get(&proxy).map_or(Timestamp(0), |times| times.succeeded)
+    }
+
     fn prune(&mut self, now: Timestamp) {
         if now.millis_since(self.pruned) > RECENT_MS {
             self.pruned = now;
@@ -73,6 +78,8 @@ struct Facts {
     failed: u64,
     most_failures: u32,
     since_failure_ms: Option<u64>,
+    /// That failure made a dead letter.
+    was_last_attempt: bool,
     since_success_ms: u64,
     since_work_ms: u64,
     /// The proxy is not suspended, and no consumer asks for events.
@@ -87,9 +94,11 @@ impl Facts {
 
     fn condition(&self) -> ProxyCondition {
         let ProxyActivity { running, oldest_due_ms, longest_running_ms, .. } = self.activity;
-        let failed_last = self
-            .since_failure_ms
-            .is_some_and(|ms| ms < RECENT_MS && ms.max(SUCCESS_MS) < self.since_success_ms);
+        // A failure does not count once its job was cancelled, purged or has expired.
+        let failed_last = (self.failed > 0 || self.was_last_attempt)
+            && self
+                .since_failure_ms
+                .is_some_and(|ms| ms < RECENT_MS && ms.max(SUCCESS_MS) < self.since_success_ms);
         // A second attempt that is running may well succeed.
         let all_failed = running == 0 && self.failed >= self.due.max(1);
         let unattended_ms = oldest_due_ms.min(self.since_work_ms);
@@ -124,6 +133,7 @@ impl Dispatcher {
             ack_wait_ms: definition.service.ack_wait_ms,
             due: pending.saturating_sub(due.unstarted),
             since_failure_ms: failures.map(|failures| now.millis_since(failures.latest_at)),
+            was_last_attempt: failures.is_some_and(|failures| failures.was_last),
             since_success_ms: now.millis_since(times.succeeded),
             since_work_ms: now.millis_since(times.active.max(self.recent_work.began)),
             lacks_demand: !definition.is_suspended
@@ -208,14 +218,16 @@ mod tests {
     #[test]
     fn occasional_failures_do_not_make_a_proxy_failing() {
         let recent: Edit = |f| f.since_failure_ms = Some(10);
-        assert_eq!(condition(&[recent, |f| f.due = 0]), "failing");
+        let dead: Edit = |f| f.was_last_attempt = true;
+        assert_eq!(condition(&[recent, dead, |f| f.due = 0]), "failing");
+        assert_eq!(condition(&[recent, |f| f.count_failures(1)]), "failing");
         assert_eq!(condition(&[|f| f.failed = 10]), "failing");
         assert_eq!(condition(&[|f| f.count_failures(3)]), "failing");
         assert_eq!(
             condition(&[recent, |f| f.since_success_ms = 20, |f| f.count_failures(2)]),
             "ok"
         );
-        assert_eq!(condition(&[|f| f.since_failure_ms = Some(61_000), |f| f.due = 0]), "ok");
+        assert_eq!(condition(&[|f| f.since_failure_ms = Some(61_000), dead]), "ok");
     }
 
     #[test]

@@ -58,13 +58,14 @@ impl Dispatcher {
     ) -> Result<(), Rejection> {
         self.check_unsettled(view, proxy, seq)?;
         let mut reason = reason.to_string();
-        if let Some(ms) = self.job(view, proxy, seq, now).and_then(|job| job.running_ms) {
+        let job = self.job(view, proxy, seq, now).unwrap_or_default();
+        if let Some(ms) = job.running_ms {
             reason += &format!("; it had run for {} s", ms / 1000);
         }
-        if self.is_suspect(proxy, seq) {
+        if job.suspect {
             reason += "; it was suspected of killing its workers";
         }
-        if let Some(failure) = self.last_failure(proxy, seq) {
+        if let Some(failure) = job.last_error {
             reason += &format!("; last error: {failure}");
         }
         let queue = self.queue(view, proxy)?;

@@ -76,9 +76,7 @@ impl Dispatcher {
         let mut job = JobReport::default();
         job.seq = seq;
         job.age_ms = now.millis_since(slot.accepted);
-        job.suspect = self.is_suspect(proxy, seq);
         job.worker = self.worker_of(proxy, seq).map(String::from);
-        job.last_error = self.last_failure(proxy, seq).map(ToString::to_string);
         if let Some(entry) = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq)) {
             job.state = state_of(entry);
             job.attempts = entry.delivery;
@@ -100,6 +98,17 @@ impl Dispatcher {
             job.failed_attempts = recorded_failures(view, proxy, seq);
             job.attempts = job.failed_attempts.max(record.map_or(0, |of| of.lease.delivery));
             job.next_try_us = view.delay(proxy, seq).map(|delay| delay.until.0);
+        }
+        let recorded = view.job_records(proxy);
+        let failures = self.queues.get(&proxy).and_then(|queue| queue.failures.get(seq));
+        if let Some(failures) = failures.or_else(|| recorded?.failures.get(seq)) {
+            job.last_error = Some(failures.last.to_string());
+            job.suspect =
+                failures.is_suspect(job.failed_attempts, definition.service.max_deliveries);
+        }
+        if job.worker.is_none() && job.state == JobState::Retrying {
+            let attempt = recorded.and_then(|recorded| recorded.attempts.get(seq));
+            job.worker = attempt.map(|of| of.worker.to_string()).filter(|name| !name.is_empty());
         }
         job.next_try_us = job.next_try_us.filter(|time| *time > now.0);
         (job.attempts > 0 || job.state == JobState::Delayed).then_some(job)

@@ -3,3 +3,4 @@
 pub mod activity;
 mod change;
 mod list;
+mod records;

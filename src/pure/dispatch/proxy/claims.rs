@@ -301,6 +301,7 @@ impl Queue {
             self.lease_until(due);
         }
         self.window.add(entry);
+        self.inherit_failures(view, entry.seq);
         if !planted(Bug::InheritedLeasesUncounted) {
             self.count_for_key((entry.rank, entry.seq), entry.key, State::Vacant, entry.state);
         }

@@ -4,15 +4,16 @@
 //! then fail together, and would do so again. So an event is a *suspect* after two silent attempts in a
 //! row, or at its last attempt if any was silent. A suspect comes alone in its pull, and is marked.
 //!
-//! All of this is soft state. Only a dead letter's reason enters the log.
+//! `jobs/records.rs` passes all of this on to the next leader.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
 
 use super::queue::Queue;
+use crate::dispatch::jobs::activity::RecentWork;
 use crate::dispatch::{Delivery, Dispatcher, StateView};
-use crate::types::{ProxyId, Seq, Timestamp, limits};
+pub use crate::leases::Failure;
+use crate::leases::{FailedAttempts, FailureRecord};
+use crate::types::{ProxyId, Seq, Timestamp};
 
 /// After this many silent attempts in a row an event is a suspect.
 const SILENT_ATTEMPTS: u8 = 2;
@@ -25,76 +26,37 @@ const FORGET_AT: usize = 64;
 /// The reasons that a consumer gives for its nacks, by event.
 pub type Reasons = BTreeMap<Seq, String>;
 
-/// Why an attempt has failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Failure {
-    /// The consumer's own text.
-    Reported(Arc<str>),
-    /// A nack without a reason, or a lease that was given the length 0.
-    Unexplained,
-    LeaseExpired,
-    ConnectionLost,
-}
-
-impl Failure {
-    pub fn reported(reason: &str) -> Failure {
-        Failure::cut(reason, limits::REASON_BYTES_MAX)
-    }
-
-    fn cut(reason: &str, bytes_max: usize) -> Failure {
-        match &reason[..reason.floor_char_boundary(bytes_max)] {
-            "" => Failure::Unexplained,
-            text => Failure::Reported(text.into()),
-        }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Failure::Reported(text) => text,
-            Failure::Unexplained => "the worker gave the event back without a reason",
-            Failure::LeaseExpired => "the lease expired",
-            Failure::ConnectionLost => "the worker's connection was lost",
-        })
-    }
-}
-
-/// The failed attempts of a proxy in this tenure.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FailedAttempts {
-    pub count: u64,
-    pub latest_at: Timestamp,
-    pub latest: Failure,
-}
-
-/// The failed attempts at one event.
-#[derive(Debug)]
-struct History {
-    last: Failure,
-    silent_in_a_row: u8,
-    was_silent: bool,
-}
-
 /// The failures of a proxy's events. Settled events are removed in bulk, so an ack costs nothing here.
 #[derive(Debug, Default)]
 pub struct Failures {
-    events: BTreeMap<Seq, History>,
+    events: BTreeMap<Seq, FailureRecord>,
     /// The size of `events` after its last cleanup.
     kept: usize,
-    /// The number of failures since the proxy's last turn, and the latest.
-    uncounted: Option<(u64, Failure)>,
+    /// The number of failures since the proxy's last turn, the latest, and whether it was a last attempt.
+    uncounted: Option<(u64, Failure, bool)>,
+}
+
+impl FailureRecord {
+    /// Whether its event is a suspect after `failed` failed attempts.
+    pub(crate) fn is_suspect(&self, failed: u32, max_deliveries: u32) -> bool {
+        let is_last = failed.saturating_add(1) == max_deliveries;
+        failed > 0 && (self.silent_in_a_row >= SILENT_ATTEMPTS || (self.was_silent && is_last))
+    }
 }
 
 impl Failures {
+    pub fn get(&self, seq: Seq) -> Option<&FailureRecord> {
+        self.events.get(&seq)
+    }
+
     pub fn last(&self, seq: Seq) -> Option<&Failure> {
         self.events.get(&seq).map(|history| &history.last)
     }
 
     /// Adds to the proxy's [`FailedAttempts`] at its next turn.
-    pub fn count(&mut self, attempts: u64, latest: Failure) {
-        let before = self.uncounted.as_ref().map_or(0, |(count, _)| *count);
-        self.uncounted = Some((before + attempts, latest));
+    pub fn count(&mut self, attempts: u64, latest: Failure, is_last: bool) {
+        let before = self.uncounted.as_ref().map_or(0, |(count, ..)| *count);
+        self.uncounted = Some((before + attempts, latest, is_last));
     }
 }
 
@@ -107,28 +69,66 @@ pub struct FailureCounts {
 }
 
 impl FailureCounts {
+    pub fn get(&self, proxy: ProxyId) -> Option<&FailedAttempts> {
+        self.proxies.get(&proxy)
+    }
+
+    /// Goes on from the totals of earlier leaders.
+    pub fn inherit(&mut self, proxy: ProxyId, totals: FailedAttempts) {
+        self.proxies.insert(proxy, totals);
+    }
+
     /// Counts the failures since the proxy's last turn, and frees its reasons once all are settled.
-    pub fn collect(&mut self, view: &impl StateView, queue: &mut Queue, now: Timestamp) {
+    pub fn collect(
+        &mut self,
+        view: &impl StateView,
+        queue: &mut Queue,
+        work: &RecentWork,
+        now: Timestamp,
+    ) {
         let failures = &mut queue.failures;
         if !failures.events.is_empty() && queue.window.is_empty() && queue.exhausted.is_empty() {
             failures.events.clear();
             failures.kept = 0;
         }
-        let Some((more, latest)) = failures.uncounted.take() else { return };
+        let Some((more, latest, was_last)) = failures.uncounted.take() else {
+            // Only the first success after a failure changes the proxy's condition.
+            if let Some(totals) = self.proxies.get_mut(&queue.id)
+                && totals.succeeded_at < totals.latest_at
+                && work.succeeded_at(queue.id) >= totals.latest_at
+            {
+                totals.succeeded_at = work.succeeded_at(queue.id);
+                queue.records.totals_changed();
+            }
+            return;
+        };
         if self.proxies.len() >= FORGET_AT.max(2 * self.kept) {
             self.proxies.retain(|proxy, _| view.proxy(*proxy).is_some());
             self.kept = self.proxies.len();
         }
         let count = self.proxies.get(&queue.id).map_or(0, |before| before.count) + more;
-        self.proxies.insert(queue.id, FailedAttempts { count, latest_at: now, latest });
+        let succeeded_at = work.succeeded_at(queue.id);
+        let totals = FailedAttempts { count, latest_at: now, latest, was_last, succeeded_at };
+        self.proxies.insert(queue.id, totals);
+        queue.records.totals_changed();
     }
 }
 
 impl Queue {
+    /// Takes over the failures that earlier leaders have recorded for an event, and returns them.
+    pub(super) fn inherit_failures(
+        &mut self,
+        view: &impl StateView,
+        seq: Seq,
+    ) -> Option<&FailureRecord> {
+        let recorded = view.job_records(self.id)?.failures.get(seq)?;
+        Some(self.failures.events.entry(seq).or_insert_with(|| recorded.clone()))
+    }
+
     /// Remembers a failed attempt. The reason of a last attempt stays whole, for its dead letter.
     pub(super) fn note_failure(&mut self, seq: Seq, mut failure: Failure, is_last: bool) {
         let failures = &mut self.failures;
-        failures.count(1, failure.clone());
+        failures.count(1, failure.clone(), is_last);
         if failures.events.len() >= FORGET_AT.max(2 * failures.kept) {
             failures
                 .events
@@ -144,7 +144,7 @@ impl Queue {
         let is_silent = matches!(failure, Failure::LeaseExpired | Failure::ConnectionLost);
         let before = failures.events.get(&seq);
         let in_a_row = before.map_or(0, |history| history.silent_in_a_row);
-        let history = History {
+        let history = FailureRecord {
             last: failure,
             silent_in_a_row: if is_silent { in_a_row.saturating_add(1) } else { 0 },
             was_silent: is_silent || before.is_some_and(|history| history.was_silent),
@@ -154,25 +154,22 @@ impl Queue {
 
     /// Whether an event with `failed` failed attempts is a suspect. Only one in the window can be.
     pub(super) fn is_suspect(&self, seq: Seq, failed: u32) -> bool {
-        let is_last = || failed.saturating_add(1) == self.definition.service.max_deliveries;
-        let is_suspect = |history: &History| {
-            history.silent_in_a_row >= SILENT_ATTEMPTS || (history.was_silent && is_last())
-        };
+        let max = self.definition.service.max_deliveries;
         failed > 0
-            && self.failures.events.get(&seq).is_some_and(is_suspect)
+            && self.failures.events.get(&seq).is_some_and(|of| of.is_suspect(failed, max))
             && self.window.holds(seq)
     }
 }
 
 impl Dispatcher {
-    /// Why the last attempt at a pending event has failed, if that was in this tenure.
+    /// Why the last attempt at an event in the window has failed.
     pub fn last_failure(&self, proxy: ProxyId, seq: Seq) -> Option<&Failure> {
         self.queues.get(&proxy)?.failures.last(seq)
     }
 
-    /// `None` if no attempt has failed in this tenure.
+    /// `None` if no attempt has failed.
     pub(crate) fn failed_attempts(&self, proxy: ProxyId) -> Option<&FailedAttempts> {
-        self.failure_counts.proxies.get(&proxy)
+        self.failure_counts.get(proxy)
     }
 
     pub fn is_suspect(&self, proxy: ProxyId, seq: Seq) -> bool {

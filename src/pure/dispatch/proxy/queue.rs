@@ -546,6 +546,8 @@ impl Queue {
         let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return false };
         slot.failed = slot.failed.saturating_add(1);
+        // However short the attempt was, the next leader is to know of it.
+        slot.has_record |= self.records.has_jobs();
         let counted = std::mem::take(&mut slot.counted);
         let spent = max > 0 && slot.failed >= max;
         // Record the last attempt too: dead-lettering may take long to commit.

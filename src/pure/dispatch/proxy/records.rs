@@ -1,8 +1,8 @@
 //! Chooses the leases of a proxy that enter the log, and keeps their records up to date.
 //!
 //! Most deliveries are settled within milliseconds, and never get a record. One gets its first when it
-//! has lasted [`AGE_MS`], when a client waits for it, or before a handover. From then on every change of
-//! its state is recorded, until it is settled.
+//! has lasted [`AGE_MS`], when it fails, when a client waits for it, or before a handover. From then on
+//! every change of its state is recorded, until it is settled.
 //!
 //! Changes are proposed in numbered batches, one batch at a time, so they are applied in order.
 //!
@@ -43,6 +43,10 @@ pub struct Protected {
 pub struct Records {
     /// Whether records are written: the proxy keeps leases, and all nodes can read them.
     pub is_on: bool,
+    /// Whether all nodes can read job records too.
+    pub may_have_jobs: bool,
+    /// Whether the proxy's totals of failures wait to be proposed.
+    has_new_totals: bool,
     /// Whether the replicated state had records when this state was made.
     pub has_earlier: bool,
     /// The protected consumers, also detached ones that still have events.
@@ -67,7 +71,17 @@ pub struct Records {
 impl Records {
     /// Whether all changes are committed.
     pub fn is_idle(&self) -> bool {
-        self.changed.is_empty() && !self.is_sending()
+        self.changed.is_empty() && !self.is_sending() && !self.has_new_totals
+    }
+
+    /// Whether job records are written with the leases.
+    pub fn has_jobs(&self) -> bool {
+        self.is_on && self.may_have_jobs
+    }
+
+    /// Asks for a proposal even if no lease has changed, because each carries the totals of failures.
+    pub fn totals_changed(&mut self) {
+        self.has_new_totals = self.has_jobs();
     }
 
     fn is_sending(&self) -> bool {
@@ -101,6 +115,7 @@ impl Records {
         self.search_at = is_on.then_some(now);
         if !is_on {
             (self.changed, self.unsent) = Default::default();
+            self.has_new_totals = false;
         }
     }
 
@@ -115,13 +130,24 @@ impl Records {
             self.batch += 1;
         }
         self.proposed = Some(self.unsent.take_first(COMMAND_RUNS_MAX));
+        self.has_new_totals = false;
         self.proposed.clone()
+    }
+
+    /// Leaves the events from `first` on out of the proposal that was just taken, for the next one.
+    pub fn shorten(&mut self, proposal: &mut LeaseTable, first: Seq) {
+        for (range, record) in proposal.iter() {
+            self.unsent.set(SeqRange { first: range.first.max(first), ..range }, *record);
+        }
+        proposal.remove(SeqRange { first, last: Seq::MAX });
+        self.proposed = Some(proposal.clone());
     }
 
     /// Handles the result of the proposal. Records that were not applied are proposed again.
     pub fn answered(&mut self, is_applied: bool, now: Timestamp) {
         if let Some(refused) = self.proposed.take().filter(|_| self.is_on && !is_applied) {
             refused.iter().for_each(|(range, record)| self.unsent.set(range, *record));
+            self.totals_changed();
             self.not_before = Some(now.plus_millis(RETRY_PAUSE_MS));
         }
     }

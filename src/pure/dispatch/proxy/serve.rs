@@ -329,6 +329,7 @@ impl Queue {
             let unrecorded = failed_before.saturating_sub(view.attempts(self.id, seq));
             next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
         }
+        let failures = is_inherited.then(|| self.inherit_failures(view, seq).cloned()).flatten();
         let max = self.definition.service.max_deliveries;
         if max > 0 {
             let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
@@ -359,10 +360,15 @@ impl Queue {
             self.key_order.parked.insert(parked);
             return None;
         }
+        if failures.is_some_and(|of| of.is_suspect(next.failed, max)) {
+            // A suspect may have to wait for a pull of its own.
+            self.enter_window(&next, &slot);
+            next.delivered = next.failed;
+        }
         Some(Candidate { next, event: slot })
     }
 
-    /// Puts an event that was delivered before into the window, to be delayed or parked.
+    /// Puts an event that was delivered before into the window, to wait there.
     fn enter_window(&mut self, next: &Next, event: &SlotView) {
         let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
         if self.definition.service.by_key {

@@ -139,6 +139,7 @@ impl Machine {
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
             Command::RecordLeases { proxy, leases } => self.record_leases(*proxy, leases),
+            Command::RecordJobs { proxy, leases, jobs } => self.record_jobs(*proxy, leases, jobs),
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.index, hash: self.hash() }),
             Command::ReplayLetters { channel, sequences, to } => {
                 self.replay_dead_letters(*channel, sequences, *to, false)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::step::Answer;
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable, RunTable};
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
@@ -144,14 +144,43 @@ impl Machine {
     pub(super) fn record_leases(&mut self, id: ProxyId, leases: &LeaseTable) -> Answer {
         check_attempts(leases.run_count() as u64)?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
-        for (range, record) in leases.iter() {
-            let Some(range) = offered(proxy, channel, range) else { continue };
-            for pending in proxy.settled.unsettled(range.first, range.last) {
-                proxy.leases.set(pending, *record);
-            }
+        set_pending(proxy, channel, leases, |proxy| &mut proxy.leases);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn record_jobs(
+        &mut self,
+        id: ProxyId,
+        leases: &LeaseTable,
+        jobs: &JobRecords,
+    ) -> Answer {
+        check_attempts(jobs.run_count() as u64)?;
+        self.record_leases(id, leases)?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        set_pending(proxy, channel, &jobs.attempts, |proxy| &mut proxy.jobs.attempts);
+        set_pending(proxy, channel, &jobs.failures, |proxy| &mut proxy.jobs.failures);
+        if jobs.totals.is_some() {
+            proxy.jobs.totals.clone_from(&jobs.totals);
         }
         Ok(Reply::Done)
     }
+}
+
+/// Copies the records of pending events into a table of the proxy.
+fn set_pending<T: Clone + Eq>(
+    proxy: &mut Proxy,
+    channel: &Channel,
+    records: &RunTable<T>,
+    table_of: fn(&mut Proxy) -> &mut RunTable<T>,
+) {
+    let mut table = std::mem::take(table_of(proxy));
+    for (range, record) in records.iter() {
+        let Some(range) = offered(proxy, channel, range) else { continue };
+        for pending in proxy.settled.unsettled(range.first, range.last) {
+            table.set(pending, record.clone());
+        }
+    }
+    *table_of(proxy) = table;
 }
 
 fn check_attempts(events: u64) -> Result<(), Rejection> {

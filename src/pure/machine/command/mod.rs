@@ -16,7 +16,7 @@ use super::{
     Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey,
     TimeOffset, Transact, Unwanted, WebhookUpdate,
 };
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
     LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxyUpdate,
@@ -505,6 +505,12 @@ pub enum Command {
         name: Name,
         revision: u64,
         publish: Box<Publish>,
+    },
+    /// Like `RecordLeases`, with the starts, workers and failures of the jobs.
+    RecordJobs {
+        proxy: ProxyId,
+        leases: LeaseTable,
+        jobs: Box<JobRecords>,
     },
 }
 

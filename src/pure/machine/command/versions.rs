@@ -69,6 +69,7 @@ impl Command {
             | Command::PermitRelay { .. } => 15,
             Command::SetTime { .. }
             | Command::BeginProtocol16
+            | Command::RecordJobs { .. }
             | Command::CancelPending { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use self::filter::{FilterState, Selection};
 use self::settled::Settled;
 use super::state_hash::{self, HashKind, HashSum};
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
     SeqRanges, Subscription, Timestamp,
@@ -76,6 +76,9 @@ pub struct Proxy {
     /// before protocol version 14 lack.
     #[serde(skip)]
     pub(super) leases: LeaseTable,
+    /// Serialized in a separate snapshot section, which builds before protocol version 16 lack.
+    #[serde(skip)]
+    pub(crate) jobs: JobRecords,
     /// Pending events that the leader skips once they are not in flight. Serialized in a separate snapshot
     /// section, which builds before protocol version 16 lack.
     #[serde(skip)]
@@ -127,6 +130,7 @@ impl Proxy {
             filter: FilterState::default(),
             first_id: None,
             leases: LeaseTable::default(),
+            jobs: JobRecords::default(),
             obsolete: SeqRanges::new(),
             seeks: Seeks::default(),
         }
@@ -287,6 +291,7 @@ impl Proxy {
         if self.attempts.is_empty()
             && self.delays.is_empty()
             && self.leases.is_empty()
+            && self.jobs.run_count() == 0
             && self.obsolete.is_empty()
         {
             return;
@@ -300,6 +305,8 @@ impl Proxy {
                 self.delays.remove(&seq);
             }
             self.leases.remove(range);
+            self.jobs.attempts.remove(range);
+            self.jobs.failures.remove(range);
             self.obsolete.remove_range(range);
         }
     }
@@ -330,8 +337,10 @@ impl Proxy {
             .obsolete
             .iter()
             .map(|run| state_hash::of_words(HashKind::Obsolete, [self.id.0, run.first, run.last]));
+        let jobs = (!self.jobs.is_empty())
+            .then(|| state_hash::of_value(HashKind::Jobs, &(self.id, &self.jobs)));
         state_hash::of_value(HashKind::ProxyDefinition, &definition)
-            .wrapping_add(leases.chain(obsolete).collect::<HashSum>().value())
+            .wrapping_add(leases.chain(obsolete).chain(jobs).collect::<HashSum>().value())
             .wrapping_add(hold)
             .wrapping_add(activity)
             .wrapping_add(state_hash::of_value(HashKind::ProxyQos, &qos))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::SnapshotError;
-use crate::leases::LeaseTable;
+use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::channel::chunk::Thin;
 use crate::machine::channel::extras::Extras;
 use crate::machine::federation::bridge::BridgeChanges;
@@ -283,6 +283,24 @@ impl PredecessorSection {
     pub fn restore(mut self, machine: &mut Machine) {
         for (id, channel) in &mut machine.channels {
             Arc::make_mut(channel).predecessors = self.0.remove(id).unwrap_or_default();
+        }
+    }
+}
+
+/// The section of version 28: job records by proxy.
+#[derive(Serialize, Deserialize)]
+pub(super) struct JobSection(BTreeMap<ProxyId, JobRecords>);
+
+impl JobSection {
+    pub fn of(machine: &Machine) -> JobSection {
+        let proxies = machine.all_proxies().filter(|proxy| !proxy.jobs.is_empty());
+        JobSection(proxies.map(|proxy| (proxy.id(), proxy.jobs.clone())).collect())
+    }
+
+    /// Entries without a proxy are dropped, which the hash check then detects.
+    pub fn restore(mut self, machine: &mut Machine) {
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).jobs = self.0.remove(id).unwrap_or_default();
         }
     }
 }

@@ -9,8 +9,8 @@ use super::allowances::AllowanceSection;
 use super::extension::Extension;
 use super::moves::MoveSection;
 use super::sections::{
-    BridgeSection, DatedSection, LabelSection, LearnedSection, LeaseSection, PredecessorSection,
-    RetrySection, ThinSection, UpdateSection, WebhookSection,
+    BridgeSection, DatedSection, JobSection, LabelSection, LearnedSection, LeaseSection,
+    PredecessorSection, RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
 use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, take};
@@ -187,5 +187,12 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: |machine| !machine.schedule_extras().is_empty(),
         write: |machine, out| put(out, &machine.schedule_extras()),
         read: |machine, rest| take(rest).map(|read| machine.restore_schedule_extras(read)),
+    },
+    // The starts, workers and failures of jobs.
+    Section {
+        version: 28,
+        is_needed: |machine| machine.all_proxies().any(|proxy| !proxy.jobs.is_empty()),
+        write: |machine, out| put(out, &JobSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: JobSection| read.restore(machine)),
     },
 ];

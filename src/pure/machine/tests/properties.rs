@@ -235,7 +235,18 @@ fn compare_proxies(machine: &Machine, model: &Model) {
             assert_eq!(proxy.obsolete.contains(seq), is_obsolete, "event {seq} of proxy {id}");
             let delay = expected.delays.get(&seq).filter(|_| !expected.outcomes.contains_key(&seq));
             assert_eq!(proxy.delay(seq), delay.copied());
+            let changes = expected
+                .jobs
+                .iter()
+                .rev()
+                .filter(|(pending, _)| pending.contains(&seq) && expected.waits_for(seq));
+            let attempt = changes.clone().find_map(|(_, jobs)| jobs.attempts.get(seq));
+            assert_eq!(proxy.jobs.attempts.get(seq), attempt);
+            let failures = changes.clone().find_map(|(_, jobs)| jobs.failures.get(seq));
+            assert_eq!(proxy.jobs.failures.get(seq), failures);
         }
+        let totals = expected.jobs.iter().rev().find_map(|(_, jobs)| jobs.totals.clone());
+        assert_eq!(proxy.jobs.totals, totals);
     }
 }
 

@@ -1,16 +1,18 @@
-//! Generates random commands of subjects, transactions, schedules and move tasks.
+//! Generates random commands of job records, subjects, transactions, schedules and move tasks.
 
 use proptest::prelude::*;
 
 use super::model::Model;
 use super::random::{Op, name, pick};
+use super::stored::job_records;
+use crate::leases::LeaseTable;
 use crate::machine::{
     Command, Firing, Overdue, Publish, ScheduleDefinition, Settle, SettlePart, SubjectKey, Target,
     Transact, TransactionId,
 };
 use crate::types::{
     ChannelId, ClusterId, DedupKey, Event, Header, LaneId, MoveSpec, Name, Outcome, ProxyId,
-    QosKey, Route, Timestamp,
+    QosKey, Route, SeqRange, Timestamp,
 };
 
 /// A command before it is known what exists. It has too many choices to name, so a seed makes them.
@@ -26,6 +28,7 @@ enum Kind {
     Configure,
     Publish,
     Finish,
+    Record,
     Cancel,
     Transact,
     SetSchedule,
@@ -41,6 +44,7 @@ pub fn job_op() -> impl Strategy<Value = JobOp> {
         4 => Just(Kind::Configure),
         12 => Just(Kind::Publish),
         8 => Just(Kind::Finish),
+        2 => Just(Kind::Record),
         4 => Just(Kind::Cancel),
         10 => Just(Kind::Transact),
         2 => Just(Kind::SetSchedule),
@@ -76,6 +80,7 @@ impl JobOp {
             Kind::Configure => Some(draw.configure()),
             Kind::Publish => draw.publish(),
             Kind::Finish => draw.finish(),
+            Kind::Record => draw.record(),
             Kind::Cancel => Some(draw.cancel()),
             Kind::Transact => Some(draw.transact()),
             Kind::SetSchedule => Some(draw.set_schedule()),
@@ -197,6 +202,15 @@ impl Draw<'_> {
             fencing: known.fencing,
             parts,
         }))
+    }
+
+    fn record(&mut self) -> Option<Command> {
+        let proxy = self.proxy()?;
+        let seq = self.rng.choice(self.model.backlog(proxy))?;
+        let range = SeqRange { first: seq - 1, last: seq + self.rng.u64(..4) };
+        let mut jobs = Box::new(job_records(range, self.subject()));
+        jobs.totals.take_if(|_| self.one_in(2));
+        Some(Command::RecordJobs { proxy, leases: LeaseTable::default(), jobs })
     }
 
     fn cancel(&mut self) -> Command {

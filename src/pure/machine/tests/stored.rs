@@ -1,5 +1,5 @@
-//! The stored samples of snapshot versions 10 to 13, and of log entries with the commands of
-//! protocol versions 13 and 14.
+//! The stored samples of snapshot versions 10 to 13 and 28, and of log entries with the commands of
+//! protocol versions 13 to 16.
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored` writes a sample that is missing. An
 //! existing one never changes, because data directories hold its format.
@@ -10,7 +10,9 @@ use super::batch;
 use super::filters::{PROXY, World};
 use super::random_users::token;
 use super::random_webhooks::{create, secret, url};
-use crate::leases::{Holder, LeaseRecord, LeaseTable};
+use crate::leases::{
+    Attempt, FailedAttempts, Failure, FailureRecord, Holder, JobRecords, LeaseRecord, LeaseTable,
+};
 use crate::machine::{
     Batch, Command, FilterResults, HostHealth, LaneTarget, Machine, RecordedOutcome, ReplayTo,
     Reply, RightsChange, Target, WebhookUpdate,
@@ -255,4 +257,39 @@ fn the_stored_entry_and_snapshot_with_leases_are_read() {
     assert_eq!(recorded, [(4, held), (7, held), (8, ended)]);
     assert_eq!(machine.channel(ChannelId(2)).unwrap().first_seq_of_replay(9), Some(5));
     assert_eq!(stored[4], 13);
+}
+
+/// Running jobs that have failed before. `text` is their worker and their reason.
+pub fn job_records(range: SeqRange, text: &str) -> JobRecords {
+    let last = Failure::reported(text);
+    let totals = FailedAttempts {
+        count: 9,
+        latest_at: Timestamp(6),
+        latest: Failure::ConnectionLost,
+        was_last: true,
+        succeeded_at: Timestamp(5),
+    };
+    let mut jobs = JobRecords { totals: Some(totals), ..JobRecords::default() };
+    let lease = lease_record(true).lease;
+    jobs.attempts.set(range, Attempt { lease, since: Some(Timestamp(7)), worker: text.into() });
+    jobs.failures.set(range, FailureRecord { last, silent_in_a_row: 0, was_silent: true });
+    jobs
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_job_records_are_read() {
+    let range = SeqRange { first: 5, last: 20 };
+    let mut leases = LeaseTable::default();
+    leases.set(range, lease_record(true));
+    let jobs = Box::new(job_records(range, "mail"));
+    let entry =
+        batch(Tenure(0), Timestamp(8), vec![Command::RecordJobs { proxy: MOVED, leases, jobs }]);
+    let mut written = machine();
+    assert_eq!(written.apply_batch(6, &entry), [Reply::Done]);
+    assert_eq!(Batch::decode(sample("entry-job-records", &entry.encode()).into()), Ok(entry));
+    let stored = sample("machine-version-28", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let pending = SeqRange { first: 7, last: 8 };
+    assert_eq!(machine.proxy(MOVED).unwrap().jobs, job_records(pending, "mail"));
+    assert_eq!(stored[4], 28);
 }

@@ -131,6 +131,10 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.may_record_leases()
     }
 
+    fn may_record_jobs(&self) -> bool {
+        self.cluster.may_record_jobs()
+    }
+
     fn before_handover(&self, prepare: Prepare) {
         self.cluster.before_handover(prepare);
     }

@@ -6,7 +6,7 @@ use std::future::Future;
 
 use super::MachinePair;
 use crate::core::consensus::{Prepare, needs_version};
-use crate::core::machine::{Command, Machine, Reply};
+use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
 use crate::wire::RECORDED_LEASES_SINCE;
 
@@ -39,6 +39,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether all members are known to read lease records.
     fn may_record_leases(&self) -> bool {
         self.common_version() >= RECORDED_LEASES_SINCE
+    }
+
+    /// Whether all members are known to read job records.
+    fn may_record_jobs(&self) -> bool {
+        self.common_version() >= ProtocolLevel::V16.version()
     }
 
     /// Registers the step that precedes every planned change of leader.

@@ -30,6 +30,10 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         self.may_log(ProtocolLevel::V14)
     }
 
+    fn may_record_jobs(&self) -> bool {
+        self.may_log(ProtocolLevel::V16)
+    }
+
     fn before_handover(&self, prepare: Prepare) {
         self.preparation().register(prepare);
     }

@@ -215,11 +215,15 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.shared.set_subscribers(BTreeMap::new());
     }
 
-    /// Lets the driver record leases if all members can read the records.
+    /// Lets the driver record leases and jobs if all members can read the records.
     fn check_versions(&mut self) {
         let Some(driver) = &mut self.driver else { return };
         let (is_on, now) = (self.cluster.may_record_leases(), self.cluster.now());
-        self.cluster.read_pair(|machines| driver.set_recording(&machines, is_on, now));
+        let has_jobs = self.cluster.may_record_jobs();
+        self.cluster.read_pair(|machines| {
+            driver.set_recording(&machines, is_on, now);
+            driver.set_job_recording(&machines, has_jobs);
+        });
         self.version_check = now.plus_millis(VERSION_CHECK_MS);
     }
 
@@ -550,6 +554,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                         done(Ok(Reply::Done))
                     }
                     // An older node has joined since the last check.
+                    Command::RecordJobs { .. } if !self.cluster.may_record_jobs() => {
+                        done(Err(self.cluster.not_serving()))
+                    }
                     Command::RecordLeases { .. } | Command::SettleUnwanted(_)
                         if !self.cluster.may_record_leases() =>
                     {

@@ -87,7 +87,7 @@ impl<'a> Selection<'a> {
             let Some((activity, channel)) = found else { continue };
             let labels =
                 [("channel", channel.name().as_str()), ("consumer", proxy.name().as_str())];
-            let help = "Attempts that failed under this leader.";
+            let help = "Attempts that failed.";
             sample.counter_of("failed_attempts", help, &labels, activity.failed_attempts as f64);
             let help = "Time for which the oldest pending event has been due.";
             sample.gauge_of("oldest_due_seconds", help, &labels, seconds(activity.oldest_due_ms));

@@ -158,6 +158,7 @@ impl Model {
             outcomes: skipped.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
+            jobs: Vec::new(),
             obsolete: Default::default(),
             former_ids: [&old.former_ids[..], &[id]].concat(),
             filter: FilterModel::default(),

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::filters::FilterModel;
 use self::subjects::SubjectModel;
 use self::transactions::Answers;
+use crate::leases::JobRecords;
 use crate::machine::{
     Batch, Command, DeadLetter, DeadLetterCounts, DeadLetterEffect, DeadLetterRun, LaneTarget,
     Publish, PublishRun, Published, ReplayTo, Reply, Schedule, Settle, Settled, Tally, Target,
@@ -167,6 +168,8 @@ pub struct ProxyModel {
     pub attempts: BTreeMap<Seq, u32>,
     /// Also of events that are settled by now.
     pub delays: BTreeMap<Seq, Delay>,
+    /// Every change of job records, oldest first, with the events that were pending then.
+    pub jobs: Vec<(Vec<Seq>, JobRecords)>,
     /// Its ids before each seek.
     pub former_ids: Vec<ProxyId>,
     /// What the leader is to skip; also events that are settled by now.
@@ -528,6 +531,7 @@ impl Model {
             Command::CreateWebhookProxy { .. } => self.create_webhook_proxy(command),
             Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
+            Command::RecordJobs { proxy, jobs, .. } => self.record_jobs(*proxy, jobs),
             Command::RecordLeases { .. } => unreachable!("leases have tests of their own"),
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
@@ -762,6 +766,7 @@ impl Model {
             outcomes: holes.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
+            jobs: Vec::new(),
             former_ids: Vec::new(),
             obsolete: BTreeSet::new(),
             filter: FilterModel::default(),
@@ -1380,6 +1385,13 @@ impl Model {
             self.end_for_all(letter.channel, first, Outcome::Skipped, Some(letter.proxy));
         }
         Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
+    }
+
+    fn record_jobs(&mut self, id: ProxyId, jobs: &JobRecords) -> Answer {
+        self.proxies.get(&id).ok_or(refuse(Code::UnknownProxy))?;
+        let pending = self.backlog(id);
+        self.proxies.get_mut(&id).unwrap().jobs.push((pending, jobs.clone()));
+        Ok(Reply::Done)
     }
 
     fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {

@@ -472,6 +472,7 @@ fn command_bytes(command: &Command) -> usize {
         | Command::ReplayLettersWithIds { sequences, .. }
         | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
         Command::SettleUnwanted(_)
+        | Command::RecordJobs { .. }
         | Command::Transact(_)
         | Command::SetSchedule { .. }
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),

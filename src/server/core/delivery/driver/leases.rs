@@ -57,6 +57,15 @@ impl Driver {
         self.dispatcher.set_recording(state, is_on, now);
     }
 
+    /// Starts or stops writing job records with them.
+    pub(in crate::core::delivery) fn set_job_recording(
+        &mut self,
+        state: &impl StateView,
+        is_on: bool,
+    ) {
+        self.dispatcher.set_job_recording(state, is_on);
+    }
+
     /// Tells the driver what kind of session a consumer that has just attached belongs to.
     pub(in crate::core::delivery) fn classify(
         &mut self,
@@ -211,8 +220,13 @@ impl Driver {
     /// Proposes the records of the last poll. Returns the consumers whose deliveries wait for them.
     pub(super) fn propose_records(&mut self) -> BTreeSet<ConsumerKey> {
         let actions = self.dispatcher.take_lease_actions();
-        for (proxy, leases) in actions.proposals {
-            let (token, command) = (self.token(), Command::RecordLeases { proxy, leases });
+        for (proxy, leases, jobs) in actions.proposals {
+            let token = self.token();
+            let command = if jobs.is_empty() {
+                Command::RecordLeases { proxy, leases }
+            } else {
+                Command::RecordJobs { proxy, leases, jobs: Box::new(jobs) }
+            };
             self.leases.proposals.insert(token, proxy);
             self.outputs.push(Output::Propose { proxy, command, token });
         }

@@ -30,6 +30,7 @@ impl Rig {
         self.drive(|driver, state, now| {
             driver.inherit(state, now);
             driver.set_recording(state, true, now);
+            driver.set_job_recording(state, true);
         });
     }
 
@@ -267,7 +268,7 @@ fn a_committed_pull_is_answered_only_after_its_record() {
     let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
     rig.pull_one(1, proxy, LeaseTerms::default().commit(true));
     let (command, token) = rig.proposal();
-    assert!(matches!(command, Command::RecordLeases { .. }), "{command:?}");
+    assert!(matches!(command, Command::RecordJobs { .. }), "{command:?}");
     assert_eq!(rig.poll(), []);
     let reply = rig.cluster.apply(command);
     rig.end(token, Ok(reply));

@@ -50,8 +50,7 @@ impl Case<'_> {
         if let Some(at) = live.failed_at {
             let attempts = count(activity.failed_attempts, "attempt");
             let ago = duration(self.channel.now.millis_since(at));
-            explanation.reason +=
-                &format!(" {attempts} failed under this leader, the last {ago} ago.");
+            explanation.reason += &format!(" {attempts} failed, the last {ago} ago.");
         }
         add_error(explanation, "The proxy's latest failure, of any job,", live.last_error.as_ref());
         if activity.running + activity.retrying > 0 {

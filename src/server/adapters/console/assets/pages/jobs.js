@@ -104,7 +104,7 @@ export function jobsCard(proxy, { activity, jobs, next }, query) {
       ],
     }),
     tableFoot(
-      `${plural(activity.failed_attempts, "failed attempt")} under this leader`,
+      plural(activity.failed_attempts, "failed attempt"),
       proxy.dead_lettered > 0 &&
         mayReadDeadLetters(channel) &&
         link("Its dead letters", ["channels", channel, "dead-letters"], { proxy: name }),

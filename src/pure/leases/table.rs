@@ -1,47 +1,26 @@
-//! The records of leases, as the log and snapshots hold them. The dispatcher writes them, the machine
-//! keeps them, and the next leader's dispatcher reads them.
+//! A table that stores equal records of consecutive events once.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::types::{ConsumerIdentity, Lease, Seq, SeqRange, Timestamp};
-
-/// What a later leader must know about the latest delivery of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LeaseRecord {
-    pub lease: Lease,
-    /// The attempts that have failed.
-    pub failed: u32,
-    /// `None` once the lease has ended. The record then keeps the delivery number from falling.
-    pub holder: Option<Holder>,
-}
-
-/// The consumer that has an event, and the terms of its lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Holder {
-    /// The consumer, or the id of its pull: see `dispatch/proxy/repeats.rs`.
-    pub identity: ConsumerIdentity,
-    /// The lease belongs to a token, and needs no claim.
-    pub pulled: bool,
-    /// The fencing token of an exclusive proxy, otherwise 0.
-    pub fencing: u64,
-    /// The end of the lease. 0 for a pushed event with the proxy's `ack_wait`: its claim renews the
-    /// lease, so its renewals need no record.
-    pub until: Timestamp,
-    /// The length that a pull or a touch has chosen, in milliseconds.
-    pub length_ms: Option<u32>,
-}
+use crate::types::{Seq, SeqRange};
 
 /// The records of one proxy's events, as runs of consecutive events with equal records. Equal contents
 /// have equal runs, so the state hash may cover those.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LeaseTable {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunTable<T> {
     /// The last sequence and the record of each run, by its first sequence.
-    runs: BTreeMap<Seq, (Seq, LeaseRecord)>,
+    runs: BTreeMap<Seq, (Seq, T)>,
 }
 
-impl LeaseTable {
+impl<T> Default for RunTable<T> {
+    fn default() -> Self {
+        RunTable { runs: BTreeMap::new() }
+    }
+}
+
+impl<T: Clone + Eq> RunTable<T> {
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -51,24 +30,25 @@ impl LeaseTable {
     }
 
     /// The runs, ascending.
-    pub fn iter(&self) -> impl Iterator<Item = (SeqRange, &LeaseRecord)> {
+    pub fn iter(&self) -> impl Iterator<Item = (SeqRange, &T)> {
         self.runs.iter().map(|(&first, (last, record))| (SeqRange { first, last: *last }, record))
     }
 
-    pub fn get(&self, seq: Seq) -> Option<&LeaseRecord> {
+    pub fn get(&self, seq: Seq) -> Option<&T> {
         let (_, (last, record)) = self.runs.range(..=seq).next_back()?;
         (seq <= *last).then_some(record)
     }
 
     /// Gives these events a record, in place of the ones that they have.
-    pub fn set(&mut self, range: SeqRange, record: LeaseRecord) {
+    pub fn set(&mut self, range: SeqRange, record: T) {
         if range.is_empty() {
             return;
         }
         self.remove(range);
         let SeqRange { mut first, mut last } = range;
         if let Some((&start, run)) = self.runs.range(..first).next_back()
-            && *run == (first - 1, record)
+            && run.0 == first - 1
+            && run.1 == record
         {
             first = start;
         }
@@ -84,13 +64,15 @@ impl LeaseTable {
     /// Removes the records of these events.
     pub fn remove(&mut self, range: SeqRange) {
         while !range.is_empty()
-            && let Some((&first, &(last, record))) = self.runs.range(..=range.last).next_back()
+            && let Some((&first, &(last, ref record))) = self.runs.range(..=range.last).next_back()
             && last >= range.first
         {
-            match first < range.first {
-                true => self.runs.insert(first, (range.first - 1, record)),
-                false => self.runs.remove(&first),
-            };
+            let record = record.clone();
+            if first < range.first {
+                self.runs.insert(first, (range.first - 1, record.clone()));
+            } else {
+                self.runs.remove(&first);
+            }
             if last > range.last {
                 self.runs.insert(range.last + 1, (last, record));
             }
@@ -98,37 +80,37 @@ impl LeaseTable {
     }
 
     /// Takes the first `runs` runs.
-    pub(crate) fn take_first(&mut self, runs: usize) -> LeaseTable {
+    pub(crate) fn take_first(&mut self, runs: usize) -> RunTable<T> {
         let rest = self.runs.keys().nth(runs).copied().map(|first| self.runs.split_off(&first));
-        LeaseTable { runs: std::mem::replace(&mut self.runs, rest.unwrap_or_default()) }
+        RunTable { runs: std::mem::replace(&mut self.runs, rest.unwrap_or_default()) }
     }
 }
 
 /// The encoding: each record once, with its runs. A run is its distance from the start of the previous
 /// one, and its length minus one. So consumers that take turns cost two bytes for each event.
-type Encoded = Vec<(LeaseRecord, Vec<(u64, u64)>)>;
+type Encoded<T> = Vec<(T, Vec<(u64, u64)>)>;
 
-impl Serialize for LeaseTable {
+impl<T: Clone + Ord + Serialize> Serialize for RunTable<T> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let mut groups = BTreeMap::<LeaseRecord, (Seq, Vec<(u64, u64)>)>::new();
+        let mut groups = BTreeMap::<&T, (Seq, Vec<(u64, u64)>)>::new();
         for (range, record) in self.iter() {
-            let (start, runs) = groups.entry(*record).or_default();
+            let (start, runs) = groups.entry(record).or_default();
             runs.push((range.first - *start, range.last - range.first));
             *start = range.first;
         }
-        let encoded: Encoded = groups.into_iter().map(|(record, of)| (record, of.1)).collect();
+        let encoded: Encoded<&T> = groups.into_iter().map(|(record, of)| (record, of.1)).collect();
         encoded.serialize(out)
     }
 }
 
-impl<'de> Deserialize<'de> for LeaseTable {
-    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<LeaseTable, D::Error> {
-        let mut table = LeaseTable::default();
-        for (record, runs) in Encoded::deserialize(input)? {
+impl<'de, T: Clone + Eq + Deserialize<'de>> Deserialize<'de> for RunTable<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<RunTable<T>, D::Error> {
+        let mut table = RunTable::default();
+        for (record, runs) in Encoded::<T>::deserialize(input)? {
             let mut first: Seq = 0;
             for (distance, more) in runs {
                 first = first.saturating_add(distance);
-                table.set(SeqRange { first, last: first.saturating_add(more) }, record);
+                table.set(SeqRange { first, last: first.saturating_add(more) }, record.clone());
             }
         }
         Ok(table)
@@ -140,7 +122,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::Tenure;
+    use crate::leases::{LeaseRecord, LeaseTable};
+    use crate::types::{Lease, Tenure};
 
     proptest! {
         #[test]

@@ -1,0 +1,250 @@
+//! What a new leader knows about jobs, with the dispatcher on the real machine.
+
+use proptest::prelude::*;
+
+use crate::dispatch::{
+    Action, Attachment, ConsumerKey, Dispatcher, Mode, Protected, Pull, Reasons,
+};
+use crate::machine::tests::filters::{PROXY, World};
+use crate::machine::tests::subjects::{
+    CHANNEL, KEEP_LATEST, cancel_pending, event, publish, world_with,
+};
+use crate::machine::{Command, Machine, Settle, SettlePart};
+use crate::machine_pair::MachinePair;
+use crate::types::{
+    ConsumerIdentity, JobPage, JobQuery, JobState, Property, ProxyCondition, QosKey, Seq,
+    SeqRanges, Tenure, Timestamp, limits,
+};
+
+const PULLER: ConsumerKey = ConsumerKey(1);
+const LEASE_MS: u64 = 10_000;
+/// Long enough for a lease to get its record.
+const RECORDED_MS: u64 = 150;
+
+struct Leader {
+    world: World,
+    dispatcher: Dispatcher,
+    now: Timestamp,
+    /// The commands that had job records.
+    recorded: usize,
+}
+
+impl Leader {
+    /// Each event has its sequence as its subject.
+    fn new(events: u64, max_deliveries: i64, is_ordered: bool) -> Leader {
+        let mut world = world_with(&[
+            KEEP_LATEST,
+            (Property::AckWait.into(), LEASE_MS as i64),
+            (Property::MaxInFlight.into(), 10_000),
+            (Property::MaxDeliveries.into(), max_deliveries),
+            (QosKey::ORDER_BY_KEY, is_ordered.into()),
+        ]);
+        world.apply(Command::BeginProtocol16).unwrap();
+        let keyed =
+            |seq: Seq| event(&seq.to_string(), 0).with_key(["a", "b", "c"][seq as usize % 3]);
+        publish(&mut world, &(1..=events).map(keyed).collect::<Vec<_>>());
+        let now = Timestamp(0).plus_millis(100_000);
+        let mut leader = Leader { world, dispatcher: Dispatcher::new(Tenure(0)), now, recorded: 0 };
+        leader.begin(Dispatcher::taking_over);
+        leader
+    }
+
+    fn begin(&mut self, make: fn(Tenure) -> Dispatcher) {
+        self.world.apply(Command::Checkpoint).unwrap();
+        self.world.machine = Machine::decode(&self.world.machine.encode()).unwrap();
+        let view = MachinePair::new(&self.world.machine, None);
+        let identity = ConsumerIdentity { client: 1, consumer: 1 };
+        let mut next = make(Tenure(self.world.machine.applied()));
+        next.inherit(&view, self.now);
+        next.set_recording(&view, true, self.now);
+        next.set_job_recording(&view, true);
+        next.attach(&view, (PULLER, identity), Attachment::Durable(PROXY), Mode::Pull).unwrap();
+        next.protect(PROXY, PULLER, Protected { identity, pulls: true });
+        next.set_worker(PULLER, &format!("worker-{}", next.tenure().0));
+        self.dispatcher = next;
+    }
+
+    /// Replaces the leader without notice, and checks that the next one reports the same.
+    fn fail_over(&mut self) -> JobPage {
+        self.after(RECORDED_MS);
+        let mut before = self.jobs();
+        // Workers get a minute to find the next leader.
+        if before.activity.condition == ProxyCondition::Abandoned {
+            before.activity.condition = ProxyCondition::Ok;
+        }
+        self.begin(Dispatcher::new);
+        assert_eq!(self.jobs(), before);
+        before
+    }
+
+    /// Polls and commits until nothing is left to do. Returns what was delivered.
+    fn after(&mut self, ms: u64) -> Vec<Seq> {
+        self.now = self.now.plus_millis(ms);
+        self.dispatcher.channel_touched(CHANNEL);
+        let mut delivered = Vec::new();
+        while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
+            let view = MachinePair::new(&self.world.machine, None);
+            let actions = self.dispatcher.poll(&view, self.now);
+            for (proxy, leases, jobs) in self.dispatcher.take_lease_actions().proposals {
+                self.recorded += usize::from(!jobs.is_empty());
+                self.world.apply(Command::RecordJobs { proxy, leases, jobs: jobs.into() }).unwrap();
+                self.dispatcher.recorded(proxy, true, self.now);
+            }
+            for action in actions {
+                if let Action::Deliver { events, .. } = &action {
+                    let has_suspect = self.dispatcher.find_suspect(PROXY, events).is_some();
+                    assert!(!has_suspect || events.len() == 1, "a suspect is among {events:?}");
+                    delivered.extend(events.iter().map(|of| of.seq));
+                }
+                self.commit(action);
+            }
+        }
+        delivered
+    }
+
+    fn commit(&mut self, action: Action) {
+        let (proposal, command) = match action {
+            Action::Settle { proxy, proposal, revision, fencing, parts } => {
+                let parts = parts.into_iter().map(|of| SettlePart {
+                    outcome: of.outcome,
+                    sequences: of.sequences,
+                    reason: of.reason,
+                });
+                (
+                    proposal,
+                    Command::Settle(Settle { proxy, revision, fencing, parts: parts.collect() }),
+                )
+            }
+            Action::CountAttempts { proxy, proposal, sequences } => {
+                (proposal, Command::CountAttempts { proxy, sequences })
+            }
+            Action::Delay { proxy, proposal, events } => {
+                (proposal, Command::Delay { proxy, events })
+            }
+            _ => return,
+        };
+        self.world.apply(command).unwrap();
+        self.dispatcher.applied(PROXY, proposal, false, self.now);
+    }
+
+    fn pull(&mut self, events_max: u32) -> Vec<Seq> {
+        let pull = Pull { request: 1, events_max, bytes_max: 1 << 20, deadline: self.now };
+        self.dispatcher.pull(PULLER, pull).unwrap();
+        self.after(0)
+    }
+
+    fn ack(&mut self, seqs: &[Seq]) {
+        let view = MachinePair::new(&self.world.machine, None);
+        self.dispatcher.ack(&view, PROXY, &seqs.iter().copied().collect()).unwrap();
+        self.after(1);
+    }
+
+    fn fail(&mut self, seqs: &[Seq], delay_ms: u64) {
+        let reasons: Reasons = seqs.iter().map(|seq| (*seq, format!("error {seq}"))).collect();
+        let events: SeqRanges = seqs.iter().copied().collect();
+        self.dispatcher.nack_with(PROXY, None, (&events, &reasons), delay_ms, self.now);
+        self.after(1);
+    }
+
+    fn jobs(&mut self) -> JobPage {
+        let view = MachinePair::new(&self.world.machine, None);
+        self.dispatcher.jobs(&view, PROXY, JobQuery::default(), self.now).unwrap()
+    }
+}
+
+#[test]
+fn a_hung_job_keeps_its_age_and_only_its_start_is_recorded() {
+    let mut leader = Leader::new(2, 0, false);
+    assert_eq!(leader.pull(2), [1, 2]);
+    leader.ack(&[2]);
+    assert_eq!(leader.recorded, 0);
+    for _ in 0..13 {
+        leader.after(LEASE_MS / 2);
+        leader.dispatcher.touch_by_token((PROXY, 1), None, leader.now);
+        leader.fail_over();
+    }
+    assert_eq!(leader.jobs().activity.condition, ProxyCondition::Stuck);
+    assert_eq!(leader.recorded, 1);
+}
+
+#[test]
+fn suspects_come_alone_from_the_next_leader() {
+    let mut leader = Leader::new(3, 3, false);
+    for _ in 0..2 {
+        assert_eq!(leader.pull(9), [1, 2, 3]);
+        leader.after(LEASE_MS);
+        leader.fail_over();
+    }
+    assert_eq!([leader.pull(9), leader.pull(9), leader.pull(9)], [[1], [2], [3]]);
+}
+
+#[test]
+fn a_dead_letter_keeps_a_proxy_failing_until_a_success() {
+    let mut leader = Leader::new(2, 1, false);
+    leader.pull(2);
+    leader.fail(&[1], 0);
+    assert_eq!(leader.fail_over().activity.condition, ProxyCondition::Failing);
+    leader.ack(&[2]);
+    assert_eq!(leader.fail_over().activity.condition, ProxyCondition::Ok);
+}
+
+#[test]
+fn a_proxy_stops_failing_when_its_only_job_is_cancelled() {
+    for has_new_leader in [false, true] {
+        let mut leader = Leader::new(1, 0, false);
+        leader.pull(1);
+        leader.fail(&[1], 60_000);
+        if has_new_leader {
+            leader.fail_over();
+        }
+        assert_eq!(leader.jobs().activity.condition, ProxyCondition::Failing);
+        leader.world.apply(cancel_pending("1")).unwrap();
+        // After a crash, nothing is skipped while workers may claim it.
+        leader.after(limits::CLAIM_WAIT_MS);
+        assert_eq!(leader.fail_over().activity.condition, ProxyCondition::Ok);
+    }
+}
+
+#[test]
+fn jobs_are_recorded_only_once_all_nodes_can_read_that() {
+    let mut leader = Leader::new(2, 0, false);
+    leader.dispatcher.set_job_recording(&MachinePair::new(&leader.world.machine, None), false);
+    leader.pull(2);
+    leader.fail(&[1], 0);
+    leader.after(RECORDED_MS);
+    assert_eq!(leader.recorded, 0);
+    leader.dispatcher.set_job_recording(&MachinePair::new(&leader.world.machine, None), true);
+    assert_eq!(leader.fail_over().jobs[0].last_error.as_deref(), Some("error 1"));
+}
+
+#[test]
+fn many_reasons_take_several_commands() {
+    let mut leader = Leader::new(1_500, 0, false);
+    let seqs: Vec<Seq> = (0..15).flat_map(|_| leader.pull(100)).collect();
+    leader.fail(&seqs, 0);
+    assert_eq!(leader.recorded, 2);
+    assert_eq!(leader.world.proxy().jobs.failures.run_count(), 1_500);
+    assert_eq!(leader.fail_over().activity.retrying, 1_500);
+}
+
+proptest! {
+    #[test]
+    fn a_failover_changes_no_report_of_a_job(
+        steps in prop::collection::vec((0..7, 0..3_usize), 0..50),
+        max_deliveries in 0..5_i64,
+        is_ordered: bool,
+    ) {
+        let mut leader = Leader::new(6, max_deliveries, is_ordered);
+        for (step, number) in steps {
+            let running = leader.jobs().jobs.into_iter().filter(|job| job.state == JobState::Running);
+            let chosen = Vec::from_iter(running.map(|job| job.seq).nth(number));
+            match step {
+                0 | 1 => drop(leader.pull(1 + number as u32)),
+                2 => leader.ack(&chosen),
+                3 => leader.fail(&chosen, 1_000 * number as u64),
+                4 => drop(leader.after(LEASE_MS)),
+                _ => drop(leader.fail_over()),
+            }
+        }
+    }
+}
