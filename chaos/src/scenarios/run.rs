@@ -365,6 +365,11 @@ impl Run<'_> {
         let http: Vec<String> = testbed.nodes().into_iter().map(|node| node.http_addr).collect();
         running.begin_http(&http).await.context("start the load over HTTP")?;
         running.begin_once(probe).await.context("start the pipeline and the schedule")?;
+        if running.load().bad_jobs {
+            let registry = testbed.registry();
+            let admin = registry.admin("bad-jobs", &registry.nodes(), Duration::from_secs(10));
+            running.begin_bad_jobs(admin).await.context("start the bad jobs")?;
+        }
         running.watch(probe, &[], LOOK_EVERY, ASK_EVERY);
         running.operate(probe);
         Ok(running)

@@ -27,6 +27,9 @@ pub struct Load {
     /// Whether the workloads of [`super::once`] run too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub once: bool,
+    /// Whether a real run has a hung job, a failing job and poison jobs too.
+    #[serde(skip)]
+    pub bad_jobs: bool,
     pub patience: ClientTimeouts,
 }
 
@@ -47,6 +50,7 @@ impl Default for Load {
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,
             once: false,
+            bad_jobs: false,
             patience: ClientTimeouts::default(),
         }
     }

@@ -9,11 +9,12 @@
 //!   pollers         query cluster and node status through a Probe
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
+//!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
 //!   dead letters    read after everything is settled
 //! ```
 //!
-//! The simulation and real runs share this code, so only `http` may use tokio's runtime. Tasks, time
-//! and randomness come from Aqueduct's [`Runtime`], sockets from its [`Net`], and random choices
+//! The simulation and real runs share this code, so only `http` and `bad_jobs` may use tokio's runtime.
+//! Tasks, time and randomness come from Aqueduct's [`Runtime`], sockets from its [`Net`], and random choices
 //! from a seed. Every wait ends when the load is stopped.
 //!
 //! The records give these guarantees in addition to those of [`crate::history`]:
@@ -29,6 +30,7 @@
 
 mod actor;
 mod attachment;
+mod bad_jobs;
 mod consumer;
 mod dead_letters;
 mod http;

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use aqueduct::client::AdminClient;
 use aqueduct::transport::{Net, Network};
 use aqueduct::unstable::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::{ClientTimeouts, Load, Mode, World, dead_letters};
+use super::{ClientTimeouts, Load, Mode, World, bad_jobs, dead_letters};
 use crate::history::{ClusterView, Once, What};
 
 /// How long creating the durable consumers may take.
@@ -104,6 +105,17 @@ impl Load {
 }
 
 impl Running<Network, TokioRuntime> {
+    /// Starts a hung job, a failing job and poison jobs, and checks what the leaders report of them.
+    ///
+    /// # Errors
+    /// Their channels or jobs cannot be created.
+    pub async fn begin_bad_jobs(&self, admin: AdminClient<Network>) -> anyhow::Result<()> {
+        let actor = self.actor("bad-jobs".into());
+        bad_jobs::prepare(&actor, &admin).await?;
+        self.spawn(bad_jobs::run(actor, admin));
+        Ok(())
+    }
+
     /// Starts the actors that use HTTP, at the nodes with these addresses (`host:port`).
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Scenarios with slow jobs, whose leases outlive leaders.
+//! Scenarios with slow and failing jobs, which outlive leaders.
 
 use super::crashes::kill;
 use super::{DEFAULT, PLAIN};
@@ -10,33 +10,65 @@ use crate::faults::target::Target;
 use crate::scenarios::{Plan, Scenario, TestbedNeeds};
 use crate::workloads::{ConsumerSpec, Load, Mode, Span, SupplierSpec};
 
-pub const ALL: &[Scenario] = &[Scenario {
-    name: "slow-jobs",
-    guards: "jobs that outlast their leader, by push, pull, HTTP and webhook: a handover or a rolling \
+pub const ALL: &[Scenario] = &[
+    Scenario {
+        name: "slow-jobs",
+        guards: "jobs that outlast their leader, by push, pull, HTTP and webhook: a handover or a rolling \
              restart starts none twice, and a kill or a pause only the youngest",
-    testbed: TestbedNeeds { config: "webhook_allow = [\"127.0.0.1\"]\n", ..PLAIN },
-    load: slow_jobs,
-    plan: |_| {
-        let handover = |leads| (Fault::Handover(Handover { node: 1, leads }), Span::ms(0, 0));
-        let faults = [
-            handover(false),
-            (kill(Target::Leader), Span::ms(300, 1_500)),
-            (Fault::RollingRestart(RollingRestart {}), Span::ms(0, 0)),
-            (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
-            handover(true),
-        ];
-        // Far enough apart for `lease-kept` to tell which fault has ended a tenure.
-        Plan::of(Span::ms(3_000, 4_000), faults)
+        testbed: TestbedNeeds { config: "webhook_allow = [\"127.0.0.1\"]\n", ..PLAIN },
+        load: slow_jobs,
+        plan: |_| {
+            let handover = |leads| (Fault::Handover(Handover { node: 1, leads }), Span::ms(0, 0));
+            let faults = [
+                handover(false),
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                (Fault::RollingRestart(RollingRestart {}), Span::ms(0, 0)),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+                handover(true),
+            ];
+            // Far enough apart for `lease-kept` to tell which fault has ended a tenure.
+            Plan::of(Span::ms(3_000, 4_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:rolling_restart", 1),
+            ("webhook_calls", 10),
+            ("http_settlements", 10),
+            ("jobs_outliving_a_leader", 10),
+        ],
+        ..DEFAULT
     },
-    required: &[
-        ("fault:kill(leader)", 1),
-        ("fault:rolling_restart", 1),
-        ("webhook_calls", 10),
-        ("http_settlements", 10),
-        ("jobs_outliving_a_leader", 10),
-    ],
-    ..DEFAULT
-}];
+    Scenario {
+        name: "bad-jobs",
+        guards: "through kills, hangs and handovers, a hung job's age never falls, a failing job keeps its \
+                 error, and a poison job makes no dead letter of a sound one",
+        // A job is stuck after a minute.
+        seconds: 80,
+        load: |_| {
+            let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
+            Load { bad_jobs: true, suppliers, ..Load::default() }
+        },
+        plan: |_| {
+            let handover = |leads| (Fault::Handover(Handover { node: 1, leads }), Span::ms(0, 0));
+            let faults = [
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                handover(false),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+                handover(true),
+                (kill(Target::All), Span::ms(300, 1_500)),
+            ];
+            Plan::of(Span::ms(3_000, 4_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:pause(leader)", 1),
+            ("hung_job_reports", 20),
+            ("failing_job_reports", 20),
+            ("poison_jobs_given_up", 2),
+        ],
+        ..DEFAULT
+    },
+];
 
 fn slow_jobs(_: &mut fastrand::Rng) -> Load {
     let jobs = |name, mode| ConsumerSpec { credit: 16, ..ConsumerSpec::of_jobs(name, mode, 2_000) };
