@@ -313,7 +313,9 @@ tests:
   - name: AqueductJobStuck
     interval: 1m
     input_series:
-      - {series: 'aqueduct_longest_running_seconds{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+60x60}
+      # The leader changes, and one scrape finds none.
+      - {series: 'aqueduct_longest_running_seconds{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+60x43 stale}
+      - {series: 'aqueduct_longest_running_seconds{job="aqueduct",instance="n2",channel="orders",consumer="billing"}', values: _x45 2700+60x15}
       - {series: 'aqueduct_longest_running_seconds{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 500x60}
     alert_rule_test:
       - alertname: AqueductJobStuck
@@ -326,7 +328,9 @@ tests:
   - name: AqueductJobsFailing
     interval: 1m
     input_series:
-      - {series: 'aqueduct_failed_attempts_total{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+20x60}
+      # The leader changes, and one scrape finds none.
+      - {series: 'aqueduct_failed_attempts_total{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+20x41 stale}
+      - {series: 'aqueduct_failed_attempts_total{job="aqueduct",instance="n2",channel="orders",consumer="billing"}', values: _x43 860+20x17}
       - {series: 'aqueduct_settled_total{job="aqueduct",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+100x60}
       - {series: 'aqueduct_failed_attempts_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 0+5x60}
       - {series: 'aqueduct_settled_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+100x60}

@@ -164,15 +164,16 @@ groups:
         annotations:
           summary: "The backlog of {{ $labels.channel }}/{{ $labels.consumer }} keeps growing"
           runbook: docs/operate/alerts.md#aqueductbackloggrowing
+      # No node reports these ages during an election, which must not end the two alerts.
       - alert: AqueductOldestEventLate
-        expr: max by (job, channel, consumer) (aqueduct_oldest_due_seconds) > 900
+        expr: max by (job, channel, consumer) (max_over_time(aqueduct_oldest_due_seconds[2m])) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "An event of {{ $labels.channel }}/{{ $labels.consumer }} has been due for over 15 minutes"
           runbook: docs/operate/alerts.md#aqueductoldesteventlate
       - alert: AqueductJobStuck
-        expr: max by (job, channel, consumer) (aqueduct_longest_running_seconds) > 600
+        expr: max by (job, channel, consumer) (max_over_time(aqueduct_longest_running_seconds[2m])) > 600
         for: 1m
         labels: {severity: warning}
         annotations:
