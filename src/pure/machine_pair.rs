@@ -114,6 +114,10 @@ impl StateView for MachinePair<'_> {
         self.channel(channel).map_or(0, Channel::cancellations)
     }
 
+    fn early_starts(&self, channel: ChannelId) -> u64 {
+        self.channel(channel).map_or(0, Channel::early_starts)
+    }
+
     fn keeps_first(&self, channel: ChannelId) -> bool {
         self.channel(channel).is_some_and(Channel::keeps_first)
     }

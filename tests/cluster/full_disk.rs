@@ -10,6 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use crate::http::client::Http;
 use crate::real_clients::tools::skip;
 use crate::support::{Cluster, Running, SOON, binary, both, cluster, finish, nothing_lost, seqs};
 
@@ -208,6 +209,16 @@ async fn a_short_leader_leaves_and_short_disks_refuse_publishes_until_they_have_
     let said = refusal(cluster).await;
     assert!(said.contains("not enough room on the disks: node"), "{said}");
     assert!(said.contains("; node") && said.contains("let consumers settle"), "{said}");
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let deadline = Instant::now() + SOON;
+    loop {
+        let overview = http.get("/v1/overview").await;
+        let text = String::from_utf8_lossy(&overview.body);
+        if text.contains(r#""publishes_refused":"too few nodes have free disk space: node"#) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{text}");
+    }
     let deliveries = cluster.drain("default", "all", "2").await;
     nothing_lost(&acks, &deliveries);
 

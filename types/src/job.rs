@@ -57,6 +57,27 @@ pub struct JobReport {
     pub suspect: bool,
     /// When its wait ends, in microseconds since the Unix epoch. A retry without it is due.
     pub next_try_us: Option<u64>,
+    /// Its worker has finished it, but a full channel has refused the events that it publishes.
+    #[serde(default)]
+    pub waits_for_room: bool,
+    /// Empty unless the query has `identify`. In JSON its fields appear next to those above.
+    #[serde(flatten)]
+    pub identity: EventIdentity,
+}
+
+/// What a person knows an event by. These are users' texts, cut at 256 bytes. All are absent without the
+/// right `consume`, and if the event cannot be read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct EventIdentity {
+    /// The CloudEvents `id`, if the event has one of its own.
+    pub id: Option<String>,
+    /// The CloudEvents `type`.
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    /// The ordering key.
+    pub key: Option<String>,
 }
 
 /// Selects one page of a proxy's jobs. The default is the first 100.
@@ -70,11 +91,13 @@ pub struct JobQuery {
     pub from: Seq,
     /// The size of the page, from 1 to [`JOBS_PER_REQUEST_MAX`](super::limits::JOBS_PER_REQUEST_MAX).
     pub max: u64,
+    /// Read the events for their id, type and key. A page then ends at 4 MiB of events.
+    pub identify: bool,
 }
 
 impl Default for JobQuery {
     fn default() -> JobQuery {
-        JobQuery { state: None, from: 0, max: 100 }
+        JobQuery { state: None, from: 0, max: 100, identify: false }
     }
 }
 
@@ -128,6 +151,9 @@ pub struct ProxyActivity {
     pub condition: ProxyCondition,
     /// The jobs that workers have.
     pub running: u64,
+    /// Those of them that are finished, and wait for room in a channel that they publish to.
+    #[serde(default)]
+    pub waiting_for_room: u64,
     /// The jobs that wait for their next attempt.
     pub retrying: u64,
     /// The jobs that wait for their start time.

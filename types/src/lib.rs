@@ -64,7 +64,9 @@ pub use id::{
     BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
     PayloadKey, ProxyId, Seq, Tenure, Timestamp,
 };
-pub use job::{JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition};
+pub use job::{
+    EventIdentity, JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition,
+};
 pub use lease::Lease;
 pub use member_cluster::{
     ChannelPattern, ChannelPatternError, ChannelSet, MemberCluster, TokenDigest,

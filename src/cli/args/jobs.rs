@@ -9,7 +9,7 @@ use crate::types::{JobState, Seq, SeqRange};
 /// A job is a pending event that is running, waits for a retry, or waits for its start time.
 #[derive(Debug, Subcommand)]
 pub enum Jobs {
-    /// List the jobs of a proxy, oldest first, with their workers and last errors
+    /// List the jobs of a proxy, oldest first, with their ids, workers and last errors
     #[command(after_help = "Example:
   aqueduct jobs ls orders billing --state retrying")]
     #[command(visible_alias = "list")]
@@ -30,9 +30,25 @@ pub enum Jobs {
     #[command(after_help = "No failure is counted. A worker that had the job cannot renew its \
         lease, but is not stopped, and its acknowledgement still counts.
 
+Examples:
+  aqueduct jobs retry orders billing 17 20..25
+  aqueduct jobs retry orders billing --all")]
+    Retry {
+        #[command(flatten)]
+        of: ProxyName,
+        /// Up to 1,000 sequences as shown by `jobs ls`: single (17) or inclusive ranges (20..25).
+        #[arg(required_unless_present = "all", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
+        seqs: Vec<SeqRange>,
+        /// Retry all jobs that wait for a retry. Running and delayed jobs stay as they are.
+        #[arg(long, conflicts_with = "seqs")]
+        all: bool,
+    },
+    /// Start delayed jobs now
+    #[command(after_help = "The events become due for all consumers of the channel.
+
 Example:
-  aqueduct jobs retry orders billing 17 20..25")]
-    Retry(JobSelection),
+  aqueduct jobs start orders billing 17")]
+    Start(JobSelection),
     /// Make pending events dead letters
     #[command(after_help = "`aqueduct dead replay` brings them back.
 

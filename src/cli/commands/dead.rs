@@ -6,16 +6,17 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
+use super::jobs::add_identities;
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::args::{Common, Dead, DeadLetterSelection};
-use crate::server::reports::find_letters;
+use crate::server::reports::{IdentifiedLetter, IdentifiedLetters, find_letters, identify_letters};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
-    Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterList, DeadLetterOutcome,
-    DeadLetterReport, DeadLetterResult, DeadLettersDone, DeadLettersFound,
+    Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterOutcome, DeadLetterReport,
+    DeadLetterResult, DeadLettersDone, DeadLettersFound,
 };
 
 /// Runs a `dead` command.
@@ -24,7 +25,7 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
     match command {
         Dead::Ls { channel, limit, from, matching } => {
             let answer = list(&admin, channel, &matching.filter(), *from, *limit).await?;
-            output::result(common.output, &answer, table);
+            output::result(common.output, &identify_letters(&admin, answer).await?, table);
         }
         Dead::Show { channel, seq } => {
             let answer = admin.dead_letter(channel, *seq).await?;
@@ -101,8 +102,8 @@ async fn list(
     }
 }
 
-fn table(answer: &Answer<DeadLettersFound>) -> String {
-    let DeadLetterList { ledger, letters } = &answer.value.list;
+fn table(answer: &Answer<IdentifiedLetters>) -> String {
+    let IdentifiedLetters { ledger, letters, .. } = &answer.value;
     if ledger.kept == 0 {
         return format!("no dead letters in {}{}", ledger.dead_channel, removed_text(answer));
     }
@@ -116,7 +117,7 @@ fn table(answer: &Answer<DeadLettersFound>) -> String {
         "age",
         "reason",
     ]);
-    for letter in letters {
+    for IdentifiedLetter { letter, .. } in letters {
         table.add_row(vec![
             letter.seq.to_string(),
             origin(letter),
@@ -128,6 +129,7 @@ fn table(answer: &Answer<DeadLettersFound>) -> String {
             output::escape(&letter.reason).into_owned(),
         ]);
     }
+    add_identities(&mut table, letters.iter().map(|letter| &letter.identity));
     let (shown, kept) = (output::count(letters.len() as u64), output::count(ledger.kept));
     let dead = &ledger.dead_channel;
     let matched = match answer.value.matched {
@@ -138,8 +140,8 @@ fn table(answer: &Answer<DeadLettersFound>) -> String {
 }
 
 /// The nonzero counts of dead letters that were replayed, dropped, pushed out or lost.
-fn removed_text(answer: &Answer<DeadLettersFound>) -> String {
-    let ledger = &answer.value.list.ledger;
+fn removed_text(answer: &Answer<IdentifiedLetters>) -> String {
+    let ledger = &answer.value.ledger;
     let counts = [
         (ledger.replayed, "replayed"),
         (ledger.dropped, "dropped"),

@@ -1,36 +1,55 @@
-//! `jobs`: lists a proxy's jobs, retries them and gives them up.
+//! `jobs`: lists a proxy's jobs, retries or starts them, and gives them up.
 
 use std::time::Duration;
 
-use crate::args::{Common, JobSelection, Jobs, ProxyName};
+use crate::args::{Common, Jobs, ProxyName};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{JobPage, JobQuery, JobState, Seq, SeqRanges, limits};
+use crate::types::{EventIdentity, JobPage, JobQuery, JobState, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Answer, JobsChanged};
+
+const NOT_STOPPED: &str =
+    "A worker that still runs such a job is not stopped. If it hangs, restart it.";
 
 /// Runs a `jobs` command.
 pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
     let admin = connect::admin(common)?;
-    let (answer, verb) = match command {
+    let (answer, verb, note) = match command {
         Jobs::Ls { of, state, from, max } => {
             let mut query = JobQuery::default();
             query.state = *state;
             query.from = *from;
             query.max = *max;
+            query.identify = true;
             let answer = list(&admin, of, query).await?;
             output::result(common.output, &answer, |answer| page_text(of, &answer.value));
             return Ok(Exit::Ok);
         }
-        Jobs::Retry(jobs) => {
-            (admin.retry_jobs(&jobs.of.channel, &jobs.of.name, seqs(jobs)?).await?, "retried")
+        Jobs::Retry { of, all: true, .. } => {
+            let answer = retry_all(&admin, of).await?;
+            let count = output::count(answer.value.done.len() as u64);
+            output::result(common.output, &answer, |_| format!("waiting jobs retried: {count}"));
+            return Ok(Exit::Ok);
+        }
+        Jobs::Retry { of, seqs, .. } => {
+            (admin.retry_jobs(&of.channel, &of.name, expand(seqs)?).await?, "retried", NOT_STOPPED)
+        }
+        Jobs::Start(jobs) => {
+            let ProxyName { channel, name } = &jobs.of;
+            let note = "Such an event is now due for all consumers of the channel.";
+            (admin.start_jobs(channel, name, expand(&jobs.seqs)?).await?, "started", note)
         }
         Jobs::GiveUp { jobs, reason } => {
             let ProxyName { channel, name } = &jobs.of;
-            (admin.give_up_jobs(channel, name, seqs(jobs)?, reason.clone()).await?, "given up")
+            (
+                admin.give_up_jobs(channel, name, expand(&jobs.seqs)?, reason.clone()).await?,
+                "given up",
+                NOT_STOPPED,
+            )
         }
     };
-    output::result(common.output, &answer, |answer| changed_text(&answer.value, verb));
+    output::result(common.output, &answer, |answer| changed_text(&answer.value, verb, note));
     Ok(if answer.value.refused.is_empty() { Exit::Ok } else { Exit::Refused })
 }
 
@@ -52,8 +71,23 @@ async fn list(
     Ok(answer)
 }
 
-fn seqs(jobs: &JobSelection) -> Result<Vec<Seq>, Failure> {
-    let named: SeqRanges = jobs.seqs.iter().copied().collect();
+/// Lists the waiting jobs first, so that it ends although jobs keep failing.
+async fn retry_all(admin: &Admin, of: &ProxyName) -> Result<Answer<JobsChanged>, Failure> {
+    let mut query = JobQuery::default();
+    query.state = Some(JobState::Retrying);
+    query.max = u64::MAX;
+    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: waiting } =
+        list(admin, of, query).await?;
+    let mut value = JobsChanged::default();
+    for part in waiting.jobs.chunks(limits::JOBS_PER_REQUEST_MAX as usize) {
+        let seqs = part.iter().map(|job| job.seq).collect();
+        value.done.extend(admin.retry_waiting_jobs(&of.channel, &of.name, seqs).await?.value.done);
+    }
+    Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
+}
+
+fn expand(ranges: &[SeqRange]) -> Result<Vec<Seq>, Failure> {
+    let named: SeqRanges = ranges.iter().copied().collect();
     if named.count() > limits::JOBS_PER_REQUEST_MAX {
         return Err(Failure::usage(format!("the command names {} jobs", named.count()))
             .hint(format!("name at most {} at once", limits::JOBS_PER_REQUEST_MAX)));
@@ -67,9 +101,16 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
     let mut table = output::table(&headings);
     for job in &page.jobs {
         let no_wait = if job.state == JobState::Running { "-" } else { "now" };
+        let remark = if job.waits_for_room {
+            " (output full)"
+        } else if job.suspect {
+            " (suspect)"
+        } else {
+            ""
+        };
         table.add_row([
             job.seq.to_string(),
-            format!("{}{}", job.state.as_str(), if job.suspect { " (suspect)" } else { "" }),
+            format!("{}{remark}", job.state.as_str()),
             job.worker.as_deref().unwrap_or("-").into(),
             seconds(job.age_ms),
             job.running_ms.map_or("-".into(), seconds),
@@ -78,6 +119,7 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
             job.last_error.as_deref().unwrap_or("-").into(),
         ]);
     }
+    add_identities(&mut table, page.jobs.iter().map(|job| &job.identity));
     let activity = &page.activity;
     let mut text = if page.jobs.is_empty() { String::new() } else { format!("{table}\n") };
     text += &format!(
@@ -98,18 +140,28 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
     text
 }
 
+/// Adds columns for id, type and key after the first one, as far as any row has them.
+pub(super) fn add_identities<'a>(
+    table: &mut output::Table,
+    rows: impl Iterator<Item = &'a EventIdentity>,
+) {
+    let rows: Vec<_> = rows.map(|of| [&of.key, &of.kind, &of.id]).collect();
+    for (i, heading) in ["key", "type", "id"].into_iter().enumerate() {
+        let cells: Vec<_> = rows.iter().map(|row| row[i].as_deref()).collect();
+        table.insert_optional_column(1, heading, &cells);
+    }
+}
+
 fn seconds(ms: u64) -> String {
     humantime::format_duration(Duration::from_secs(ms / 1000)).to_string()
 }
 
-fn changed_text(changed: &JobsChanged, verb: &str) -> String {
+fn changed_text(changed: &JobsChanged, verb: &str, note: &str) -> String {
     let done = changed.done.iter().map(|seq| format!("{seq}: {verb}"));
     let refused = changed
         .refused
         .iter()
         .map(|job| format!("{}: refused: {}; {}", job.seq, job.error.message, job.error.hint));
-    let note = (!changed.done.is_empty()).then(|| {
-        "A worker that still runs such a job is not stopped. If it hangs, restart it.".to_string()
-    });
+    let note = (!changed.done.is_empty()).then(|| note.to_string());
     done.chain(refused).chain(note).collect::<Vec<_>>().join("\n")
 }

@@ -10,7 +10,7 @@ use super::proxies::state;
 use crate::args::{Common, Format, Status};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, StatusReport, StretchedTiming};
+use crate::wire::admin::{Answer, Audit, StatusReport, StretchedTiming, TroubledProxy};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -59,11 +59,28 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
     let differences: String = differences.map(|of| warning(&of.message, &of.hint)).collect();
+    let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
+}
+
+fn troubled_proxies(report: &StatusReport) -> String {
+    let mut text = String::new();
+    for TroubledProxy { channel, proxy, activity, .. } in &report.troubled_proxies {
+        let message =
+            format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
+        let hint = format!("`aqueduct explain {channel} --proxy {proxy}` says why");
+        text += &warning(&message, &hint);
+    }
+    let omitted = report.troubled_proxy_count.saturating_sub(report.troubled_proxies.len() as u64);
+    if omitted > 0 {
+        let message = format!("more proxies are stuck, failing or abandoned: {omitted}");
+        text += &warning(&message, "`aqueduct proxy ls CHANNEL` lists a channel's conditions");
+    }
+    text
 }
 
 fn stalled_schedules(report: &StatusReport) -> String {

@@ -38,11 +38,22 @@ impl Table {
 
     /// Appends a column with a cell for each row, unless all of them are `None`.
     pub fn add_optional_column(&mut self, heading: &str, cells: &[Option<&str>]) {
+        self.insert_optional_column(self.headings.len(), heading, cells);
+    }
+
+    /// The same at a position.
+    pub(crate) fn insert_optional_column(
+        &mut self,
+        at: usize,
+        heading: &str,
+        cells: &[Option<&str>],
+    ) {
         if cells.iter().any(Option::is_some) {
-            self.headings.push(heading.to_uppercase());
+            self.headings.insert(at, heading.to_uppercase());
             let mut cells = cells.iter().copied();
             for row in &mut self.rows {
-                row.push(escape(cells.next().flatten().unwrap_or("-")).into_owned());
+                let cell = escape(cells.next().flatten().unwrap_or("-")).into_owned();
+                row.insert(at.min(row.len()), cell);
             }
         }
     }

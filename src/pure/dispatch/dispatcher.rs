@@ -11,6 +11,7 @@ use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
 use super::jobs::activity::RecentWork;
+use super::jobs::outputs::FullOutputs;
 use super::leases::LeaseActions;
 use super::owner::Owner;
 use super::proxy::failures::FailureCounts;
@@ -55,6 +56,7 @@ pub struct Dispatcher {
     timers: ProxyTimers,
     pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
     pub(super) channel_timers: ChannelTimers,
+    pub(super) full_outputs: FullOutputs,
     pub(super) filter_work: FilterWork,
     pub(super) recent_work: RecentWork,
     /// Whether leases are recorded.
@@ -84,6 +86,7 @@ impl Dispatcher {
             timers: ProxyTimers::default(),
             indexes: BTreeMap::new(),
             channel_timers: ChannelTimers::default(),
+            full_outputs: FullOutputs::default(),
             filter_work: FilterWork::default(),
             recent_work: RecentWork::default(),
             is_recording: false,

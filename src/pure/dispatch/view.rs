@@ -139,6 +139,11 @@ pub trait StateView {
     /// A number that changes whenever an event of the channel is cancelled.
     fn cancellations(&self, channel: ChannelId) -> u64;
 
+    /// A number that changes whenever an event of the channel is started early.
+    fn early_starts(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
     /// Whether the channel has `on_same_subject=keep_first`.
     fn keeps_first(&self, _channel: ChannelId) -> bool {
         false

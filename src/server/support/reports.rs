@@ -1,11 +1,13 @@
 //! What the command line and the HTTP API both derive from the admin service's answers.
 
+mod identities;
 mod last_values;
 mod search;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::last_values::{last_values_lost_by_change, last_values_lost_by_removal};
 pub use self::search::{explain_by_id, find_letters};
 use crate::client::{AdminClient, AdminError};

@@ -5,7 +5,8 @@ use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::Code;
 use crate::wire::admin::{
-    Answer, ChannelListing, ChannelReport, NodeList, StatusReport, SystemEvent, SystemReport,
+    Answer, ChannelListing, ChannelReport, NodeList, Overview, OverviewQuery, StatusReport,
+    SystemEvent, SystemReport,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -40,7 +41,12 @@ impl<N: Net> AdminClient<N> {
         }
         let mut host_warnings = Vec::new();
         let mut stalled_schedules = Default::default();
+        let mut overview = Overview::default();
         if !stale {
+            match self.overview(&OverviewQuery { max: 0, ..OverviewQuery::default() }).await {
+                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
+                totals => overview = totals?.value,
+            }
             match self.hosts().await {
                 Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
                 hosts => host_warnings = hosts?.value.warnings,
@@ -60,6 +66,8 @@ impl<N: Net> AdminClient<N> {
             bridge_details,
             host_warnings,
             stalled_schedules,
+            troubled_proxies: overview.troubled_proxies,
+            troubled_proxy_count: overview.totals.troubled_proxies,
         }))
     }
 

@@ -171,6 +171,9 @@ pub struct ExplainDetails {
     /// The state of that replay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay_state: Option<EventState>,
+    /// The channel in which finished jobs wait for room, if the caller may see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_channel: Option<Name>,
 }
 
 /// The type patterns or the part of a filter that an event does not match.

@@ -636,4 +636,21 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn stalled_schedules() -> Answer<ScheduleStallList> = StalledSchedules {
         kind: Read, on: Leader, since: Some((16, "the list of stalled schedules")), needs: Monitor
     }
+
+    /// Makes delayed jobs due now. A start time belongs to the event, so this holds for all consumers of the
+    /// channel.
+    pub fn start_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>) -> Answer<JobsChanged> = StartJobs {
+        kind: Change, on: Leader, since: Some((16, "`jobs start`")), needs: manage(channel)
+    }
+
+    /// Like `retry_jobs`, but leaves out the jobs that do not wait for a retry, so it ends no lease.
+    pub fn retry_waiting_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>) -> Answer<JobsChanged> = RetryWaitingJobs {
+        kind: Change, on: Leader, since: Some((16, "`jobs retry --all`")), needs: manage(channel)
+    }
+
+    /// Reads the id, type and key of retained events. A caller without `consume` gets none.
+    #[doc(hidden)]
+    pub fn identities(&channel: Name, seqs: Vec<Seq>) -> Answer<IdentityPage> = Identities {
+        kind: Read, on: Leader, since: Some((16, "the identities of events")), needs: View(channel)
+    }
 }}}

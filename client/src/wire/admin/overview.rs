@@ -63,7 +63,7 @@ pub enum ChannelOrder {
     Pending,
     /// The most dead letters first.
     DeadLetters,
-    /// The greatest ratio of `pending_bytes` to `max_queue_bytes` first.
+    /// Full channels first, then the greatest ratio of `pending_bytes` to `max_queue_bytes`.
     Fullness,
 }
 
@@ -93,6 +93,9 @@ pub struct Overview {
     /// Likewise, the first 20 schedules whose times get no events. Empty without the role `monitor`.
     #[serde(default)]
     pub stalled_schedules: super::ScheduleStallList,
+    /// Why the leader refuses the publishes of all persistent channels, while it does.
+    #[serde(default)]
+    pub publishes_refused: Option<String>,
     /// If the query asks for it: a sample for every 20 s that the answering node has run, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_hour: Vec<RateSample>,

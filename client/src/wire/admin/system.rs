@@ -50,6 +50,12 @@ pub struct StatusReport {
     /// The schedules whose times get no events. Empty in a stale answer.
     #[serde(default)]
     pub stalled_schedules: super::ScheduleStallList,
+    /// The first 20 proxies that are stuck, failing or abandoned. Empty in a stale answer.
+    #[serde(default)]
+    pub troubled_proxies: Vec<super::TroubledProxy>,
+    /// How many such proxies there are.
+    #[serde(default)]
+    pub troubled_proxy_count: u64,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

@@ -91,6 +91,8 @@ pub(crate) struct EventIndex {
     stops: BTreeMap<Timestamp, SeqRanges>,
     /// By start time, until it has passed.
     starts: BTreeMap<Timestamp, SeqRanges>,
+    /// The channel's count of early starts when `starts` was last checked for them.
+    early_starts: u64,
     /// Events whose start time passed recently, by start time.
     started_lately: BTreeMap<Timestamp, SeqRanges>,
     /// The index was rebuilt: events no longer retained were dropped, so their start is never
@@ -117,6 +119,7 @@ impl EventIndex {
     /// Indexes the events accepted since the last call.
     pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = view.next_seq(channel) else { return };
+        self.move_early_starts(view, channel);
         if self.known == 0 || self.entered > 2 * self.kept + SLACK {
             self.build(view, channel, now);
             self.complete_from = next;
@@ -124,6 +127,27 @@ impl EventIndex {
             view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
         }
         self.known = next;
+    }
+
+    /// Gives the events that were started early their new start times.
+    fn move_early_starts(&mut self, view: &impl StateView, channel: ChannelId) {
+        let count = view.early_starts(channel);
+        if std::mem::replace(&mut self.early_starts, count) == count {
+            return;
+        }
+        let mut moved = BTreeMap::<Timestamp, SeqRanges>::new();
+        self.starts.retain(|time, events| {
+            let mut early = SeqRanges::new();
+            for seq in events.iter().flat_map(|range| range.first..=range.last) {
+                if let Some(slot) = view.slot(channel, seq).filter(|slot| slot.start < *time) {
+                    moved.entry(slot.start).or_default().insert(seq);
+                    early.insert(seq);
+                }
+            }
+            events.remove_all(&early);
+            !events.is_empty()
+        });
+        merge(&mut self.starts, moved);
     }
 
     /// Indexes the events that are pending, or whose start is still to be reported.
@@ -202,10 +226,11 @@ impl EventIndex {
         self.filter_due.take_if(|due| *due <= now).is_some()
     }
 
-    /// Whether the index has seen all events and definitions of the channel.
+    /// Whether the index has seen all events, definitions and early starts of the channel.
     pub fn is_current(&self, view: &impl StateView, channel: ChannelId) -> bool {
         view.next_seq(channel) == Some(self.notified)
             && self.definitions == Some(view.definitions(channel))
+            && self.early_starts == view.early_starts(channel)
     }
 
     fn clear(&mut self) {

@@ -130,6 +130,7 @@ impl Dispatcher {
                 && !receivers.any(|key| self.consumers.wants(key)),
             ..Facts::default()
         };
+        facts.activity.waiting_for_room = self.full_outputs(proxy, now).len() as u64;
         facts.activity.delayed = due.unstarted.min(pending);
         facts.activity.oldest_due_ms = due.oldest_ms;
         facts.activity.failed_attempts = failures.map_or(0, |failures| failures.count);

@@ -20,8 +20,7 @@ impl Dispatcher {
         let state = self.job(view, proxy, seq, now).map(|job| job.state);
         if state == Some(JobState::Delayed) {
             let message = format!("event {seq} waits for its start time, not for a retry");
-            return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("to run it now, give it up and replay its dead letter"));
+            return Err(Rejection::new(Code::NotAllowed, message).hint("`jobs start` runs it now"));
         }
         if state.is_none() {
             let message = format!("event {seq} is neither running nor waiting for a retry");
@@ -45,6 +44,23 @@ impl Dispatcher {
             queue.record(seq);
         });
         Ok(())
+    }
+
+    /// Refuses an event that does not wait for its start time.
+    pub fn check_delayed(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
+        self.check_unsettled(view, proxy, seq)?;
+        if self.job(view, proxy, seq, now).is_some_and(|job| job.state == JobState::Delayed) {
+            return Ok(());
+        }
+        let message = format!("event {seq} does not wait for a start time");
+        Err(Rejection::new(Code::NotAllowed, message)
+            .hint("`explain` says what it waits for; `jobs retry` ends the wait for a retry"))
     }
 
     /// Makes a pending event a dead letter, whoever has it. Its state and last error follow `reason`.

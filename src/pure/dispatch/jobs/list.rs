@@ -75,6 +75,7 @@ impl Dispatcher {
         let slot = view.slot(definition.channel, seq)?;
         let mut job = JobReport::default();
         job.seq = seq;
+        job.waits_for_room = self.full_output(proxy, seq, now).is_some();
         job.age_ms = now.millis_since(slot.accepted);
         job.suspect = self.is_suspect(proxy, seq);
         job.worker = self.worker_of(proxy, seq).map(String::from);

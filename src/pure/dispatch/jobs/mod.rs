@@ -3,3 +3,4 @@
 pub mod activity;
 mod change;
 mod list;
+pub mod outputs;

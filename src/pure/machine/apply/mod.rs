@@ -221,6 +221,7 @@ impl Machine {
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),
+            Command::StartEvents { channel, sequences } => self.start_events(*channel, sequences),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::CancelSubject { channel, subject } => {
                 self.cancel_subject(*channel, *subject, false)

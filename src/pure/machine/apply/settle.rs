@@ -131,6 +131,17 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    pub(super) fn start_events(&mut self, id: ChannelId, sequences: &[Seq]) -> Answer {
+        let channel = Arc::make_mut(self.channels.get_mut(&id).ok_or_else(unknown_channel)?);
+        for seq in sequences {
+            if !channel.is_cancelled(*seq) {
+                channel.slots.start_early(*seq, self.stamp);
+            }
+        }
+        self.touched.insert(id);
+        Ok(Reply::Done)
+    }
+
     pub(super) fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
         let (proxy, _) = self.proxy_and_channel(id)?;
         for range in sequences.iter().filter(|range| !range.is_empty()) {

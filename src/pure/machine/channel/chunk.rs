@@ -34,7 +34,7 @@ pub(crate) struct Chunk {
     /// Slots somebody waits for.
     #[serde(skip)]
     awaited: u32,
-    /// The latest start time of any slot.
+    /// No slot has a later start time.
     #[serde(skip)]
     pub last_start: Timestamp,
     /// Sum of the hash terms of all slots.
@@ -207,6 +207,12 @@ impl Chunk {
             };
             Some((place..place + (rows.start - first), kind))
         })
+    }
+
+    /// Replaces the attributes at a place that has a slot. Its start time must not rise.
+    pub fn set_mark(&mut self, place: usize, mark: DeliveryAttributes) {
+        let rows = self.rows_of(place..place + 1);
+        self.marks.change(rows, self.rows(), |_| mark);
     }
 
     /// Clears the type of a slot.

@@ -228,6 +228,11 @@ impl Channel {
         seq.checked_sub(slot.since_first())
     }
 
+    /// A number that changes whenever an event is started early.
+    pub(crate) fn early_starts(&self) -> u64 {
+        self.slots.early_starts
+    }
+
     /// The first event retained at or after `from`.
     pub fn next_retained(&self, from: Seq) -> Option<Seq> {
         self.slots.iter_from(from).next().map(|(seq, _)| seq)

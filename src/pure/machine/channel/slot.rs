@@ -22,8 +22,8 @@ pub struct Slot {
     pub waiting: u32,
 }
 
-/// An event's priority and times, with its lane's defaults applied. Fixed on acceptance; all zero
-/// for most events.
+/// An event's priority and times, with its lane's defaults applied. Fixed on acceptance, unless it is
+/// started early; all zero for most events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryAttributes {
     /// Greater is more urgent.

@@ -73,6 +73,9 @@ pub(crate) struct Slots {
     /// Whether chunks are thinned. Builds before protocol version 14 cannot read a snapshot of those.
     #[serde(skip)]
     may_thin: bool,
+    /// How many start times were moved since this node loaded its state.
+    #[serde(skip)]
+    pub early_starts: u64,
 }
 
 pub(super) fn place(seq: Seq) -> (u64, usize) {
@@ -127,6 +130,7 @@ impl Slots {
             retained: Tally::default(),
             sum: HashSum::default(),
             may_thin: false,
+            early_starts: 0,
         }
     }
 
@@ -397,6 +401,20 @@ impl Slots {
             self.shrink(number);
         }
         self.advance_first();
+    }
+
+    /// Moves the start time of a retained event to `now`, if it is later.
+    pub fn start_early(&mut self, seq: Seq, now: Timestamp) {
+        let Some(old) = self.get(seq).filter(|slot| slot.mark.start > now) else { return };
+        let (number, offset) = place(seq);
+        let Some(chunk) = self.chunks.get_mut(&number).map(Arc::make_mut) else { return };
+        let mark = DeliveryAttributes { start: now, ..old.mark };
+        chunk.set_mark(offset, mark);
+        for sum in [&mut chunk.sum, &mut self.sum] {
+            sum.remove(slot_term(self.channel, seq, &old));
+            sum.add(slot_term(self.channel, seq, &Slot { mark, ..old }));
+        }
+        self.early_starts += 1;
     }
 
     /// Keeps a newly appended event retained until `let_go`.

@@ -506,6 +506,11 @@ pub enum Command {
         revision: u64,
         publish: Box<Publish>,
     },
+    /// Moves the start times of delayed events forward to now. Other events stay as they are.
+    StartEvents {
+        channel: ChannelId,
+        sequences: Vec<Seq>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

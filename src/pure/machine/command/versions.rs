@@ -70,6 +70,7 @@ impl Command {
             Command::SetTime { .. }
             | Command::BeginProtocol16
             | Command::CancelPending { .. }
+            | Command::StartEvents { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,
             Command::BeginTenure { .. }

@@ -4,6 +4,7 @@ mod allowance;
 mod bridges;
 mod codec;
 mod cron;
+mod early_start;
 pub mod filters;
 mod hosts;
 mod labels_and_keys;

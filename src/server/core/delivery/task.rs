@@ -75,6 +75,8 @@ enum Completion {
         session: SessionId,
         request: u64,
         acks: Vec<(ProxyId, Seq, u64)>,
+        /// The channel of each event.
+        channels: Vec<ChannelId>,
         outcome: Result<Reply, Rejection>,
     },
 }
@@ -282,8 +284,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 self.cluster.read_pair(|machines| driver.evaluated(&machines, result, now));
             }
             Completion::FilterJob(..) => {}
-            Completion::Transaction { session, request, acks, outcome } => {
-                let result = driver.end_transaction(&acks, outcome);
+            Completion::Transaction { session, request, acks, channels, outcome } => {
+                let result = driver.end_transaction(&acks, &channels, outcome, now);
                 if let Some(outbox) = self.outboxes.get(&session) {
                     outbox.answer_transaction(request, result);
                 }
@@ -463,10 +465,17 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             return outbox.answer_transaction(request, Err(refused));
         }
         let acks = transact.acks.clone();
+        let channels: Vec<_> = transact.publishes.iter().map(|publish| publish.channel).collect();
         let completions = self.completions_in.clone();
         let done = move |outcome| {
             // The task may have ended meanwhile.
-            let _ = completions.send(Completion::Transaction { session, request, acks, outcome });
+            let _ = completions.send(Completion::Transaction {
+                session,
+                request,
+                acks,
+                channels,
+                outcome,
+            });
         };
         self.cluster.submit(
             SourceId::Session(session.0).into(),

@@ -175,6 +175,7 @@ impl Memory {
     fn concerns(&self, command: &Command) -> bool {
         match command {
             Command::Publish(publish) => self.machine.channel(publish.channel).is_some(),
+            Command::StartEvents { channel, .. } => self.machine.channel(*channel).is_some(),
             Command::SkipSequences { lane, .. } => self.machine.lane(*lane).is_some(),
             Command::Settle(settle) => self.machine.proxy(settle.proxy).is_some(),
             Command::SettleFiltered(results) => self.machine.proxy(results.proxy).is_some(),

@@ -153,9 +153,16 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.schedules(call.principal, channel.as_ref())).await,
             Backlogs { channel, proxy } =>
                 call.read(admin.backlogs(&channel, proxy.as_ref())).await,
-            Jobs { channel, proxy, query } => call.read(admin.jobs(&channel, &proxy, query)).await,
+            Jobs { channel, proxy, query } =>
+                call.read(admin.jobs(call.principal, &channel, &proxy, query)).await,
+            Identities { channel, seqs } =>
+                call.read(admin.identities(call.principal, &channel, seqs)).await,
+            StartJobs { channel, proxy, seqs } =>
+                call.changed(admin.start_jobs(&channel, &proxy, seqs).await),
+            RetryWaitingJobs { channel, proxy, seqs } =>
+                call.changed(admin.retry_jobs(&channel, &proxy, seqs, true).await),
             RetryJobs { channel, proxy, seqs } =>
-                call.changed(admin.retry_jobs(&channel, &proxy, seqs).await),
+                call.changed(admin.retry_jobs(&channel, &proxy, seqs, false).await),
             GiveUpJobs { channel, proxy, seqs, reason } =>
                 call.changed(admin.give_up_jobs(call.principal, &channel, &proxy, seqs, reason).await),
             FindLetters { channel, filter, from, limit } =>

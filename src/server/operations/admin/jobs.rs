@@ -1,5 +1,6 @@
-//! Admin operations that list a proxy's jobs, retry them and give them up.
+//! Admin operations that list a proxy's jobs, retry or start them, and give them up.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::{AdminContext, after_change};
@@ -9,7 +10,8 @@ use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Command, Machine, Proxy, RecordedOutcome};
 use crate::transport::Net;
 use crate::types::{
-    Code, JobPage, JobQuery, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, Timestamp, limits,
+    Code, JobPage, JobQuery, JobState, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, Timestamp,
+    limits,
 };
 use crate::wire::admin::JobsChanged;
 
@@ -20,6 +22,7 @@ impl<N: Net> AdminContext<N> {
     /// Lists one page of a proxy's jobs.
     pub(crate) async fn jobs(
         &self,
+        principal: &Principal,
         channel: &Name,
         name: &Name,
         query: JobQuery,
@@ -38,6 +41,16 @@ impl<N: Net> AdminContext<N> {
             job.lease_ends_us = job.lease_ends_us.map(date);
             job.next_try_us = job.next_try_us.map(date);
         }
+        if query.identify {
+            let seqs = page.jobs.iter().map(|job| job.seq).collect();
+            let read = self.identities(principal, channel, seqs).await?;
+            page.jobs.retain(|job| read.next.is_none_or(|next| job.seq < next));
+            page.next = read.next.or(page.next);
+            let mut identities = BTreeMap::from_iter(read.events);
+            for job in &mut page.jobs {
+                job.identity = identities.remove(&job.seq).unwrap_or_default();
+            }
+        }
         Ok(page)
     }
 
@@ -47,6 +60,7 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         name: &Name,
         seqs: Vec<Seq>,
+        only_waiting: bool,
     ) -> Result<JobsChanged, Rejection> {
         let seqs = distinct(seqs)?;
         self.linearize().await?;
@@ -61,7 +75,12 @@ impl<N: Net> AdminContext<N> {
         let retried = self.delivery().with_dispatcher(move |dispatcher, state, now| {
             let mut changed = JobsChanged::default();
             for seq in seqs {
-                changed.add(seq, dispatcher.retry_job(state, id, seq, now));
+                let job = dispatcher.job(state, id, seq, now);
+                let waits = job.is_some_and(|job| job.state == JobState::Retrying)
+                    && !dispatcher.is_settling(id, seq);
+                if waits || !only_waiting {
+                    changed.add(seq, dispatcher.retry_job(state, id, seq, now));
+                }
             }
             (changed, dispatcher.tenure(), dispatcher.latest_batch(id))
         });
@@ -72,6 +91,31 @@ impl<N: Net> AdminContext<N> {
                 dispatcher.is_committed(id, batch) || dispatcher.latest_batch(id).is_none()
             };
             self.await_commit(tenure, is_committed).await?;
+        }
+        Ok(changed)
+    }
+
+    /// Makes delayed jobs due now, and answers when that is committed.
+    pub(crate) async fn start_jobs(
+        &self,
+        channel: &Name,
+        name: &Name,
+        seqs: Vec<Seq>,
+    ) -> Result<JobsChanged, Rejection> {
+        let seqs = distinct(seqs)?;
+        self.linearize().await?;
+        let (channel, id) =
+            self.read_proxy(channel, name, |_, found, proxy| Ok((found.id(), proxy.id())))?;
+        let checked = self.delivery().with_dispatcher(move |dispatcher, state, now| {
+            let mut changed = JobsChanged::default();
+            for seq in seqs {
+                changed.add(seq, dispatcher.check_delayed(state, id, seq, now));
+            }
+            changed
+        });
+        let changed = checked.await.ok_or_else(no_longer_leader)?;
+        if !changed.done.is_empty() {
+            self.submit(Command::StartEvents { channel, sequences: changed.done.clone() }).await?;
         }
         Ok(changed)
     }

@@ -40,6 +40,7 @@ mod filters;
 mod founders;
 mod handler;
 mod hosts;
+mod identities;
 mod imports;
 mod jobs;
 mod labels;

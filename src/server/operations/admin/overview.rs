@@ -54,6 +54,10 @@ impl<N: Net> AdminContext<N> {
         };
         let (mut overview, candidates) = self.read_copy(read).await;
         self.add_troubled(&mut overview, &candidates).await;
+        overview.publishes_refused = self.replica().lacks_room().map(|nodes| {
+            let cause = "too few nodes have free disk space";
+            if is_monitor { format!("{cause}: {nodes}") } else { cause.to_string() }
+        });
         if is_monitor {
             overview.stalled_schedules = self.stalled_schedules().await.unwrap_or_default();
         }
@@ -283,6 +287,7 @@ fn page(mut channels: Vec<ChannelSummary>, query: &OverviewQuery) -> Vec<Channel
     let rank = |channel: &ChannelSummary| match query.order {
         ChannelOrder::Pending => Reverse(channel.counts.pending),
         ChannelOrder::DeadLetters => Reverse(channel.counts.dead_letters),
+        ChannelOrder::Fullness if channel.full => Reverse(u64::MAX),
         ChannelOrder::Fullness => Reverse(fullness(channel)),
         _ => Reverse(0),
     };

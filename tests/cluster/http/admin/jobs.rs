@@ -127,6 +127,107 @@ async fn a_retry_ends_the_lease_and_the_delay_under_the_next_leader_too() {
 }
 
 #[tokio::test]
+async fn a_delayed_job_is_started_now_and_stays_due_under_the_next_leader() {
+    let (mut cluster, http, _) = with_jobs(3).await;
+    must(&cluster, "pub default later --start-time +1h --count 2").await;
+    must(&cluster, "pub default now").await;
+    // The proxy has now passed over the delayed events.
+    pull(&http, 6).await;
+    script(
+        &http,
+        r#"POST W/jobs/start {"seqs":[2,3,9]} -> 200 {"done":[3],"refused":[{"seq":2},{"seq":9}]}"#,
+    )
+    .await;
+    pull(&http, 3).await;
+    must(&cluster, "jobs give-up default w 1 3 6").await;
+    assert_eq!(must(&cluster, "jobs start default w 5").await["done"], json!([5]));
+    cluster.replace_leader().await;
+    let http = http_of(&cluster);
+    pull(&http, 5).await;
+    script(&http, r#"GET W/jobs?state=delayed -> 200 {"jobs":[{"seq":4}]}"#).await;
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn retry_all_leaves_running_and_delayed_jobs_and_status_shows_a_failing_proxy() {
+    let (cluster, http, token) = with_jobs(1).await;
+    assert_eq!(must(&cluster, "jobs retry default w --all").await["done"], json!([2]));
+    fail(&http, pull(&http, 2).await).await;
+    fail(&http, token).await;
+    let status = both(&cluster.run(&["status"]).await);
+    assert!(status.contains("proxy 'w' of channel 'default' is failing"), "{status}");
+    assert_eq!(must(&cluster, "status").await["troubled_proxies"][0]["condition"], "failing");
+}
+
+#[tokio::test]
+async fn lists_show_id_type_and_key_to_those_who_may_consume() {
+    let cluster = secured_cluster(1, "").await;
+    let manager = cluster.add_user("manager", &["--manage", "default"]).await;
+    must(&cluster, "proxy create default w").await;
+    must(
+        &cluster,
+        "pub default a --start-time +1h --id order-5 --type mail.send --key shop-7\u{1b}",
+    )
+    .await;
+    must(&cluster, "pub default b --start-time +1h").await;
+    let rows = r#"[{"id":"order-5","type":"mail.send","key":"~shop-7"},{"id":null,"key":null}]"#;
+    for (command, route, field) in
+        [("jobs ls default w", "W/jobs", "jobs"), ("dead ls default", "C/dead-letters", "letters")]
+    {
+        if field == "letters" {
+            must(&cluster, "jobs give-up default w 1 2").await;
+        }
+        script(&http_of(&cluster), &format!(r#"GET {route} -> 200 {{"{field}":{rows}}}"#)).await;
+        assert_eq!(must(&cluster, command).await[field][0]["id"], "order-5");
+        let words: Vec<_> = command.split(' ').collect();
+        let shown = both(&cluster.run(&words).await);
+        let hidden = cluster.run_as(&manager, &words).await;
+        assert!(hidden.status.success(), "{}", both(&hidden));
+        assert!(!shown.contains('\u{1b}'), "{shown:?}");
+        for text in ["order-5", "mail.send", "shop-7"] {
+            assert!(shown.contains(text), "{shown}");
+            assert!(!both(&hidden).contains(text), "{}", both(&hidden));
+        }
+    }
+}
+
+#[tokio::test]
+async fn explain_names_the_full_channel_that_holds_up_a_finished_job() {
+    let cluster = secured_cluster(1, "").await;
+    let reader = cluster.add_user("reader", &["--consume", "default"]).await;
+    for line in [
+        "proxy create default w",
+        "pub default job --count 2",
+        "channel create invoices --qos max_queue_length=1",
+        "proxy create invoices w",
+        "pub invoices filler",
+    ] {
+        must(&cluster, line).await;
+    }
+    let http = http_of(&cluster);
+    let event = json!({"specversion": "1.0", "id": "1", "source": "/w", "type": "invoice"});
+    let ack = json!({"channel": "default", "proxy": "w", "token": pull(&http, 1).await});
+    let body = json!({"ack": [ack], "publish": [{"channel": "invoices", "event": event}]});
+    http.json("POST", "/v1/transactions", body.clone()).await.json(429);
+    script(
+        &http,
+        r#"
+        GET C/explain -> 200 {"proxies":[{"cause":"output_full","reason":"~'invoices'"}]}
+        GET C/explain?seq=1 -> 200 {"proxies":[{"state":"in_flight","full_channel":"invoices"}]}
+        GET C/explain?seq=2 -> 200 {"proxies":[{"state":"waiting","full_channel":"invoices"}]}
+        GET W/jobs -> 200 {"jobs":[{"waits_for_room":true}]}
+        GET /overview?order=fullness&max=1 -> 200 {"channels":[{"name":"invoices"}]}
+    "#,
+    )
+    .await;
+    let said = both(&cluster.run_as(&reader, &["explain", "default"]).await);
+    assert!(said.contains("full") && !said.contains("invoices"), "{said}");
+    must(&cluster, "qos set invoices max_queue_length=2").await;
+    http.json("POST", "/v1/transactions", body).await.json(200);
+    script(&http, r#"GET W/jobs -> 200 {"activity":{"waiting_for_room":0}}"#).await;
+}
+
+#[tokio::test]
 async fn a_worker_that_has_a_job_but_no_connection_is_busy_not_absent() {
     let cluster = secured_cluster(1, "").await;
     must(&cluster, "proxy create default w --qos ack_wait=1h").await;

@@ -620,6 +620,7 @@ impl Model {
             }
             Command::SetTime { .. }
             | Command::EndDelays { .. }
+            | Command::StartEvents { .. }
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),

@@ -14,15 +14,12 @@ use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::Origin;
-use crate::support::reports::{find_letters, if_supported};
+use crate::support::reports::{IdentifiedLetters, find_letters, identify_letters, if_supported};
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
 use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges, Start};
-use crate::wire::admin::{
-    Answer, DeadLetterFilter, DeadLetterList, DeadLetterReport, DeadLettersDone, DeadLettersFound,
-    EventQuery,
-};
+use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, DeadLettersDone, EventQuery};
 
 /// The length of a list, unless the request says so.
 const PAGE: u64 = 100;
@@ -53,9 +50,7 @@ struct PageQuery {
 #[derive(Serialize, ToSchema)]
 struct DeadLetterPage {
     #[serde(flatten)]
-    list: DeadLetterList,
-    /// How many dead letters match, on all pages.
-    matched: u64,
+    list: IdentifiedLetters,
     /// The `from` of the next page, if this one is full.
     next: Option<u64>,
 }
@@ -75,9 +70,9 @@ async fn list_dead_letters(
     }
     let filter = DeadLetterFilter::new(query.proxy, query.reason);
     let found = find_letters(&caller.admin(), &channel, &filter, from, max as u32).await?;
-    let (head, DeadLettersFound { list, matched, .. }) = split(found);
-    let next = list.letters.get(max as usize - 1).map(|last| last.seq + 1);
-    ok(&with(&head, warnings.about(DeadLetterPage { list, matched, next })))
+    let (head, list) = split(identify_letters(&caller.admin(), found).await?);
+    let next = list.letters.get(max as usize - 1).map(|last| last.letter.seq + 1);
+    ok(&with(&head, warnings.about(DeadLetterPage { list, next })))
 }
 
 /// A dead letter with its event.

@@ -1,4 +1,4 @@
-//! A proxy's jobs: listing them, retrying them and giving them up.
+//! A proxy's jobs: listing them, retrying or starting them, and giving them up.
 
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -17,6 +17,7 @@ pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(list_jobs))
         .routes(routes!(retry_jobs))
+        .routes(routes!(start_jobs))
         .routes(routes!(give_up_jobs))
 }
 
@@ -44,6 +45,7 @@ async fn list_jobs(
 ) -> Reply {
     let mut query = JobQuery::default();
     query.state = page.state;
+    query.identify = true;
     query.from = page.from.unwrap_or_default();
     query.max = in_range("max", page.max.unwrap_or(query.max), 1, limits::JOBS_PER_REQUEST_MAX)?;
     ok(&warned(caller.admin().jobs(&channel, &proxy, query).await?, warnings))
@@ -70,6 +72,29 @@ async fn retry_jobs(
     Json(body): Json<RetryJobsRequest>,
 ) -> Reply {
     ok(&caller.admin().retry_jobs(&channel, &proxy, body.seqs).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"seqs": [1, 2]})))]
+struct StartJobsRequest {
+    /// The sequences of the events.
+    #[schema(min_items = 1, max_items = 1000)]
+    seqs: Vec<u64>,
+}
+
+/// Make delayed jobs due now, for all consumers of the channel
+///
+/// The status is 200 even if some are left as they are: look at `refused`.
+#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/start", tag = "proxies",
+    request_body(content = StartJobsRequest, description = "The jobs."),
+    responses((status = 200, description = "What became of them.", body = Answer<JobsChanged>)))]
+async fn start_jobs(
+    caller: Caller,
+    Path((channel, proxy)): Path<(Name, Name)>,
+    Json(body): Json<StartJobsRequest>,
+) -> Reply {
+    ok(&caller.admin().start_jobs(&channel, &proxy, body.seqs).await?)
 }
 
 #[derive(Deserialize, ToSchema)]

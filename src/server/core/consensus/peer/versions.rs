@@ -130,6 +130,7 @@ fn feature(command: &Command) -> &'static str {
         Command::SetTime { .. } => "`cluster set-time`",
         Command::Transact(_) => "transactions",
         Command::EndDelays { .. } => "the early end of a delay",
+        Command::StartEvents { .. } => "`jobs start`",
         Command::PermitRelay { .. } => "the right to relay",
         Command::StartMove { .. } => "move tasks",
         Command::ChangeLabels { .. } => "labels",

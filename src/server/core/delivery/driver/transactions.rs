@@ -4,7 +4,9 @@
 use super::Driver;
 use crate::core::delivery::request::SessionId;
 use crate::core::machine::{Reply, Transact, TransactionRefused, TransactionResult};
-use crate::types::{Code, LaneId, ProxyId, Rejection, Seq, SeqRanges};
+use crate::types::{
+    ChannelId, Code, LaneId, ProxyId, Rejection, Seq, SeqRanges, Timestamp, TransactionItem,
+};
 
 impl Driver {
     /// Checks that the session may acknowledge these deliveries, and labels the events.
@@ -25,14 +27,27 @@ impl Driver {
         Ok(())
     }
 
-    /// Handles the outcome of a transaction with these acknowledgements.
+    /// Handles the outcome of a transaction with these acknowledgements, and an event for each of `channels`.
     pub(in crate::core::delivery) fn end_transaction(
         &mut self,
         acks: &[(ProxyId, Seq, u64)],
+        channels: &[ChannelId],
         outcome: Result<Reply, Rejection>,
+        now: Timestamp,
     ) -> TransactionResult {
         let committed = match outcome? {
-            Reply::Transacted(result) => result?,
+            Reply::Transacted(Ok(committed)) => committed,
+            Reply::Transacted(Err(refused)) => {
+                if refused.rejection.code == Code::ChannelFull
+                    && let Some(TransactionItem::Publish(i)) = refused.at
+                    && let Some(channel) = channels.get(i as usize)
+                {
+                    for (proxy, seq, _) in acks {
+                        self.dispatcher.note_full_output(*proxy, *seq, *channel, now);
+                    }
+                }
+                return Err(refused);
+            }
             Reply::Rejected(rejection) => return Err(rejection.into()),
             other => {
                 let message = format!("the transaction had an unexpected reply: {other:?}");

@@ -6,6 +6,7 @@
 
 mod cron;
 mod facts;
+mod output;
 mod overview;
 mod pending;
 mod replay;
@@ -43,6 +44,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<ExplainReport, Rejection> {
         let reads_events = principal.meets(Need::AnyOf(&[Right::Consume], name));
         let mut report = self.explanation(name, seq, only, reads_events).await?;
+        self.name_full_outputs(principal, &mut report).await;
         report.summary += &self.explain_schedules(principal, name, seq).await?;
         if let Some(seq) = seq {
             self.follow_replays(&mut report, seq).await?;

@@ -1,5 +1,6 @@
 //! The sentences about a pending event, and about what an event or a proxy waits for.
 
+use super::output::OUTPUT_FULL;
 use super::selection::{self, Selection};
 use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Wait};
@@ -34,6 +35,10 @@ impl Case<'_> {
 
     /// Adds the failures of an event that was delivered, and what an operator can do with it.
     fn with_attempts(&self, mut explanation: ProxyExplanation) -> ProxyExplanation {
+        if let Some(job) = self.job().filter(|job| job.state == JobState::Delayed) {
+            let start = self.jobs_command("start", &format!(" {}", job.seq));
+            explanation.reason += &format!(" {start} makes it due now.");
+        }
         let Some(job) = self.job().filter(|job| job.attempts > 0) else { return explanation };
         explanation.details.deliveries = Some(job.attempts);
         if job.failed_attempts > 0 {
@@ -47,7 +52,7 @@ impl Case<'_> {
             explanation.reason += " Its workers fell silent, so it may be what kills them.";
         }
         let seq = format!(" {}", job.seq);
-        if job.state == JobState::Running || job.next_try_us.is_some() {
+        if (job.state == JobState::Running && !job.waits_for_room) || job.next_try_us.is_some() {
             let retry = self.jobs_command("retry", &seq);
             explanation.reason += &format!(" {retry} delivers it again now.");
         }
@@ -114,6 +119,11 @@ impl Case<'_> {
             duration(lease_ends.millis_since(now))
         );
         let mut explanation = self.say(EventState::InFlight, "in_flight", reason);
+        if self.job().is_some_and(|job| job.waits_for_room) {
+            explanation.cause = OUTPUT_FULL.into();
+            explanation.reason +=
+                " It is finished, and waits for room for the events that it publishes.";
+        }
         let details = &mut explanation.details;
         (details.consumer, details.in_flight_ms) = (consumer.map(str::to_string), Some(ms));
         details.deliveries = Some(delivery);
@@ -207,6 +217,10 @@ impl Case<'_> {
                 "the holder of the exclusive proxy, which has left or is being replaced. A standby \
                  consumer takes over shortly."
                     .into(),
+            ),
+            Wait::Demand | Wait::InFlightLimit(_) if activity.waiting_for_room > 0 => (
+                OUTPUT_FULL,
+                format!("room for the output of {}.", count(activity.waiting_for_room, "finished job")),
             ),
             Wait::InFlightLimit(max) if activity.retrying > activity.running => (
                 "in_flight_limit",

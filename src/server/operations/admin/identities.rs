@@ -1,0 +1,76 @@
+//! Reads the id, type and key of the events in a list of jobs or dead letters.
+
+use std::collections::BTreeSet;
+
+use aqueduct_client::unstable::split_cloud_event;
+use serde_json::Value;
+
+use super::context::AdminContext;
+use super::qos::find_channel;
+use super::scan::{Candidates, Criteria, off_runtime};
+use crate::core::access::{Need, Principal};
+use crate::transport::Net;
+use crate::types::{CloudDefaults, Code, EventIdentity, Name, Rejection, Right, Seq, limits};
+use crate::wire::admin::{IdentityPage, RetainedEvent};
+
+/// Longer texts are cut, so that a list stays small.
+const TEXT_BYTES_MAX: usize = 256;
+
+impl<N: Net> AdminContext<N> {
+    /// Identifies as many of these events as one page reads, if `principal` may read events.
+    pub(crate) async fn identities(
+        &self,
+        principal: &Principal,
+        name: &Name,
+        seqs: Vec<Seq>,
+    ) -> Result<IdentityPage, Rejection> {
+        let max = limits::JOBS_PER_REQUEST_MAX;
+        if seqs.len() as u64 > max {
+            let message = format!("the request names {} events", seqs.len());
+            return Err(Rejection::new(Code::BadRequest, message)
+                .hint(format!("name at most {max} at once")));
+        }
+        let mut page = IdentityPage::default();
+        if seqs.is_empty() || !principal.meets(Need::AnyOf(&[Right::Consume], name)) {
+            return Ok(page);
+        }
+        let seqs = BTreeSet::from_iter(seqs);
+        let candidates = self.read_state(|machines| {
+            let machine = machines.of(find_channel(machines.replicated(), name)?.id());
+            let channel = find_channel(machine, name)?;
+            let after = |from: Seq| seqs.range(from..).next().copied();
+            let origin = self.origin(channel);
+            Ok::<_, Rejection>(Candidates::among(machine, channel, origin, &after, 0..Seq::MAX))
+        })?;
+        let read = self.scan(candidates, Criteria::default()).await?;
+        off_runtime(move || {
+            page.events = read.events.iter().filter_map(identify).collect();
+            page.next = (read.next < Seq::MAX).then_some(read.next);
+            page
+        })
+        .await
+    }
+}
+
+fn identify(retained: &RetainedEvent) -> Option<(Seq, EventIdentity)> {
+    let event = retained.event.decode().ok()?;
+    let mut defaults = CloudDefaults::in_channel(&event, retained.seq, "/");
+    // The default id of a dead letter is not the one that its worker saw.
+    defaults.id.clear();
+    let (attributes, _) = split_cloud_event(&event, defaults);
+    let text = |name: &str| attributes.get(name).map(short_text).filter(|text| !text.is_empty());
+    let mut identity = EventIdentity::default();
+    identity.id = text("id");
+    identity.kind = text("type");
+    identity.key = text("partitionkey");
+    Some((retained.seq, identity))
+}
+
+fn short_text(value: &Value) -> String {
+    let mut text = value.as_str().map_or_else(|| value.to_string(), String::from);
+    if text.len() > TEXT_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        text.push('…');
+    }
+    text
+}
