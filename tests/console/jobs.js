@@ -56,6 +56,38 @@ browserTest("a hung worker's job is named to readers only, and goes to another w
   await tab.row("ack_wait").waitFor();
 });
 
+browserTest("a bare id finds a delayed job, which is started, and then its dead letter", async (open) => {
+  const id = "<b>it's</b>";
+  const proxy = await queue("found", []);
+  const aqstartms = String(Date.now() + 3_600_000);
+  const event = { specversion: "1.0", source: "/shop", type: "mail.send", partitionkey: "ada", aqstartms };
+  await api("POST", "channels/found/events/batch", ["order-1", id].map((id) => ({ ...event, id })));
+  const tab = await open(proxy);
+  async function find(text) {
+    await tab.find("searchbox", "Find by id").fill(text);
+    await tab.find("button", "Find").click();
+  }
+  await tab.row(id).getByText("mail.send · key ada").waitFor();
+  await find("order-9");
+  await tab.alerts(/has this id/);
+  await find(id);
+  await until(() => tab.keys("Jobs"), ["2"]);
+  await tab.find("button", "Start now").click();
+  await tab.answer("Start");
+  const { seq, token } = await pull(proxy);
+  assert.equal(seq, 2);
+
+  await api("POST", `${proxy}/settle`, { give_up: [token] });
+  await find(id);
+  await tab.find("region", "Dead letter 1").waitFor();
+  await tab.find("table", "Dead letters").getByText(id).waitFor();
+
+  await tab.open("channels/found/events");
+  await tab.page.getByLabel("Filter", { exact: true }).fill("order-1");
+  await tab.find("button", "Try").click();
+  await tab.find("region", "Event 1").waitFor();
+});
+
 browserTest("only the dead letters with a chosen reason are dropped", async (open) => {
   const proxy = await queue("sorted", ["one", "two"]);
   for (const reason of ["timeout", "bad address"]) {

@@ -46,6 +46,21 @@ browserTest("clocks are listed, and a wrong one is an alarm", async (open) => {
   await tab.find("link", "The clock of node 2 is 2 hours behind").waitFor();
 });
 
+browserTest("refused publishes are shown with their cause", async (open) => {
+  await api("PUT", "channels/crowded", { qos: { max_queue_length: 1 } });
+  await api("PUT", "channels/crowded/proxies/slow", {});
+  await api("POST", "channels/crowded/events", "one");
+  const tab = await open("", {});
+  await tab.find("region", "Alarms").getByText(/Publishes are refused.*max_queue_length/).waitFor();
+  await api("DELETE", "channels/crowded");
+
+  // `tests/cluster/full_disk.rs` has nodes whose disks are short.
+  const json = { ...(await api("GET", "overview")), publishes_refused: "too few nodes have free disk space" };
+  await tab.page.route(/\/v1\/overview/, (route) => route.fulfill({ json }));
+  await tab.open("nodes");
+  await tab.alerts("Publishes are refused. Too few nodes have free disk space.");
+});
+
 browserTest("a phone shows backlogs and reasons without scrolling sideways", async (open) => {
   const [name, proxy] = ["shop.orders.europe-west.confirmed", "billing-and-invoicing-worker"];
   const channel = `channels/${name}`;

@@ -72,7 +72,10 @@ function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowanc
   const share = queued / max_queue_bytes;
   if (!full && !(share >= NEARLY_FULL)) return null;
   const title = `Channel ${name} is ${full ? "full" : `${percent(share)} full`}`;
-  const text = `${bytes(queued)} of ${bytes(max_queue_bytes)} are pending.`;
+  const limit = share > 1 ? "max_queue_bytes" : "max_queue_length";
+  const text = full
+    ? `Publishes are refused, because its backlog has reached ${limit}.`
+    : `${bytes(queued)} of ${bytes(max_queue_bytes)} are pending. A publish that does not fit is refused.`;
   return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
 }
 
@@ -97,10 +100,12 @@ export function alarms({
   troubledProxies,
   stalled = { schedules: [], omitted: 0 },
   deadLetters,
+  refusal,
   hasLeader = true,
 }) {
   const all = [
     !hasLeader && alarm("bad", "No leader", "The counts may be out of date.", []),
+    refusal && alarm("bad", "Publishes are refused", sentence(refusal), []),
     ...nodes.map(ofNode),
     ...differences.map(ofDifference),
     ...clocks.map(ofClock),

@@ -53,6 +53,22 @@ export async function readNewest(channel, { before, filter, max, signal }) {
   return { ...found, older: to > first ? to : null };
 }
 
+/** The sequences of the retained events with this id, oldest first. */
+export async function* withId(channel, id) {
+  // A text of the filter language cannot have a backslash before its own kind of quote.
+  const quote = id.includes("\\'") ? '"' : "'";
+  const filter = `id = ${quote}${id.replaceAll(quote, quote + quote)}${quote}`;
+  let from = 1;
+  let end = Infinity;
+  while (from < end) {
+    const page = await api.get(path`channels/${channel}/events`, { from, filter });
+    yield* page.events.map(({ seq }) => seq);
+    if (page.next <= from) return;
+    from = page.next;
+    end = Math.min(end, page.end);
+  }
+}
+
 /** Yields the server-sent events of a response as `{event, id, data}`. */
 async function* messages(response) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

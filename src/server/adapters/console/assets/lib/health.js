@@ -12,9 +12,10 @@ export function nodeTone({ role, state }) {
 }
 
 /** `{tone, text}` for the `activity` of a proxy that is stuck, failing or abandoned; otherwise null. */
-export function proxyTrouble({ condition, longest_running_ms, failed_attempts, oldest_due_ms } = {}) {
+export function proxyTrouble({ condition, longest_running_ms, failed_attempts, oldest_due_ms, waiting_for_room } = {}) {
   switch (condition) {
     case "stuck":
+      if (waiting_for_room > 0) return { tone: "bad", text: "finished jobs wait for room in a full channel" };
       return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
     case "failing":
       return { tone: "bad", text: plural(failed_attempts, "failed attempt") };

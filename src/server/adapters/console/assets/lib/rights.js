@@ -14,6 +14,9 @@ export function originOf(name) {
   return isDeadLetterChannel(name) ? name.slice(0, -DEAD_SUFFIX.length) : name;
 }
 
+/** The channel that holds the dead letters of `name`, or null if there can be none. */
+export const deadLettersOf = (name) => (name === SYSTEM_CHANNEL ? null : originOf(name) + DEAD_SUFFIX);
+
 /** Whether `name` matches a pattern in which `*` stands for any text. */
 function matches(pattern, name) {
   const [first, ...middle] = pattern.split("*");

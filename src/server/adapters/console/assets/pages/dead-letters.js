@@ -14,6 +14,7 @@ import { actions, button, card, chips, detail, empty, errorText, facts, link, mu
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
+import { identity, idSearch } from "./identity.js";
 
 const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
 
@@ -182,6 +183,7 @@ export function deadLettersTab(channel, { query, signal }) {
       ),
       columns: [
         ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],
+        may("consume", channel) && ["Id", identity, panel.seq === null ? "wrapped event-id" : "wrapped"],
         ["Proxy", ({ proxy }) => proxy, "tight"],
         ["Reason", ({ reason }) => visible(reason), "clipped"],
         panel.seq === null && ["Event", ({ origin_seq }) => origin_seq, "number"],
@@ -201,5 +203,5 @@ export function deadLettersTab(channel, { query, signal }) {
   }
 
   const load = () => api.get(lettersPath(channel), { ...selection, from, max: PAGE_ROWS });
-  return h("div", { class: "split" }, live({ signal, load, render }), panel.element);
+  return [idSearch({ channel, signal }), h("div", { class: "split" }, live({ signal, load, render }), panel.element)];
 }

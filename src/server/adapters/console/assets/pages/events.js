@@ -170,7 +170,7 @@ export function eventsTab(channel, { query, signal }) {
   const onTry = (filter) => change({ filter });
   return [
     filterBar(
-      { channel, filter: view.filter, proxy: query.proxy, onTry, onSequence: panel.choose },
+      { channel, filter: view.filter, proxy: query.proxy, signal, onTry, onSequence: panel.choose },
       liveButton,
     ),
     h("div", { class: "split" }, list, panel.element),

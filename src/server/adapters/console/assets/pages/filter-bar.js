@@ -7,9 +7,13 @@ import { h } from "../ui/dom.js";
 import { selectField } from "../ui/fields.js";
 import { icon } from "../ui/icons.js";
 import { actions, button, code, errorNote, errorText, note } from "../ui/parts.js";
+import { findEvent, findLetter } from "./identity.js";
 import { setFilter } from "./proxy-actions.js";
 
-const PLACEHOLDER = "A filter such as data.total > 100, or the sequence of an event";
+const PLACEHOLDER = "A filter such as data.total > 100, or the id or sequence of an event";
+
+/** A text without spaces, comparisons and parentheses is first looked for as an id. */
+const BARE_WORD = /^[^\s=<>()]+$/;
 
 function remark(tone, found) {
   return h("div", { role: "alert" }, note(tone, errorText(found), h("pre", {}, found.pointer)));
@@ -39,7 +43,7 @@ async function askToApply(channel, filter, chosen) {
   });
 }
 
-export function filterBar({ channel, filter, proxy, onTry, onSequence }, ...controls) {
+export function filterBar({ channel, filter, proxy, signal, onTry, onSequence }, ...controls) {
   const input = h("input", {
     class: "mono",
     "aria-label": "Filter",
@@ -60,9 +64,21 @@ export function filterBar({ channel, filter, proxy, onTry, onSequence }, ...cont
     return valid;
   }
 
+  async function tryWord(word) {
+    const address = (await findEvent(channel, word)) ?? (await findLetter(channel, word));
+    if (signal.aborted) return;
+    if (address) {
+      location.hash = address;
+      return;
+    }
+    if (await check(word)) onTry(word);
+    remarks.prepend(note("warn", "No retained event or dead letter has this id, so it is read as a filter."));
+  }
+
   async function tryIt(text) {
     remarks.replaceChildren();
     if (/^\d{1,15}$/.test(text)) onSequence(Number(text));
+    else if (BARE_WORD.test(text)) await tryWord(text);
     else if (text === "" || (await check(text))) onTry(text);
   }
 

@@ -1,4 +1,4 @@
-// A proxy's running, retrying and delayed jobs: look, retry, give up.
+// A proxy's running, retrying and delayed jobs: look, retry, start, give up.
 
 import { api } from "../lib/api.js";
 import { count, duration, plural, visible } from "../lib/format.js";
@@ -8,6 +8,7 @@ import { ask } from "../ui/dialog.js";
 import { textField } from "../ui/fields.js";
 import { actions, badge, button, card, detail, empty, link, muted, segmented } from "../ui/parts.js";
 import { PAGE_ROWS, pageLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { identity } from "./identity.js";
 import { proxyPath } from "./proxy-actions.js";
 
 const STATES = ["running", "retrying", "delayed"];
@@ -44,6 +45,18 @@ function retry(proxy, { seq, state }) {
   });
 }
 
+function start(proxy, { seq }) {
+  ask({
+    title: `Start job ${seq} now?`,
+    text: "The event becomes due for all consumers of the channel.",
+    verb: "Start",
+    async run() {
+      await change(proxy, "start", { seqs: [seq] });
+      return `Job ${seq} is due.`;
+    },
+  });
+}
+
 function giveUp(proxy, { seq, state }) {
   const text = "It becomes a dead letter with its last error, and can be replayed from there.";
   ask({
@@ -59,7 +72,8 @@ function giveUp(proxy, { seq, state }) {
   });
 }
 
-function jobState({ state, running_ms, next_try_us }) {
+function jobState({ state, running_ms, next_try_us, waits_for_room }) {
+  if (waits_for_room) return [badge(state, "warn"), detail("its output channel is full")];
   const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
   const next = waitMs > 0 ? `next try in ${duration(waitMs)}` : "waits for a worker";
   return [badge(state, TONES[state]), detail(state === "running" ? `for ${duration(running_ms)}` : next)];
@@ -74,7 +88,9 @@ function lastError({ last_error, suspect }) {
 function jobActions(proxy, job) {
   const about = `job ${job.seq}`;
   return actions(
-    job.state !== "delayed" && button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
+    job.state === "delayed"
+      ? button("Start now", () => start(proxy, job), { kind: "quiet small", about })
+      : button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
     button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
   );
 }
@@ -92,9 +108,11 @@ export function jobsCard(proxy, { activity, jobs, next }, query) {
       label: "Jobs",
       rows: jobs,
       key: ({ seq }) => seq,
+      isChosen: ({ seq }) => seq === wholeNumber(query.seq),
       none: empty("No jobs", "An event is listed while it runs, or waits for a retry or its start time."),
       columns: [
         ["Job", event, "tight"],
+        mayRead && ["Id", identity, "wrapped"],
         ["State", jobState, "tight"],
         mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
         ["Age", ({ age_ms }) => duration(age_ms), "number"],

@@ -59,6 +59,7 @@ function alarmsCard() {
     proxies: overview?.troubled_proxies,
     troubledProxies: overview?.totals.troubled_proxies,
     deadLetters: overview?.totals.dead_letters,
+    refusal: overview?.publishes_refused,
     hasLeader: cluster.hasLeader,
   });
   const item = ({ tone, title, text, page }) =>

@@ -22,6 +22,7 @@ import {
   prose,
 } from "../ui/parts.js";
 import { tableFoot } from "../ui/table.js";
+import { idSearch } from "./identity.js";
 import { jobsCard, readJobs } from "./jobs.js";
 import { ledgerBar, ledgerCounts } from "./ledger.js";
 import { proxyState } from "./proxies.js";
@@ -151,6 +152,7 @@ export function proxyPage(channel, name, { query, signal }) {
   const trail = [link("Channels", ["channels"]), link(channel, ["channels", channel])];
   return [
     pageHead({ title: name, trail }, controls),
+    idSearch({ channel, proxy: name, signal }),
     live({ signal, load, render, everyMs: 1000 }),
   ];
 }

@@ -1,4 +1,4 @@
-// Says on every page that the node is gone or waits, or that the cluster has no leader.
+// Says on every page that the node is gone or waits, or that the cluster has no leader or refuses publishes.
 
 import { cluster } from "../lib/cluster.js";
 import { sentence } from "../lib/format.js";
@@ -41,6 +41,11 @@ export function banner() {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
     const cause = sentence(cluster.reason.match(/^no leader is known: (.*)/s)?.[1]);
     return frame("warn", "The cluster has no leader.", `${text} ${cause}`);
+  }
+  const refusal = cluster.overview?.publishes_refused;
+  if (refusal) {
+    const advice = "Delivery goes on. Free some space, or let the consumers catch up.";
+    return frame("bad", "Publishes are refused.", `${sentence(refusal)} ${advice}`);
   }
   return null;
 }

@@ -1,0 +1,73 @@
+// The id, type and key of jobs and dead letters, and the search by id.
+
+import { api } from "../lib/api.js";
+import { withId } from "../lib/events.js";
+import { visible } from "../lib/format.js";
+import { deadLettersOf, may } from "../lib/rights.js";
+import { href } from "../lib/route.js";
+import { h } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
+import { detail, errorNote, muted } from "../ui/parts.js";
+import { proxyPath } from "./proxy-actions.js";
+
+/** The cell that tells which event a row is. */
+export function identity({ id, type, key }) {
+  const more = [type, key && `key ${key}`].filter(Boolean).join(" · ");
+  return [id ? h("span", {}, visible(id)) : muted("–"), more && detail(visible(more))];
+}
+
+// Each of the next three returns the address of what has this id, or null.
+
+export async function findJob(channel, proxy, id) {
+  for await (const seq of withId(channel, id)) {
+    const { jobs } = await api.get(`${proxyPath(channel, proxy)}/jobs`, { from: seq, max: 1 });
+    if (jobs[0]?.seq === seq) return href(["channels", channel, "proxies", proxy], { from: seq, seq });
+  }
+  return null;
+}
+
+export async function findLetter(channel, id) {
+  const letters = deadLettersOf(channel);
+  if (!letters) return null;
+  try {
+    const { value: seq } = await withId(letters, id).next();
+    return seq ? href(["channels", channel, "dead-letters"], { from: seq, seq }) : null;
+  } catch (error) {
+    // The channel never had a dead letter.
+    if (error.status === 404) return null;
+    throw error;
+  }
+}
+
+export async function findEvent(channel, id) {
+  const { value: seq } = await withId(channel, id).next();
+  return seq ? href(["channels", channel, "events"], { before: seq + 1, seq }) : null;
+}
+
+/** A search box that opens the job of `proxy` with an id, or else its dead letter, or else its event. */
+export function idSearch({ channel, proxy, signal }) {
+  if (!may("consume", channel)) return null;
+  const label = "Find by id";
+  const input = h("input", { type: "search", "aria-label": label, placeholder: label, spellcheck: "false" });
+  const submit = h("button", { class: "button" }, "Find");
+  const problem = h("div", { class: "problem" });
+
+  async function find(id) {
+    if (id === "") throw new Error("type an id first");
+    const job = proxy && (await findJob(channel, proxy, id));
+    const address = job ?? (await findLetter(channel, id)) ?? (await findEvent(channel, id));
+    if (!address) throw new Error("no retained event or dead letter of this channel has this id");
+    if (!signal.aborted) location.hash = address;
+  }
+
+  async function onsubmit(event) {
+    event.preventDefault();
+    problem.replaceChildren();
+    submit.disabled = true;
+    await find(input.value.trim()).catch((error) => problem.replaceChildren(errorNote(error)));
+    submit.disabled = false;
+  }
+
+  const box = h("div", { class: "search grow" }, icon("search"), input);
+  return [h("form", { class: "toolbar", onsubmit }, box, submit), problem];
+}
