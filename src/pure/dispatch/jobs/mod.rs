@@ -3,4 +3,5 @@
 pub mod activity;
 mod change;
 mod list;
+pub mod outputs;
 mod records;

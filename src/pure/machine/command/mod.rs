@@ -512,6 +512,11 @@ pub enum Command {
         leases: LeaseTable,
         jobs: Box<JobRecords>,
     },
+    /// Moves the start times of delayed events forward to now. Other events stay as they are.
+    StartEvents {
+        channel: ChannelId,
+        sequences: Vec<Seq>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -71,6 +71,7 @@ impl Command {
             | Command::BeginProtocol16
             | Command::RecordJobs { .. }
             | Command::CancelPending { .. }
+            | Command::StartEvents { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,
             Command::BeginTenure { .. }
