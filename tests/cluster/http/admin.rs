@@ -213,7 +213,7 @@ async fn users_get_their_token_once_and_only_their_rights() {
         GET /whoami -> 200 {"name":"shop","kind":"user"}
         PUT /channels/shop.orders -> 201
         PUT /channels/other -> 403 {"error":{"code":"not_allowed"}}
-        PUT /channels/news -> 403
+        PUT /channels/news -> 200
         GET /channels -> 200 {"channels":[{"name":"news"},{"name":"shop.orders"}]}
         GET /channels/default -> 403
         PUT /channels/news/proxies/p -> 201
@@ -359,4 +359,33 @@ async fn a_webhook_is_defined_and_its_secret_is_shown_once() {
     "#;
     let shown = run(&http, &script.replace("URL", &url).replace("SECRET", &secret)).await;
     assert!(!shown.to_string().contains("whsec_") && !cluster.logs().contains(&secret));
+}
+
+#[tokio::test]
+async fn any_right_is_enough_to_put_what_exists_as_described() {
+    let cluster = secured_cluster(1, "").await;
+    let nobody = Http::new(&cluster.local.http_addrs()[0]);
+    let script = r#"
+        PUT /channels/failed -> 201
+        PUT /channels/jobs {"qos":{"ack_wait":"1m"}} -> 201
+        POST /channels/jobs/events 1 -> 200
+        PUT /channels/jobs/proxies/p {"qos":{"dead_letter_channel":"failed"},"types":["a"],"filter":"n > 1"} -> 201 {"start_seq":2}
+        POST /channels/jobs/events 2 -> 200
+    "#;
+    run(&nobody.token(CLIENT_TOKEN), script).await;
+    let script = r#"
+        PUT /channels/jobs {"qos":{"ack_wait":"60s"}} -> 200 {"name":"jobs"}
+        PUT /channels/jobs {"qos":{"ack_wait":"5s"}} -> 409 {"error":{"code":"channel_exists"}}
+        PUT /channels/jobs2 -> 403 {"error":{"message":"~manage"}}
+        PUT /channels/failed -> 403 {"error":{"message":"~manage"}}
+        PUT /channels/jobs/proxies/p {"qos":{"ack_wait":"60s","dead_letter_channel":"failed"},"types":["a"],"filter":"n>1"} -> 200 {"created":false,"start_seq":2}
+        PUT /channels/jobs/proxies/p {"qos":{"ack_wait":"5s"}} -> 409 {"error":{"code":"proxy_exists"}}
+        PUT /channels/jobs/proxies/p {"qos":{"dead_letter_channel":"default"}} -> 409
+        PUT /channels/jobs/proxies/p {"types":["b"]} -> 409
+        PUT /channels/jobs/proxies/p {"filter":"n > 2"} -> 409
+        PUT /channels/jobs/proxies/q {"qos":{"dead_letter_channel":"failed"}} -> 403
+    "#;
+    for (user, right) in [("worker", "--consume=jobs*"), ("shop", "--publish=jobs*")] {
+        run(&nobody.token(&cluster.add_user(user, &[right]).await), script).await;
+    }
 }

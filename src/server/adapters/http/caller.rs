@@ -102,6 +102,11 @@ impl Caller {
         &self.api
     }
 
+    /// Who the caller is, as this node knew it when the request came.
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
     /// Names this caller as the holder of leases. The port is left out, because a worker has many.
     pub fn worker(&self, name: Option<&Name>) -> String {
         let name = name.map_or(self.account.name, Name::as_str);

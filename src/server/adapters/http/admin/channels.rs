@@ -8,14 +8,18 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
-use super::{Reply, has_code, listing, made, not_found_if, ok, repeated, split, warned, with};
+use super::{
+    Reply, has_code, listing, made, not_found_if, ok, repeated, split, visible_channel, warned,
+    with,
+};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::core::access::Need;
 use crate::support::reports::{
     explain_by_id, if_supported, last_values_lost_by_removal, other_qos,
 };
-use crate::types::{Code, Level, Name, Rejection};
+use crate::types::{Code, Level, Name, Qos, Rejection, Right};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
     Suppliers,
@@ -80,6 +84,11 @@ async fn create_channel(
     let qos = input.qos(Level::Channel)?;
     let mut warnings = Warnings::default();
     warnings.check_units(&input.0);
+    if !caller.principal().meets(Need::AnyOf(&[Right::Manage], &channel))
+        && let Some(existing) = visible_channel(&admin, &channel).await?
+    {
+        return compare(existing, &qos, warnings);
+    }
     let existing = match repeated(|| admin.create_channel_with(&channel, &qos)).await {
         Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
         outcome => {
@@ -91,9 +100,15 @@ async fn create_channel(
             return made(true, &super::with(&head, warnings.about(created)));
         }
     };
-    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else {
+    compare(existing, &qos, warnings)
+}
+
+/// Answers a request to create a channel that exists.
+fn compare(existing: Answer<ChannelReport>, qos: &Qos, warnings: Warnings) -> Reply {
+    let Some(difference) = other_qos(qos, &[&existing.value.qos]) else {
         return ok(&warned(existing, warnings));
     };
+    let channel = &existing.value.name;
     let message = format!("channel '{channel}' exists with other properties: {difference}");
     let hint = format!("PATCH /v1/channels/{channel}/qos changes its properties");
     Err(Rejection::new(Code::ChannelExists, message).hint(hint).into())

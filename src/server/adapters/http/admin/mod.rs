@@ -36,8 +36,8 @@ use super::warning::{Warned, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
-use crate::types::Code;
-use crate::wire::admin::Answer;
+use crate::types::{Code, Name};
+use crate::wire::admin::{Answer, ChannelReport};
 
 type Admin = AdminClient<Network>;
 type Reply = Result<Response, ApiError>;
@@ -112,6 +112,19 @@ async fn repeated<T, F: Future<Output = Result<T, AdminError>>>(
     match change().await {
         Err(AdminError::Unreachable { .. }) => Err(unknown),
         outcome => outcome,
+    }
+}
+
+/// The report of a channel, if it exists and the caller may see it.
+async fn visible_channel(
+    admin: &Admin,
+    name: &Name,
+) -> Result<Option<Answer<ChannelReport>>, AdminError> {
+    match admin.channel(name).await {
+        Err(why) if has_code(&why, Code::UnknownChannel) || has_code(&why, Code::NotAllowed) => {
+            Ok(None)
+        }
+        outcome => outcome.map(Some),
     }
 }
 

@@ -9,20 +9,23 @@ use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
 use super::webhooks::WebhookInput;
-use super::{Admin, Reply, listing, made, ok, split, uncached, warned, with};
+use super::{Admin, Reply, listing, made, ok, split, uncached, visible_channel, warned, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
-use crate::adapters::http::{Api, Caller};
+use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
+use crate::core::filter::with_existing_text;
 use crate::support::reports::{
-    FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, state_text,
+    FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, other_qos,
+    other_subscription, state_text,
 };
 use crate::types::{
-    Code, Level, Name, PropertyValues, ProxyActivity, Rejection, Side, Subscription, TypePattern,
+    Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Subscription,
+    TypePattern,
 };
 use crate::wire::admin::{
-    Answer, ChannelReport, ProxyBacklog, ProxyCreated, ProxyMoved, ProxyReport, ProxySpec, Purged,
-    Target, WebhookReport,
+    AdminServiceRequest, Answer, ChannelReport, ProxyBacklog, ProxyCreated, ProxyMoved,
+    ProxyReport, ProxySpec, Purged, Target, WebhookReport,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -178,7 +181,7 @@ async fn create_proxy(
     warnings.check_start(spec.start);
     warnings.check_units(&input.0);
     let (answer, webhook, secret) = match body.webhook {
-        None => (admin.create_proxy(&channel, &spec).await?, None, None),
+        None => (create_or_compare(&caller, &admin, &channel, &spec, &qos).await?, None, None),
         Some(WebhookInput(webhook)) => {
             let webhook = webhook.into_spec()?;
             let secret = webhook.any_secret.then(|| webhook.secret.expose());
@@ -196,6 +199,62 @@ async fn create_proxy(
     warnings.check_qos(&admin, &target, &set).await;
     let (is_new, ready) = (proxy.created, ProxyReady { proxy, filters, webhook, secret });
     uncached(made(is_new, &with(&head, warnings.about(ready))))
+}
+
+/// Creates a proxy. For a caller that may only see it, it is enough that it exists as described.
+async fn create_or_compare(
+    caller: &Caller,
+    admin: &Admin,
+    channel: &Name,
+    spec: &ProxySpec,
+    qos: &Qos,
+) -> Result<Answer<ProxyCreated>, ApiError> {
+    let request = AdminServiceRequest::CreateProxy { channel: channel.clone(), wish: spec.clone() };
+    if caller.principal().decide_request(&request).is_err()
+        && let Some(report) = visible_channel(admin, channel).await?
+        && let Some(proxy) = report.value.proxies.iter().find(|proxy| proxy.name == spec.name)
+    {
+        let filters = filters_of_proxy(admin, channel, &spec.name).await?;
+        let filter = filters.proxy(&spec.name).and_then(|of| of.filter.as_deref());
+        if let Some(difference) = difference(spec, qos, &report.value, proxy, filter) {
+            let message = format!("proxy '{}' exists with other settings: {difference}", spec.name);
+            let hint = "name its current settings, or let a user with `manage` change them";
+            return Err(Rejection::new(Code::ProxyExists, message).hint(hint).into());
+        }
+        // A proxy is offered every event from its start on.
+        let start_seq = report.value.last_seq.saturating_sub(proxy.offered) + 1;
+        let found = ProxyCreated {
+            channel: channel.clone(),
+            created: false,
+            start_seq,
+            proxy: proxy.clone(),
+        };
+        return Ok(with(&report, found));
+    }
+    Ok(admin.create_proxy(channel, spec).await?)
+}
+
+/// How the settings that a request names differ from those of `proxy`, which has `filter`.
+fn difference(
+    spec: &ProxySpec,
+    qos: &Qos,
+    channel: &ChannelReport,
+    proxy: &ProxyReport,
+    filter: Option<&str>,
+) -> Option<String> {
+    if spec.admin.as_ref().is_some_and(|asked| *asked != proxy.admin) {
+        return Some(format!("it belongs to the admin '{}'", proxy.admin));
+    }
+    if let Some(asked) = qos.dead_letter_channel()
+        && proxy.qos.dead_letter_channel() != Some(asked)
+    {
+        return Some(format!("its dead_letter_channel is not '{asked}'"));
+    }
+    let unset = Qos::default();
+    let of_admin = channel.admin(Side::Consumer, &proxy.admin).map_or(&unset, |of| &of.qos);
+    let types = with_existing_text(spec.types.clone(), filter);
+    other_qos(qos, &[&proxy.qos, of_admin, &channel.qos])
+        .or_else(|| other_subscription(&types, &proxy.types, filter))
 }
 
 /// Remove a durable proxy; its pending events are no longer kept for it
