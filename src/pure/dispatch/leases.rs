@@ -140,6 +140,13 @@ impl Dispatcher {
         self.queues.get(&proxy).is_none_or(|queue| queue.records.is_committed(batch))
     }
 
+    /// Whether a move task or an administrator has settled an event that the proxy has given out. That
+    /// is known only until [`Dispatcher::purged`].
+    pub fn is_purged(&self, view: &impl StateView, proxy: ProxyId, seq: Seq) -> bool {
+        !view.is_pending(proxy, seq)
+            && self.queues.get(&proxy).is_some_and(|queue| queue.window.holds(seq))
+    }
+
     /// Records every protected lease. Returns the batches to wait for.
     pub fn record_all(&mut self) -> Vec<(ProxyId, u64)> {
         let mut batches = Vec::new();

@@ -247,6 +247,7 @@ impl Driver {
 
     /// Notes that an administrator has settled events of this proxy.
     pub(crate) fn purged(&mut self, state: &impl StateView, proxy: ProxyId) {
+        self.omit_purged(state, Some(proxy));
         self.dispatcher.purged(state, proxy);
     }
 
@@ -292,6 +293,7 @@ impl Driver {
     pub fn poll(&mut self, state: &impl StateView, now: Timestamp) -> Vec<Output> {
         let earlier = self.outputs.len();
         self.end_draining(now);
+        self.omit_purged(state, None);
         let actions = self.dispatcher.poll(state, now);
         self.release_deferred();
         // Records go first, so that a settlement's confirmation covers them.

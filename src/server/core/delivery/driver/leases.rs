@@ -10,7 +10,7 @@ use crate::core::dispatch::{
 };
 use crate::core::machine::{Command, Machine, is_of_bridge};
 use crate::types::{ConsumerIdentity, ProxyId, SeqRanges, Timestamp};
-use crate::wire::{self, PullNamed, SettleDelivery, SettleReported, TouchDelivery};
+use crate::wire::{self, PullNamed, ServerMessage, SettleDelivery, SettleReported, TouchDelivery};
 
 /// The driver's state of leases.
 #[derive(Debug, Default)]
@@ -253,6 +253,34 @@ impl Driver {
     /// Whether the answer to a pull of this consumer waits for its records.
     pub(super) fn has_deferred(&self, proxy: ProxyId, key: ConsumerKey) -> bool {
         self.leases.deferred.get(&proxy).into_iter().flatten().any(|of| of.consumer == Some(key))
+    }
+
+    /// Takes purged events out of the waiting answers of `purged`, and of the proxies that are about to
+    /// send one. A move task sees only committed leases, so it can take an event before its record.
+    pub(super) fn omit_purged(&mut self, state: &impl StateView, purged: Option<ProxyId>) {
+        let dispatcher = &self.dispatcher;
+        for (&proxy, waiting) in &mut self.leases.deferred {
+            let is_due =
+                |of: &Deferred| purged == Some(proxy) || dispatcher.is_committed(proxy, of.batch);
+            if !waiting.front().is_some_and(is_due) {
+                continue;
+            }
+            let mut omitted: BTreeMap<Option<ConsumerKey>, u32> = BTreeMap::new();
+            waiting.retain_mut(|Deferred { consumer, output, .. }| match output {
+                Output::Deliver { heads, .. } => {
+                    let before = heads.events.len();
+                    heads.events.retain(|event| !dispatcher.is_purged(state, proxy, event.seq));
+                    *omitted.entry(*consumer).or_default() += (before - heads.events.len()) as u32;
+                    !heads.events.is_empty()
+                }
+                Output::Send { message: ServerMessage::PullDone(done), .. } => {
+                    let count = omitted.remove(&*consumer).unwrap_or(0);
+                    done.delivered = done.delivered.saturating_sub(count);
+                    true
+                }
+                _ => true,
+            });
+        }
     }
 
     /// Emits the outputs whose records are committed.

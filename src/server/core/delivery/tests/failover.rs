@@ -277,6 +277,26 @@ fn a_committed_pull_is_answered_only_after_its_record() {
     assert_eq!(rig.run().0, []);
 }
 
+/// A move task settles the letters that it takes with a purge.
+#[test]
+fn a_pull_omits_an_event_that_was_purged_before_its_record() {
+    for is_told in [false, true] {
+        let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
+        rig.pull_one(1, proxy, LeaseTerms::default().commit(true));
+        let (record, token) = rig.proposal();
+        rig.cluster.apply(Command::Purge { proxy, sequences: seqs(&[1]) });
+        rig.driver.changed(&[rig.cluster.read(default_channel)].into());
+        if is_told {
+            rig.drive(|driver, state, _| driver.purged(state, proxy));
+        }
+        assert_eq!(rig.poll(), []);
+        let reply = rig.cluster.apply(record);
+        rig.end(token, Ok(reply));
+        let done = wire::PullDone { request: 1, consumer: 7, delivered: 0 };
+        assert_eq!(rig.run(), (vec![], vec![done.into()]));
+    }
+}
+
 #[test]
 fn a_late_original_cannot_release_what_its_repeat_has_taken() {
     let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
