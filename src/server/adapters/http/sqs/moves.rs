@@ -136,7 +136,8 @@ impl Call {
         let seqs: Vec<Seq> = deliveries.iter().map(|delivery| delivery.seq).collect();
         // Boxed, so that the admin client does not add to the size of a waiting poll.
         let found = Box::pin(async {
-            let admin = self.caller.admin();
+            // The caller has these events already, and its limit on connections must not fail the lookup.
+            let admin = self.caller.account().admin_as_root();
             match admin.provenances(channel, seqs.clone(), true).await {
                 Ok(local) if local.known_before > newest => Ok(local),
                 _ => admin.provenances(channel, seqs, false).await,

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::attributes::{VISIBILITY, VISIBILITY_S_MAX, WAIT, WAIT_S_MAX};
 use super::error::{Kind, in_range};
 use super::message::{Received, View};
 use super::queue::Queue;
 use super::{Answer, Call, Result};
+use crate::adapters::http::limits;
 use crate::adapters::http::pull::poll::{ID_BYTES_MAX, Poll, pull_id};
-use crate::client::LeaseTerms;
+use crate::client::{DeliveryToken, LeaseTerms};
 use crate::core::access::Need;
 use crate::wire::LeaseRule;
 
@@ -65,7 +66,18 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
     };
     let leased = poll.run().await?.map(|(leased, _)| leased).unwrap_or_default();
     let deliveries = leased.iter().map(|(_, delivery, _)| delivery).collect();
-    let provenances = call.provenances(&queue.address.channel, deliveries).await?;
+    let provenances =
+        call.provenances(&queue.address.channel, deliveries).await.map_err(|why| {
+            // With an id the repeat gets these deliveries, and a release could take them from its receiver.
+            if poll.id.is_none() {
+                release(
+                    &call,
+                    leased.iter().filter_map(|(token, ..)| token.parse().ok()).collect(),
+                );
+            }
+            // Both SDKs and load balancers repeat a request after this kind of error.
+            Kind::Unavailable.says(why.message)
+        })?;
     let names = [request.attribute_names, request.message_system_attribute_names];
     let view = View {
         system: &names.into_iter().flatten().flatten().collect::<Vec<_>>(),
@@ -76,6 +88,17 @@ pub async fn receive(call: Call, request: Receive) -> Result<Answer> {
     };
     let messages = leased.into_iter().map(|(token, delivery, _)| view.message(token, &delivery));
     Answer::of(&Messages { messages: messages.collect() })
+}
+
+/// Gives back deliveries that no answer has had, so that they count as no attempt.
+fn release(call: &Call, tokens: Vec<DeliveryToken>) {
+    let account = call.caller.account().clone();
+    // If this fails, the leases expire.
+    tokio::spawn(timeout(limits::WAIT_MAX, async move {
+        if let Ok(client) = account.client().await {
+            client.release_tokens(&tokens).await;
+        }
+    }));
 }
 
 pub fn lease_rule(queue: &Queue) -> LeaseRule {
