@@ -163,6 +163,7 @@ pub struct ScheduleStall {
 
 impl ScheduleStall {
     /// A stall that has just begun.
+    #[doc(hidden)]
     pub fn new(channel: Name, name: Name, cause: &str, reason: String, hint: String) -> Self {
         ScheduleStall { channel, name, cause: cause.into(), stalled_ms: 0, reason, hint }
     }
