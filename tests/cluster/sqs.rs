@@ -88,6 +88,31 @@ async fn messages_and_events_pass_in_both_directions() {
 }
 
 #[tokio::test]
+async fn a_send_that_is_repeated_at_another_node_makes_one_message() {
+    let cluster = cluster(2, &[]).await;
+    let nodes: Vec<_> = cluster.local.http_addrs().iter().map(Http::new).collect();
+    for header in ["amz-sdk-invocation-id", "aqueduct-request-id"] {
+        ok(&nodes[0], "CreateQueue", json!({"QueueName": header})).await;
+        let send = async |http: &Http, body: &str| {
+            // A delay gives each attempt another start time.
+            let entries =
+                ["a", "b"].map(|id| json!({"Id": id, "MessageBody": body, "DelaySeconds": 9}));
+            let answer =
+                ok(http, "SendMessageBatch", json!({"QueueUrl": header, "Entries": entries})).await;
+            let report = http.get(&format!("/v1/channels/{header}")).await.json(200);
+            (answer, report["last_seq"].as_u64().unwrap())
+        };
+        let first = send(&nodes[0].header(header, "1"), "x").await;
+        assert_eq!(first.1, 2, "equal entries of a batch are no repeats");
+        assert_eq!(send(&nodes[1].header(header, "1"), "x").await, first);
+        assert_eq!(send(&nodes[0].header(header, "1"), "y").await.1, 4);
+        assert_eq!(send(&nodes[0].header(header, "2"), "x").await.1, 6);
+        assert_eq!(send(&nodes[0], "x").await.1, 8);
+        assert_eq!(send(&nodes[0], "x").await.1, 10);
+    }
+}
+
+#[tokio::test]
 async fn a_message_of_the_largest_size_passes_through_a_follower() {
     let cluster = cluster(2, &[]).await;
     let (http, body) = (follower(&cluster).await, "é".repeat(1 << 19));

@@ -13,7 +13,7 @@
 //! | `stored_ids` | finds the ids of a repeated transaction's events |
 
 pub(super) mod answer;
-mod dedup_ids;
+pub(super) mod dedup_ids;
 mod event_warnings;
 mod events;
 mod extensions;

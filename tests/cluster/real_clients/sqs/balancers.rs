@@ -1,17 +1,19 @@
-//! Celery works behind the load balancers of `docs/operate/load-balancer.md`, while the node that has its poll fails.
+//! Celery and sends work behind the load balancers of `docs/operate/load-balancer.md`, while a node fails.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::Setup;
 use crate::http::client::Http;
 use crate::real_clients::{nginx, tools};
-use crate::support::{CLIENT_TOKEN, Cluster, SOON, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, cluster, secured_cluster};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Fault {
@@ -48,21 +50,16 @@ async fn send_job(node: &str, number: usize) {
     http.json("POST", "/v1/channels/celery/events", message).await.json(200);
 }
 
-async fn celery_outlasts_its_node(balancer: &str) {
-    let Some((program, python)) = tools::on_path(balancer).zip(tools::python_program("python"))
-    else {
-        return;
-    };
-    let mut setup = Setup::new(secured_cluster(3, "").await, "tasks.py", "celery*").await;
-    std::fs::write(setup.cluster.path("release"), "").unwrap();
+/// Starts a load balancer with its documented configuration, and returns it with its address.
+async fn start(balancer: &str, program: &Path, cluster: &Cluster) -> (Child, String) {
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let guide = include_str!("../../../../docs/operate/load-balancer.md");
     let (_, guide) = guide.split_once("## For Celery and other SQS clients").unwrap();
-    let block = nginx::configuration(guide, balancer, &setup.cluster, &address);
-    let _balancer = if balancer == "nginx" {
-        nginx::start(&program, &setup.cluster, &block)
+    let block = nginx::configuration(guide, balancer, cluster, &address);
+    let child = if balancer == "nginx" {
+        nginx::start(program, cluster, &block)
     } else {
-        let file = setup.cluster.path("haproxy.cfg");
+        let file = cluster.path("haproxy.cfg");
         std::fs::write(&file, block).unwrap();
         Command::new(program)
             .args(["-db", "-n", "100", "-f"])
@@ -72,6 +69,17 @@ async fn celery_outlasts_its_node(balancer: &str) {
             .unwrap()
     };
     nginx::until_listening(&address).await;
+    (child, address)
+}
+
+async fn celery_outlasts_its_node(balancer: &str) {
+    let Some((program, python)) = tools::on_path(balancer).zip(tools::python_program("python"))
+    else {
+        return;
+    };
+    let mut setup = Setup::new(secured_cluster(3, "").await, "tasks.py", "celery*").await;
+    std::fs::write(setup.cluster.path("release"), "").unwrap();
+    let (_balancer, address) = start(balancer, &program, &setup.cluster).await;
     let words =
         ["-m", "celery", "-q", "-A", "tasks", "worker", "--pool=threads", "--concurrency=4"];
     let mut worker = setup.start_at(&address, &python, &words);
@@ -109,4 +117,27 @@ async fn celery_outlasts_its_node_behind_nginx() {
 #[tokio::test]
 async fn celery_outlasts_its_node_behind_haproxy() {
     celery_outlasts_its_node("haproxy").await;
+}
+
+#[tokio::test]
+async fn a_send_passes_a_hung_node_sooner_than_a_poll_would() {
+    let Some((nginx, haproxy)) = tools::on_path("nginx").zip(tools::on_path("haproxy")) else {
+        return;
+    };
+    let mut cluster = cluster(3, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "sqs"]).await;
+    let balancers =
+        [start("nginx", &nginx, &cluster).await, start("haproxy", &haproxy, &cluster).await];
+    let follower = cluster.leader().await % 3 + 1;
+    cluster.local.node(follower).unwrap().signal(Signal::STOP).unwrap();
+    let began = Instant::now();
+    // Each load balancer gives one send to each node.
+    let sends = balancers.iter().cycle().take(6).map(|(_, address)| async move {
+        let http = Http::new(address).header("x-amz-target", "AmazonSQS.SendMessage");
+        http.json("POST", "/", json!({"QueueUrl": "default", "MessageBody": "x"})).await.json(200);
+    });
+    join_all(sends).await;
+    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
+    cluster.local.node(follower).unwrap().signal(Signal::CONT).unwrap();
+    assert_eq!(cluster.lines(&["channel", "show", "default"]).await[0]["last_seq"], 6);
 }

@@ -54,7 +54,7 @@ fn check_message(message: Outgoing) {
         is_alone: true,
         labels: Default::default(),
     };
-    let accepted = message.check_fifo(&queue).and_then(|()| message.into_event(&queue));
+    let accepted = message.check_fifo(&queue).and_then(|()| message.into_event(&queue, None));
     let Ok((event, sent)) = accepted else { return };
     let sent = json!(sent);
     let id = sent["MessageId"].as_str().unwrap();

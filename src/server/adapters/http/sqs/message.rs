@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::attributes::{
@@ -87,7 +88,10 @@ impl Outgoing {
     }
 
     /// Checks the message, and returns its event with the answer for its acceptance.
-    pub fn into_event(self, queue: &Queue) -> Result<(EventBytes, Sent)> {
+    ///
+    /// `place` names the user, the request's id and the position in that request. Equal messages in the
+    /// same place are repeats, and get the same id.
+    pub fn into_event(self, queue: &Queue, place: Option<&str>) -> Result<(EventBytes, Sent)> {
         let bytes_max = queue.number(MESSAGE_SIZE, MESSAGE_BYTES_MAX);
         if self.size() > bytes_max {
             return Err(Kind::InvalidValue.says(format!(
@@ -102,10 +106,29 @@ impl Outgoing {
         check_text(&body)?;
         let attributes = self.message_attributes.unwrap_or_default();
         let system = self.message_system_attributes.unwrap_or_default();
+        let body_md5 = hex(&Md5::digest(&body));
+        let attributes_md5 = message_attributes::md5(&attributes);
+        // All nodes and releases must agree on this key. It omits the trace, which a repeat may change.
+        let repeat_key = place.map(|place| {
+            let content = json!([
+                queue.address.channel,
+                queue.address.proxy,
+                body_md5,
+                attributes_md5,
+                self.delay_seconds,
+                self.message_group_id,
+                self.message_deduplication_id
+            ]);
+            DedupKey::of(&format!("sqs request {place}"), &content.to_string())
+        });
+        let bits = match repeat_key {
+            Some(key) => key.0,
+            None => u128::from_le_bytes(random_bytes()?),
+        };
         let sent = Sent {
-            message_id: uuid(u128::from_le_bytes(random_bytes()?)),
-            body_md5: hex(&Md5::digest(&body)),
-            attributes_md5: message_attributes::md5(&attributes),
+            message_id: uuid(bits),
+            body_md5,
+            attributes_md5,
             system_attributes_md5: message_attributes::md5(&system),
             sequence_number: None,
         };
@@ -115,12 +138,13 @@ impl Outgoing {
             None => queue.is_fifo().then(|| sha256_hex(body.as_bytes())),
         };
         let mut event = Event { start_ms, ..Event::of_body(body) };
-        event.dedup = deduplication.as_ref().map(|id| {
+        let own_key = deduplication.as_ref().map(|id| {
             let scope =
                 group.as_deref().filter(|_| queue.text(DEDUPLICATION_SCOPE) == "messageGroup");
             // No source of a CloudEvent has a space.
             DedupKey::of(&format!("sqs {}", scope.unwrap_or_default()), id)
         });
+        event.dedup = own_key.or(repeat_key);
         let id = Some(sent.message_id.clone());
         for (name, text) in [
             (ID, id),

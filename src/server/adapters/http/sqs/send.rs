@@ -6,7 +6,7 @@ use super::error::{Error, Kind};
 use super::message::{Outgoing, Sent};
 use super::queue::Queue;
 use super::{Answer, Call, Result};
-use crate::adapters::http::publish::{answer, publishers};
+use crate::adapters::http::publish::{answer, dedup_ids, publishers};
 use crate::core::access::Need;
 use crate::types::Right;
 
@@ -39,9 +39,14 @@ async fn send(
     messages: Vec<Result<Outgoing>>,
 ) -> Result<Vec<Result<Sent>>> {
     messages.iter().flatten().try_for_each(|message| message.check_fifo(queue))?;
+    let user = call.caller.principal().name();
     let checked: Vec<_> = messages
         .into_iter()
-        .map(|message| message?.traced(call.trace.clone()).into_event(queue))
+        .enumerate()
+        .map(|(position, message)| {
+            let place = call.request_id.map(|id| format!("{user} {id} {position}"));
+            message?.traced(call.trace.clone()).into_event(queue, place.as_deref())
+        })
         .collect();
     let events: Vec<_> = checked.iter().flatten().map(|(event, _)| event.clone()).collect();
     let outcomes = match events.is_empty() {
@@ -50,6 +55,7 @@ async fn send(
             publishers::publish(call.caller.account(), &queue.address.channel, &events).await?.each
         }
     };
+    dedup_ids::count(&call.caller, &queue.address.channel, &events);
     let mut results: Vec<_> = checked.into_iter().map(|of| of.map(|(_, sent)| sent)).collect();
     for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
         match (outcome, &mut *result) {
