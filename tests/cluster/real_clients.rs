@@ -7,6 +7,7 @@ mod examples;
 mod generated;
 mod guides;
 mod nginx;
+mod other_languages;
 mod packages;
 mod sdk;
 mod sqs;

@@ -126,7 +126,8 @@ async fn receiver(language: &Language, root: &Http, proxy: &str, secret: &str) -
     receiver
 }
 
-fn ledger<'a>(status: &'a Value, proxy: &str) -> &'a Value {
+/// The entry of a proxy in the answer of `status`.
+pub fn ledger<'a>(status: &'a Value, proxy: &str) -> &'a Value {
     let channels = status["channels"].as_array().into_iter().flatten();
     let proxies = channels.flat_map(|channel| channel["proxies"].as_array().into_iter().flatten());
     proxies.into_iter().find(|known| known["name"] == proxy).unwrap_or(&Value::Null)

@@ -1,0 +1,156 @@
+//! Checks the example workers in Go and Java, and runs them against a real cluster.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::timeout;
+
+use super::examples::ledger;
+use super::packages::shell;
+use super::tools;
+use crate::support::{Cluster, SOON, both, secured_cluster};
+
+/// Each is the name of a worker's proxy, and begins the worker's own name.
+const LANGUAGES: [&str; 2] = ["go", "java"];
+
+/// Lints both workers, and compiles them into a new directory.
+fn build() -> Option<tempfile::TempDir> {
+    for program in ["go", "gofmt", "java", "javac"] {
+        tools::on_path(program)?;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let go = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go");
+    let script = r#"
+        cp "$ROOT"/examples/{go/worker.go,java/Worker.java} .
+        gofmt worker.go | diff worker.go -
+        go vet worker.go
+        go build worker.go
+        javac -Xlint -Werror Worker.java"#;
+    shell(dir.path(), &[("GOPATH", go.as_path()), ("GOCACHE", go.join("cache").as_path())], script);
+    Some(dir)
+}
+
+/// A running worker, which prints its events. Killed when dropped.
+struct Worker {
+    language: &'static str,
+    printed: BufReader<ChildStdout>,
+    _child: Child,
+}
+
+impl Worker {
+    fn start(dir: &Path, language: &'static str, urls: &str, token: &str) -> Worker {
+        let mut command = Command::new(dir.join("worker"));
+        if language == "java" {
+            command = Command::new("java");
+            // The JVM would print its own warnings among the events.
+            command.args(["-Xlog:disable", "-cp"]).arg(dir).arg("Worker");
+        }
+        command.args(["orders", language]).env("NODE_URLS", urls).env("TOKEN", token);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn().unwrap();
+        let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
+        tokio::spawn(async move {
+            while let Ok(Some(line)) = log.next_line().await {
+                eprintln!("{language}: {line}");
+            }
+        });
+        Worker { language, printed: BufReader::new(child.stdout.take().unwrap()), _child: child }
+    }
+
+    async fn until_job_begins(&mut self) {
+        let read = timeout(SOON, self.printed.fill_buf()).await;
+        assert!(matches!(read, Ok(Ok([_, ..]))), "{} began no job: {read:?}", self.language);
+    }
+
+    async fn next_data(&mut self) -> Value {
+        let mut line = String::new();
+        let read = timeout(SOON, self.printed.read_line(&mut line)).await;
+        assert!(matches!(read, Ok(Ok(1..))), "{} printed no event: {read:?}", self.language);
+        serde_json::from_str::<Value>(&line).unwrap()["data"].clone()
+    }
+}
+
+/// Passes each request on to the node, and closes the connection in place of the answer.
+async fn lose_answers(listener: TcpListener, node: String) {
+    while let Ok((mut worker, _)) = listener.accept().await {
+        let Ok(mut connection) = TcpStream::connect(&node).await else { continue };
+        let (mut answer, mut request) = connection.split();
+        tokio::select! {
+            _ = tokio::io::copy(&mut worker, &mut request) => {}
+            _ = answer.read_u8() => {}
+        }
+    }
+}
+
+async fn publish(cluster: &Cluster, id: &str, data: &Value) {
+    let event =
+        json!({ "specversion": "1.0", "source": "/shop", "id": id, "type": "order", "data": data });
+    cluster.lines(&["pub", "orders", &event.to_string(), "--cloud-event"]).await;
+}
+
+/// A new leader learns the name of a lease's holder only from a renewal.
+async fn until_both_renew(cluster: &Cluster) {
+    let deadline = Instant::now() + SOON;
+    loop {
+        let said = both(&cluster.run(&["explain", "orders", "1", "--output", "jsonl"]).await);
+        if LANGUAGES.iter().all(|language| said.contains(&format!(r#""consumer":"{language}-"#))) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "a lease was not renewed: {said}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn until_both_finish(cluster: &Cluster, workers: &mut [Worker], seq: u64, data: &Value) {
+    for worker in workers {
+        assert!(worker.next_data().await == *data, "{} got other data", worker.language);
+    }
+    let are_acked = |status: &Value| LANGUAGES.iter().all(|p| ledger(status, p)["acked"] == seq);
+    cluster.until("both have acknowledged the event", are_acked).await;
+}
+
+#[tokio::test]
+async fn go_and_java_pass_their_linters_and_work_through_a_lost_answer_a_hang_and_a_kill() {
+    let Some(dir) = build() else { return };
+    let mut cluster = secured_cluster(3, "").await;
+    // With one attempt, only the pull's id can bring back the event of a lost answer.
+    cluster.lines(&["channel", "create", "orders", "--qos", "max_deliveries=1"]).await;
+    for language in LANGUAGES {
+        cluster.lines(&["proxy", "create", "orders", language]).await;
+    }
+    let token = cluster.add_user("billing", &["--consume", "orders"]).await;
+    // It is larger than a pipe's buffer, so its job runs until the test reads it.
+    let large = json!({ "token": "crème \"}\\".repeat(10_000) });
+    publish(&cluster, "large", &large).await;
+
+    let leader = cluster.leader().await;
+    let mut nodes: Vec<_> = cluster.local.nodes.iter().map(|node| node.ready.clone()).collect();
+    nodes.sort_by_key(|node| node.node_id != leader);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut urls = vec![format!("http://{}", listener.local_addr().unwrap())];
+    urls.extend(nodes.iter().map(|node| format!("http://{}", node.http_addr)));
+    tokio::spawn(lose_answers(listener, nodes[0].http_addr.clone()));
+    let mut workers =
+        LANGUAGES.map(|language| Worker::start(dir.path(), language, &urls.join(","), &token));
+    for worker in &mut workers {
+        worker.until_job_begins().await;
+    }
+
+    cluster.local.node(leader).unwrap().signal(Signal::STOP).unwrap();
+    cluster.until("another leads", |s| s["leader"].is_u64() && s["leader"] != leader).await;
+    until_both_renew(&cluster).await;
+    cluster.local.node(leader).unwrap().signal(Signal::CONT).unwrap();
+    until_both_finish(&cluster, &mut workers, 1, &large).await;
+
+    // The hang has moved the workers to this node.
+    cluster.local.node(nodes[1].node_id).unwrap().kill().await.unwrap();
+    let small = json!({ "order": 2 });
+    publish(&cluster, "small", &small).await;
+    until_both_finish(&cluster, &mut workers, 2, &small).await;
+}
