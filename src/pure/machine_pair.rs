@@ -6,6 +6,7 @@ use crate::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
 use crate::leases::LeaseTable;
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
     Scheduling, Seq, SeqRange, SeqRanges, Side, Timestamp, TypeId,
@@ -271,6 +272,14 @@ impl StateView for MachinePair<'_> {
             fair_by_key: proxy.fair_by_key,
             max_in_flight_per_key: proxy.max_in_flight_per_key,
         }
+    }
+
+    fn timing(&self, proxy: ProxyId) -> ProxyTiming {
+        self.of_proxy(proxy).proxy(proxy).map(Proxy::timing).unwrap_or_default()
+    }
+
+    fn rate_used(&self, proxy: ProxyId) -> Option<Timestamp> {
+        self.replicated().proxy(proxy)?.rate_used
     }
 
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {

@@ -83,6 +83,82 @@ async fn a_command_that_kills_sub_takes_no_buffered_job_with_it() {
 }
 
 #[tokio::test]
+async fn a_snooze_is_no_attempt_and_http_and_exec_back_off() {
+    let cluster = with_jobs(1, "max_deliveries=3,ack_wait=5m", "1").await;
+    let token = async || pull(&cluster, json!({})).await[0]["token"].clone();
+    for _ in 0..3 {
+        let snooze = json!({"snooze": [token().await], "delay_ms": 1});
+        assert_eq!(post(&cluster, "settle", snooze).await["results"][0]["ok"], true);
+    }
+    let nack = json!({"nack": [token().await], "back_off": true, "delay_ms": 604_800_000});
+    let began = std::time::Instant::now();
+    assert_eq!(post(&cluster, "settle", nack).await["results"][0]["ok"], true);
+    cluster.lines(&["sub", "default", "--name", "w", "--max", "2", "--exec", "exit 3"]).await;
+    // The pauses are one second and two, by the cluster's clock.
+    assert!(began.elapsed() > Duration::from_millis(2600));
+    assert_eq!(
+        reasons(&cluster).await,
+        ["max deliveries (3) reached: the command failed (exit status: 3)"]
+    );
+}
+
+#[tokio::test]
+async fn rates_and_rounded_delays_are_compared_as_they_are_stored() {
+    let cluster = with_jobs(1, "rate_limit=30/m,redelivery_delay=125s/1d", "1").await;
+    let http = Http::new(cluster.local.http_addrs().remove(0));
+    let path = "/v1/channels/default/proxies/w";
+    let same = json!({"qos": {"rate_limit": "30/60s", "redelivery_delay": "125s/24h"}});
+    http.json("PUT", path, same).await.json(200);
+    let faster = json!({"qos": {"rate_limit": 30}});
+    http.json("PUT", path, faster.clone()).await.json(409);
+    let set = ["qos", "set", "default", "--proxy", "w", "rate_limit=30", "redelivery_delay=125s"];
+    let notes = String::from_utf8(cluster.run(&set).await.stderr).unwrap();
+    assert!(notes.contains("rounded: 125s to 2m 10s"), "{notes}");
+    http.json("PUT", path, faster).await.json(200);
+}
+
+#[tokio::test]
+async fn a_rust_worker_with_a_hung_job_and_a_suspect_goes_on_and_gives_jobs_spans() {
+    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m", "2").await;
+    // With only one subscriber, `tracing` would let another test's thread turn a call site off.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let log = std::fs::File::create(cluster.path("worker.log")).unwrap();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log).finish();
+    let _logging = tracing::subscriber::set_default(subscriber);
+    // Job 1 hangs, and job 2 is a suspect on its last attempt.
+    let first = pull(&cluster, json!({"max": 1})).await;
+    pull(&cluster, json!({"max": 1, "lease_ms": 1})).await;
+    let suspect = pull(&cluster, json!({})).await;
+    assert_eq!(suspect[0]["may_snooze"], true);
+    post(&cluster, "settle", json!({"release": [first[0]["token"], suspect[0]["token"]]})).await;
+    cluster.lines(&["pub", "default", "job", "--type", "mail", "--id", "m-3"]).await;
+    let third_has_run = Arc::new(tokio::sync::Notify::new());
+    let handler = move |job: Job| {
+        let third_has_run = third_has_run.clone();
+        async move {
+            match (job.delivery.seq, job.delivery.delivery) {
+                (1, _) => third_has_run.notified().await,
+                (3, 1 | 2) => return Err(JobError::snooze(Duration::from_millis(1))),
+                (3, _) => {
+                    third_has_run.notify_one();
+                    return Err(JobError::give_up("no address"));
+                }
+                _ => {}
+            }
+            Ok(())
+        }
+    };
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let worker =
+        tokio::spawn(client.worker(Name::default_channel(), jobs()).concurrency(8).run(handler));
+    assert_eq!(reasons(&cluster).await, ["terminated by consumer: no address"]);
+    worker.abort();
+    let log = std::fs::read_to_string(cluster.path("worker.log")).unwrap();
+    let span = r#"job{channel="default" proxy="w" seq=3 attempt=3 type="mail" id="m-3"}"#;
+    assert!(log.contains(span), "{log}");
+}
+
+#[tokio::test]
 async fn a_rust_worker_runs_suspects_alone_and_reports_its_errors() {
     let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m", "6").await;
     // Job 1 is no suspect, and runs when the suspects 2 to 4 arrive.

@@ -259,7 +259,8 @@ async fn a_busy_worker_takes_no_second_job_even_from_the_next_leader() {
 #[tokio::test]
 async fn jobs_that_always_fail_hold_up_no_other() {
     let cluster = cluster(1, &[]).await;
-    ask(&cluster, "proxy create default w --qos redelivery_delay=0").await;
+    // A lone 0 is the default, with which `--exec` backs off.
+    ask(&cluster, "proxy create default w --qos redelivery_delay=0/0").await;
     ask(&cluster, "pub default --count 10").await;
     ask(&cluster, "pub default good").await;
     let sub = words("sub default --name w --max 40 --exec");

@@ -3,8 +3,17 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// The longest delay, in milliseconds: one hour.
-const LONGEST_MS: u64 = 3_600_000;
+use crate::{limits, parse};
+
+/// The step of one hour, which is the last before protocol version 16.
+const HOUR_STEP: i64 = 487;
+/// The steps after it, in minutes. They use up the numbers that [`BITS`] bits have left.
+const LONG_MINUTES: [u64; 24] = [
+    75, 90, 120, 150, 180, 240, 300, 360, 420, 480, 540, 600, 720, 960, 1080, 1200, 1440, 2160,
+    2880, 4320, 5760, 7200, 8640, 10_080,
+];
+/// Where doubling begins if no delay precedes it, in milliseconds.
+const FIRST_MS: u64 = 1000;
 /// Bits per encoded delay.
 const BITS: u32 = 9;
 
@@ -12,24 +21,22 @@ const BITS: u32 = 9;
 /// second, and so on. Written as `100/1000/45000`, in milliseconds.
 ///
 /// The list has 1 to 7 delays and is packed into one `i64`, like every other property value. Each
-/// delay is one of 487 *steps*: 0 to 99 ms, then values with two significant digits. Steps are
-/// numbered from 1 and take 9 bits each. The first is in the lowest bits, and 0 ends the list.
+/// delay is rounded to one of 511 *steps*: 0 to 99 ms, values with two significant digits up to an
+/// hour, and 24 values up to seven days. Steps are numbered from 1 and take 9 bits each. The first is
+/// in the lowest bits, and 0 ends the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedeliveryDelays(i64);
 
-fn step(millis: u64) -> Option<i64> {
-    let (mut digits, mut zeros) = (millis, 0);
-    while digits > 99 {
-        if digits % 10 > 0 {
-            return None;
-        }
-        (digits, zeros) = (digits / 10, zeros + 1);
-    }
-    let step = if zeros == 0 { digits } else { zeros * 90 + digits };
-    (millis <= LONGEST_MS).then_some(step as i64 + 1)
+/// The nearest step; of two, the longer.
+fn step(wanted_ms: u64) -> Option<i64> {
+    let nearest = (1..1_i64 << BITS).rev().min_by_key(|step| millis(*step).abs_diff(wanted_ms));
+    nearest.filter(|_| wanted_ms <= limits::NACK_DELAY_MS_MAX)
 }
 
 fn millis(step: i64) -> u64 {
+    if step > HOUR_STEP {
+        return LONG_MINUTES[(step - HOUR_STEP - 1) as usize] * 60_000;
+    }
     match step.unsigned_abs().saturating_sub(1) {
         few @ 0..100 => few,
         more => {
@@ -41,8 +48,7 @@ fn millis(step: i64) -> u64 {
 
 impl RedeliveryDelays {
     /// The accepted syntax, for help texts and error messages.
-    pub const ALLOWED: &str =
-        "up to 7 delays such as 10/250/45000, each 0 to 3600000 ms with 2 significant digits";
+    pub const ALLOWED: &str = "up to 7 delays such as 250ms/30s/2h, each 0 to 7 days";
 
     /// Redeliver immediately.
     pub const NONE: RedeliveryDelays = RedeliveryDelays(1);
@@ -51,9 +57,8 @@ impl RedeliveryDelays {
     pub fn of_number(number: i64) -> Option<RedeliveryDelays> {
         let backoff = RedeliveryDelays(number);
         let ends = backoff.steps().count() as u32 * BITS;
-        let valid = |step: i64| self::step(millis(step)) == Some(step);
         let whole = number > 0 && number.checked_shr(ends).unwrap_or(0) == 0;
-        (whole && backoff.steps().all(valid)).then_some(backoff)
+        whole.then_some(backoff)
     }
 
     /// The packed property value.
@@ -72,16 +77,37 @@ impl RedeliveryDelays {
     pub fn after(self, failures: u32) -> u64 {
         self.steps().take(failures.max(1) as usize).last().map_or(0, millis)
     }
+
+    /// Like [`after`](Self::after), but beyond the list the delay doubles up to `max_ms`, unless that is 0.
+    /// `random` then varies it by a fifth, and 0 gives the shortest.
+    #[doc(hidden)]
+    pub fn doubling(self, failures: u32, max_ms: u64, random: u64) -> u64 {
+        let listed = if self == Self::NONE { 0 } else { self.steps().count() as u32 };
+        let last = self.after(failures);
+        if failures <= listed {
+            return last;
+        }
+        let first = if last == 0 { FIRST_MS } else { 2 * last };
+        let doubled = first << (failures - listed - 1).min(30);
+        let longest = (doubled + doubled / 4).min(max_ms);
+        let spread = longest / 5;
+        (longest - spread + random % (spread + 1)).max(last)
+    }
+
+    /// Whether a delay is longer than builds before protocol version 16 allow.
+    pub(crate) fn exceeds_an_hour(self) -> bool {
+        self.steps().any(|step| step > HOUR_STEP)
+    }
 }
 
-/// Parses delays separated by `/`.
+/// Parses delays separated by `/`, and rounds each to the nearest step.
 impl FromStr for RedeliveryDelays {
     type Err = ();
 
     fn from_str(text: &str) -> Result<RedeliveryDelays, ()> {
         let mut number = 0;
         for (place, pause) in text.split('/').enumerate() {
-            let step = super::parse::millis(pause).ok().and_then(step).ok_or(())?;
+            let step = parse::millis(pause).ok().and_then(step).ok_or(())?;
             if place as u32 >= i64::BITS / BITS {
                 return Err(());
             }
@@ -104,11 +130,12 @@ mod tests {
 
     #[test]
     fn every_step_is_a_pause_of_its_own() {
-        let pauses: Vec<u64> = (1..488).map(millis).collect();
+        let pauses: Vec<u64> = (1..512).map(millis).collect();
         assert!(pauses.is_sorted_by(|a, b| a < b));
         assert_eq!((pauses[0], pauses[99], pauses[100]), (0, 99, 100));
-        assert_eq!(pauses.last(), Some(&LONGEST_MS));
-        assert!((1..488).all(|step| self::step(millis(step)) == Some(step)));
+        assert_eq!(millis(HOUR_STEP), 3_600_000);
+        assert_eq!(pauses.last(), Some(&limits::NACK_DELAY_MS_MAX));
+        assert!((1..512).all(|step| self::step(millis(step)) == Some(step)));
     }
 
     #[test]
@@ -119,14 +146,45 @@ mod tests {
             assert_eq!(RedeliveryDelays::of_number(backoff.number()), Some(backoff));
         }
         assert_eq!("0".parse(), Ok(RedeliveryDelays::NONE));
-        for wrong in ["", "/", "1/", "-1", "1234", "3700000", "1/2/3/4/5/6/7/8", "soon"] {
+        for wrong in ["", "/", "1/", "-1", "8d", "1/2/3/4/5/6/7/8", "soon"] {
             assert_eq!(wrong.parse::<RedeliveryDelays>(), Err(()), "{wrong}");
         }
         let two: RedeliveryDelays = "100/2000".parse().unwrap();
         assert_eq!([0, 1, 2, 3, u32::MAX].map(|n| two.after(n)), [100, 100, 2000, 2000, 2000]);
-        // An empty list, an invalid step, and bits after the terminator.
-        for number in [0, -1, 500, 1 | 1 << (2 * BITS), i64::MAX] {
+        // An empty list, a negative number, and bits after the terminator.
+        for number in [0, -1, 1 | 1 << (2 * BITS)] {
             assert_eq!(RedeliveryDelays::of_number(number), None, "{number}");
         }
+    }
+
+    #[test]
+    fn a_delay_is_rounded_to_the_nearest_step() {
+        for (text, expected, is_new) in [
+            ("125s/1234", "130000/1200", false),
+            ("61m", "3600000", false),
+            ("2h", "7200000", true),
+            ("1m/1h/1d", "60000/3600000/86400000", true),
+            ("13h/7d", "43200000/604800000", true),
+        ] {
+            let delays: RedeliveryDelays = text.parse().unwrap();
+            assert_eq!(delays.to_string(), expected);
+            assert_eq!(delays.exceeds_an_hour(), is_new, "{text}");
+        }
+    }
+
+    #[test]
+    fn delays_double_after_the_list_and_stay_within_the_limit() {
+        for (text, max_ms, shortest) in [
+            ("0", 0, [0, 0, 0, 0]),
+            ("0", 60_000, [1000, 2000, 4000, 48_000]),
+            ("100/5s", 0, [100, 5000, 5000, 5000]),
+            ("100/5s", 60_000, [100, 5000, 10_000, 48_000]),
+            ("7d", 1000, [604_800_000; 4]),
+        ] {
+            let delays: RedeliveryDelays = text.parse().unwrap();
+            assert_eq!([1, 2, 3, u32::MAX].map(|n| delays.doubling(n, max_ms, 0)), shortest);
+        }
+        let at_limit = (0..1000).map(|random| RedeliveryDelays::NONE.doubling(9, 2000, random));
+        assert_eq!(at_limit.max(), Some(2000));
     }
 }

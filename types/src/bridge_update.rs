@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Direction, Name, QosSetting, Subscription, TypePattern};
+use super::{Direction, Name, QosKey, QosSetting, Subscription, TypePattern};
 
 /// A change to a bridge. What it does not name stays as it is.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +93,9 @@ impl ProxyUpdate {
         self.patterns = later.patterns.or(self.patterns.take());
         self.filter = later.filter.or(self.filter.take());
         self.qos.retain(|(key, _)| later.qos.iter().all(|(changed, _)| changed != key));
+        if later.qos.iter().any(|(key, _)| *key == QosKey::RATE_LIMIT) {
+            self.qos.retain(|(key, _)| *key != QosKey::RATE_LIMIT_PERIOD);
+        }
         self.qos.extend(later.qos);
     }
 }

@@ -71,7 +71,7 @@ pub struct ProxyQos {
     pub weight: u32,
     /// The proxy's priority under [`Scheduling::Priority`].
     pub urgency: i16,
-    /// The most deliveries per second; 0 means no limit.
+    /// The most deliveries per `rate_limit_period`, which is a second unless it is set; 0 means no limit.
     pub rate: u64,
     /// The delays before a failed event is redelivered.
     pub backoff: RedeliveryDelays,
@@ -129,6 +129,31 @@ impl ProxyQos {
     /// Whether the proxy discards or expires events even while no consumer is attached.
     pub fn acts_alone(&self) -> bool {
         self.max_events > 0 || self.timeout_ms > 0
+    }
+}
+
+/// More of a proxy's effective QoS. [`ProxyQos`] is released, and cannot grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProxyTiming {
+    /// The period of [`ProxyQos::rate`], in milliseconds.
+    pub rate_period_ms: u64,
+    /// The limit up to which redelivery delays double, in milliseconds; 0 means that they do not.
+    pub delay_max_ms: u64,
+}
+
+impl Default for ProxyTiming {
+    fn default() -> ProxyTiming {
+        ProxyTiming::resolve(&[])
+    }
+}
+
+impl ProxyTiming {
+    /// The effective values of `levels`, which lists the lowest level first.
+    pub fn resolve(levels: &[&Qos]) -> ProxyTiming {
+        ProxyTiming {
+            rate_period_ms: QosKey::RATE_LIMIT_PERIOD.resolve(levels).unsigned_abs(),
+            delay_max_ms: QosKey::REDELIVERY_DELAY_MAX.resolve(levels).unsigned_abs(),
+        }
     }
 }
 

@@ -82,6 +82,9 @@ impl fmt::Display for Level {
 impl fmt::Display for Domain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            &table::RATES => {
+                f.write_str("0 to 1000000000 events per second, or per period as in 30/m")
+            }
             Domain::Number { min, max, unit } => {
                 write!(f, "{min} to {max}")?;
                 if unit.is_empty() { Ok(()) } else { write!(f, " {unit}") }
@@ -168,6 +171,20 @@ impl Qos {
         self.numbers.get(&key).copied()
     }
 
+    /// The value that this level decides. A `rate_limit` never inherits its period.
+    fn implied(&self, key: QosKey) -> Option<i64> {
+        let has_default =
+            key == QosKey::RATE_LIMIT_PERIOD && self.value(QosKey::RATE_LIMIT).is_some();
+        self.value(key).or_else(|| has_default.then(|| key.definition().default))
+    }
+
+    /// [`Qos::entries`], and the period that a bare `rate_limit` implies. An existing object matches a
+    /// request if it has all of these.
+    #[doc(hidden)]
+    pub fn implied_entries(&self) -> impl Iterator<Item = (QosKey, i64)> + '_ {
+        QosKey::all().filter_map(|key| Some((key, self.implied(key)?)))
+    }
+
     /// The value of `dead_letter_channel`, which is the one property that is not a number.
     pub fn dead_letter_channel(&self) -> Option<&Name> {
         self.dead_letter_channel.as_ref()
@@ -183,8 +200,12 @@ impl Qos {
         self.numbers.iter().map(|(key, value)| (*key, *value))
     }
 
-    /// Sets each property, or unsets it with `None`. [`Qos::errors`] validates the values.
+    /// Sets each property, or unsets it with `None`. [`Qos::errors`] validates the values. A change of
+    /// `rate_limit` unsets the `rate_limit_period` of earlier calls.
     pub fn apply(&mut self, settings: &[QosSetting]) {
+        if settings.iter().any(|(key, _)| *key == QosKey::RATE_LIMIT) {
+            self.numbers.remove(&QosKey::RATE_LIMIT_PERIOD);
+        }
         for (key, value) in settings {
             match value {
                 _ if *key == QosKey::DEAD_LETTER_CHANNEL => self.dead_letter_channel = None,
@@ -227,7 +248,7 @@ impl Qos {
 impl FromIterator<QosSetting> for Qos {
     fn from_iter<I: IntoIterator<Item = QosSetting>>(settings: I) -> Qos {
         let mut qos = Qos::default();
-        settings.into_iter().for_each(|setting| qos.apply(&[setting]));
+        qos.apply(&Vec::from_iter(settings));
         qos
     }
 }

@@ -53,13 +53,20 @@ pub struct JobError(pub(super) Reaction);
 pub(super) enum Reaction {
     BackOff(Box<dyn Error + Send + Sync>),
     Retry(Duration),
+    Snooze(Duration),
     GiveUp(String),
 }
 
 impl JobError {
-    /// Has the event come again after `delay`, of at most an hour. This counts as a failed attempt.
+    /// Has the event come again after `delay`, of at most seven days. This counts as a failed attempt.
     pub fn retry(delay: Duration) -> JobError {
         JobError(Reaction::Retry(delay))
+    }
+
+    /// Has the event come again after `delay` without a failed attempt, as when another service asks for
+    /// a pause. See [`Settler::snooze`](super::Settler::snooze).
+    pub fn snooze(delay: Duration) -> JobError {
+        JobError(Reaction::Snooze(delay))
     }
 
     /// Makes the event a dead letter, with this reason.

@@ -145,8 +145,39 @@ impl Client {
                     .hint("upgrade every node, or nack the delivery");
             return vec![Err(refusal); tokens.len()];
         }
+        self.special_nacks(tokens, Nack::RELEASE, "").await
+    }
+
+    /// Like [`Client::settle_tokens`], with the verdict of [`Settler::snooze`](super::Settler::snooze).
+    pub async fn snooze_tokens(
+        &self,
+        tokens: &[DeliveryToken],
+        delay: Duration,
+    ) -> Vec<Result<(), Rejection>> {
+        self.special_nacks(tokens, Nack::snooze(delay), "").await
+    }
+
+    /// For adapters: the verdict of [`Settler::back_off`](super::Settler::back_off), by token. Before protocol
+    /// version 16, the proxy's delays do not apply.
+    #[doc(hidden)]
+    pub async fn back_off_tokens(
+        &self,
+        tokens: &[DeliveryToken],
+        reason: &str,
+    ) -> Vec<Result<(), Rejection>> {
+        self.special_nacks(tokens, Nack::BACK_OFF, reason).await
+    }
+
+    async fn special_nacks(
+        &self,
+        tokens: &[DeliveryToken],
+        delay_ms: u64,
+        reason: &str,
+    ) -> Vec<Result<(), Rejection>> {
         let shared = &self.client_guard.shared;
-        let queue = |token: &DeliveryToken| Queued::new(shared, |c| c.release_elsewhere(*token));
+        let queue = |token: &DeliveryToken| {
+            Queued::new(shared, |c| c.special_nack_elsewhere(*token, delay_ms, reason))
+        };
         let mut results = Vec::with_capacity(tokens.len());
         for tokens in tokens.chunks(SINGLES_MAX) {
             let queued: Vec<Queued> = tokens.iter().map(queue).collect();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::client::{Attachment, ClientGuard};
-use super::conversation::{Mode, Settlements, Verdict};
+use super::conversation::{Conversation, Key, Mode, Settlements, Verdict};
 use super::{Client, DeliveryToken, SubscribeOptions};
 use crate::types::{
     ChannelId, ClusterId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp,
@@ -393,17 +393,14 @@ impl Settler {
     /// The consumer has ended.
     pub async fn settle(&self, seqs: &[Seq], verdict: Verdict) -> Result<(), Rejection> {
         for chunk in seqs.chunks(SETTLE_AT_ONCE) {
-            self.settle_some(chunk, &verdict, None).await?;
+            self.queue(|conversation, key| conversation.settle(key, chunk, verdict.clone()))
+                .await?;
         }
         Ok(())
     }
 
-    async fn settle_some(
-        &self,
-        seqs: &[Seq],
-        verdict: &Verdict,
-        reason: Option<&str>,
-    ) -> Result<(), Rejection> {
+    /// Calls `give` once there is room for a verdict.
+    async fn queue(&self, give: impl Fn(&mut Conversation, Key)) -> Result<(), Rejection> {
         let attachment = &self.attachment;
         let (shared, key) = (&attachment.client_guard.shared, attachment.key);
         let queued = shared.wait(&attachment.notify, |state| {
@@ -414,10 +411,7 @@ impl Settler {
             if !consumer.has_room() {
                 return None;
             }
-            state.conversation.settle(key, seqs, verdict.clone());
-            if let (&[seq], Some(reason)) = (seqs, reason) {
-                state.conversation.add_reason(key, seq, reason);
-            }
+            give(&mut state.conversation, key);
             Some(Ok(()))
         });
         let queued = queued.await;
@@ -448,7 +442,33 @@ impl Settler {
     /// As [`Settler::settle`].
     pub async fn fail(&self, seq: Seq, delay: Duration, reason: &str) -> Result<(), Rejection> {
         let verdict = Verdict::Nack { delay_ms: delay.as_millis().try_into().unwrap_or(u64::MAX) };
-        self.settle_some(&[seq], &verdict, Some(reason)).await
+        let fail = |conversation: &mut Conversation, key| {
+            conversation.settle(key, &[seq], verdict.clone());
+            conversation.add_reason(key, seq, reason);
+        };
+        self.queue(fail).await
+    }
+
+    /// Like [`Settler::fail`], with the proxy's `redelivery_delay` and `redelivery_delay_max`. If it has
+    /// neither, the delay doubles from a second to a minute.
+    ///
+    /// # Errors
+    /// As [`Settler::settle`].
+    pub async fn back_off(&self, delivery: &Delivery, reason: &str) -> Result<(), Rejection> {
+        let fail = |conversation: &mut Conversation, key| {
+            conversation.back_off(key, delivery.seq, delivery.delivery);
+            conversation.add_reason(key, delivery.seq, reason);
+        };
+        self.queue(fail).await
+    }
+
+    /// Has the event come again after `delay`, of at most seven days, and counts no failed attempt. A
+    /// leader before protocol version 16 counts one, and waits at most an hour.
+    ///
+    /// # Errors
+    /// As [`Settler::settle`].
+    pub async fn snooze(&self, seq: Seq, delay: Duration) -> Result<(), Rejection> {
+        self.queue(|conversation, key| conversation.snooze(key, seq, delay)).await
     }
 
     /// Moves the events to the dead-letter channel, with `reason`.

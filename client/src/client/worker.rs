@@ -1,5 +1,7 @@
 //! [`Worker`]: runs a handler for each event of a durable consumer.
 
+mod running;
+
 use std::any::Any;
 use std::error::Error;
 use std::fmt;
@@ -10,18 +12,23 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::field::Empty;
+use tracing::{Instrument, Span};
 
+use self::running::{Running, Step, WAIT};
 use super::job::{Job, JobError, Reaction};
 use super::transaction::{Transaction, commit};
 use super::{Client, Delivery, DeliveryToken, LeaseTerms, Puller, Settler, SubscribeOptions};
 use crate::types::{Code, Name, Rejection, Seq};
-use crate::wire::RECORDED_LEASES_SINCE;
+use crate::wire::{Nack, RECORDED_LEASES_SINCE};
 
 /// How long one fetch waits for an event.
 const FETCH_WAIT: Duration = Duration::from_secs(20);
 /// How long a suspect waits until earlier verdicts are confirmed.
 const FLUSH_WAIT: Duration = Duration::from_secs(5);
+/// How often the ages of the jobs are checked while a suspect keeps the worker from fetching.
+const SUSPECT_CHECK: Duration = Duration::from_millis(100);
 
 type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync;
 
@@ -31,11 +38,16 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 /// |---|---|
 /// | returns `Ok` | is acknowledged, together with what it has [published](Job::publish) |
 /// | returns [`JobError::retry`] | comes again after that time |
+/// | returns [`JobError::snooze`] | comes again after that time, without a failed attempt |
 /// | returns [`JobError::give_up`] | becomes a dead letter |
-/// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay`. Without one, the delay doubles from 1 s to 60 s |
+/// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay` and `redelivery_delay_max`. Without them, the delay doubles from 1 s to 60 s |
 ///
 /// A worker fetches only the events that it can start at once, and renews their leases while they run.
-/// It keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone.
+/// It keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone, unless a
+/// job hangs.
+///
+/// Each job runs in a `tracing` span named `job`, with the fields `channel`, `proxy`, `seq`, `attempt`,
+/// and the event's `type` and `id` if it has them.
 #[must_use = "a worker does nothing until `run` is awaited"]
 pub struct Worker {
     client: Client,
@@ -97,23 +109,32 @@ impl Worker {
 
     async fn work(mut self, handler: Arc<Handler>) -> Result<(), Rejection> {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
-        let mut running = JoinSet::new();
+        let mut running = Running::default();
         // A suspect that waits for the other jobs to end.
         let mut suspect: Option<(Seq, BoxFuture<'static, ()>)> = None;
-        let mut has_suspect = false;
         let ended = loop {
-            if running.is_empty() {
-                has_suspect = suspect.is_some();
-                if let Some((_, job)) = suspect.take() {
-                    running.spawn(job);
+            let now = Instant::now();
+            let version = self.client.server().map_or(0, |server| server.version);
+            if let Some((seq, job)) = suspect.take() {
+                match running.step_for(seq, now) {
+                    Step::Start => running.start_suspect(seq, job, now),
+                    // An older leader would count an attempt.
+                    Step::GiveBack if version >= Nack::SNOOZE_SINCE => {
+                        running.note_given_back(seq, now);
+                        if let Err(rejection) = puller.snooze(seq, WAIT).await {
+                            break Err(rejection);
+                        }
+                    }
+                    Step::GiveBack | Step::Wait => suspect = Some((seq, job)),
                 }
             }
-            let free = if has_suspect { 0 } else { self.concurrency - running.len() as u32 };
-            let version = self.client.server().map_or(0, |server| server.version);
+            let has_suspect = suspect.is_some() || running.is_reserved(now);
+            let free = if has_suspect { 0 } else { self.concurrency - running.count() };
             let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
             let fetched = tokio::select! { biased;
                 () = &mut self.stop => break Ok(()),
-                Some(_) = running.join_next() => continue,
+                Some(()) = running.join_next() => continue,
+                () = tokio::time::sleep(SUSPECT_CHECK), if has_suspect => continue,
                 fetched = puller.fetch_with(free, FETCH_WAIT, terms), if free > 0 => fetched,
             };
             let deliveries = match fetched {
@@ -125,8 +146,15 @@ impl Worker {
                 let seq = delivery.seq;
                 let is_suspect = puller.is_suspect(&delivery);
                 let lease = puller.keep_leased(&[seq]);
-                let job = run_job(handler.clone(), delivery, puller.settler(), self.job_timeout);
-                let job = job.map(move |()| drop(lease));
+                let span = self.span(&delivery);
+                let job = run_job(
+                    handler.clone(),
+                    delivery,
+                    puller.settler(),
+                    self.job_timeout,
+                    span.clone(),
+                );
+                let job = job.instrument(span).map(move |()| drop(lease));
                 if is_suspect {
                     let settler = puller.settler();
                     let job = async move {
@@ -135,9 +163,8 @@ impl Worker {
                         job.await;
                     };
                     suspect = Some((seq, job.boxed()));
-                    has_suspect = true;
                 } else {
-                    running.spawn(job);
+                    running.start(job, Instant::now());
                 }
             }
         };
@@ -149,6 +176,19 @@ impl Worker {
         }
         while running.join_next().await.is_some() {}
         ended.and(puller.finish(&[]).await)
+    }
+
+    /// The span of a job. Its type and id are added when the event is decoded.
+    fn span(&self, delivery: &Delivery) -> Span {
+        tracing::info_span!(
+            "job",
+            channel = self.channel.as_str(),
+            proxy = self.options.name.as_ref().map(Name::as_str),
+            seq = delivery.seq,
+            attempt = delivery.delivery,
+            "type" = Empty,
+            id = Empty,
+        )
     }
 
     /// `None` if the worker is stopped first.
@@ -222,13 +262,21 @@ async fn commit_job(
 }
 
 /// Runs the handler for one delivery, and queues the verdict.
-async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, limit: Duration) {
+async fn run_job(
+    handler: Arc<Handler>,
+    delivery: Delivery,
+    settler: Settler,
+    limit: Duration,
+    span: Span,
+) {
     let (seq, attempt) = (delivery.seq, delivery.delivery);
     let token = settler.token(&delivery);
     let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
     let handled = async {
         let event = delivery.event.decode().map_err(JobError::give_up)?;
-        handler(Job { event, delivery, transaction: transaction.clone() }).await
+        span.record("type", event.event_type());
+        span.record("id", event.id());
+        handler(Job { event, delivery: delivery.clone(), transaction: transaction.clone() }).await
     };
     let mut outcome =
         match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await {
@@ -250,6 +298,7 @@ async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, li
             let reason = format!("the handler asked for a retry in {delay:?}");
             settler.fail(seq, delay.max(Duration::from_millis(1)), &reason).await
         }
+        Err(Reaction::Snooze(delay)) => settler.snooze(seq, delay).await,
         Err(Reaction::GiveUp(reason)) => {
             tracing::warn!(seq, ?reason, "a job is given up");
             settler.terminate(&[seq], &reason).await
@@ -257,12 +306,7 @@ async fn run_job(handler: Arc<Handler>, delivery: Delivery, settler: Settler, li
         Err(Reaction::BackOff(error)) => {
             let reason = with_causes(&*error);
             tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
-            let shared = &settler.attachment.client_guard.shared;
-            let mut state = shared.lock();
-            state.conversation.back_off(settler.attachment.key, seq, attempt);
-            state.conversation.add_reason(settler.attachment.key, seq, &reason);
-            shared.wake.notify_one();
-            Ok(())
+            settler.back_off(&delivery, &reason).await
         }
     };
 }

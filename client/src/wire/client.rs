@@ -258,10 +258,44 @@ impl Nack {
     pub const RELEASE_SINCE: u16 = 13;
     /// The protocol version from which a [`SettleDelivery`] may have it.
     pub(crate) const RELEASE_BY_TOKEN_SINCE: u16 = 15;
-    /// A special `delay_ms`, from protocol version 15 on: the proxy's `redelivery_delay`, or without one
-    /// [`Nack::backoff_ms`].
+    /// A special `delay_ms`, from protocol version 15 on: the proxy's delays, or without any about
+    /// [`Nack::backoff_ms`]. A [`SettleDelivery`] may have it from version 16 on.
     #[doc(hidden)]
     pub const BACK_OFF: u64 = u64::MAX - 1;
+    /// The protocol version that introduced snoozes, and delays of more than an hour.
+    #[doc(hidden)]
+    pub const SNOOZE_SINCE: u16 = 16;
+    /// The longest delay before that version.
+    #[doc(hidden)]
+    pub const OLDER_DELAY_MS_MAX: u64 = 3_600_000;
+    /// Added to a `delay_ms`, so that no failed attempt is counted.
+    const SNOOZE: u64 = 1 << 62;
+
+    /// The `delay_ms` of a snooze.
+    pub(crate) fn snooze(delay: std::time::Duration) -> u64 {
+        Nack::SNOOZE + delay.as_millis().min(limits::NACK_DELAY_MS_MAX.into()) as u64
+    }
+
+    /// The delay in milliseconds, if this is a snooze.
+    #[doc(hidden)]
+    pub fn snooze_ms(&self) -> Option<u64> {
+        self.delay_ms.checked_sub(Nack::SNOOZE).filter(|ms| *ms <= limits::NACK_DELAY_MS_MAX)
+    }
+
+    /// Makes this the nearest nack that a server of `version` takes. `lease` is that of a token.
+    pub(crate) fn limit_to(&mut self, version: u16, lease: Option<Lease>) {
+        if version >= Nack::SNOOZE_SINCE {
+            return;
+        }
+        self.delay_ms = match (self.delay_ms, lease) {
+            (Nack::BACK_OFF, Some(lease)) => Nack::backoff_ms(lease.delivery),
+            (Nack::BACK_OFF, None) if version < super::handshake::BRIDGE_UPDATES_SINCE => {
+                Nack::backoff_ms(1)
+            }
+            (Nack::BACK_OFF | Nack::RELEASE, _) => return,
+            (ms, _) => self.snooze_ms().unwrap_or(ms).min(Nack::OLDER_DELAY_MS_MAX),
+        };
+    }
 
     /// The delay after this many failures: it doubles from a second to a minute.
     #[doc(hidden)]

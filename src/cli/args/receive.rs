@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::QosEntry;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
 use crate::support::values::{lease, property_value, seconds, start, type_pattern};
-use crate::types::{Name, QosSetting, Start, TypePattern};
+use crate::types::{Name, Start, TypePattern};
 
 #[derive(Debug, Args)]
 pub struct Subscribe {
@@ -59,6 +60,9 @@ pub struct Handling {
     /// Run COMMAND with `sh -c` for each event, one at a time. Exit status 0 acknowledges the
     /// event; any other counts as a failed delivery. The lease is renewed while COMMAND runs.
     ///
+    /// A failed event comes again after the consumer's redelivery_delay. Without one, the pause
+    /// doubles from a second to a minute, or to its redelivery_delay_max.
+    ///
     /// The body is on stdin. The attributes are in the variables EVENT_CHANNEL, EVENT_SEQ,
     /// EVENT_DOMAIN, EVENT_TYPE, EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY,
     /// EVENT_MAYBE_REDELIVERED, EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_*
@@ -95,7 +99,7 @@ pub struct ConsumerSettings {
     /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
     /// the value of an existing consumer. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
 }
 
 /// How `sub` settles events.
@@ -191,7 +195,7 @@ pub struct Touch {
 pub struct Nack {
     #[command(flatten)]
     pub token: Token,
-    /// Delay before redelivery, in seconds or with a unit (500ms, 2m), at most 1h; 0 uses the
+    /// Delay before redelivery, in seconds or with a unit (500ms, 2m), at most 7d; 0 uses the
     /// proxy's redelivery_delay.
     #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
     pub delay: f64,

@@ -86,8 +86,9 @@ impl WaitingConsumers {
 fn options(number: u64, order: &BenchOrder) -> Result<SubscribeOptions, Failure> {
     let name = Name::new(format!("waiting-{number}")).map_err(|e| Failure::usage(e.to_string()))?;
     let mut qos = if number > 0 { kind(number) } else { Qos::default() };
-    values::check(Level::Proxy, &order.qos)?;
-    qos.apply(&order.qos);
+    let settings = values::settings(&order.qos);
+    values::check(Level::Proxy, &settings)?;
+    qos.apply(&settings);
     let durable = SubscribeOptions::durable(name);
     Ok(SubscribeOptions { credit_events: 1, from: Start::New, qos, ..durable })
 }

@@ -55,7 +55,8 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
 
 async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
     let (AdminName { channel, name, .. }, side) = (&flags.of, flags.of.side());
-    let qos = values::qos(level(side), &flags.qos)?;
+    let settings = values::settings(&flags.qos);
+    let qos = values::qos(level(side), &settings)?;
     let wanted = expression::subscription(&flags.types, flags.filter.as_deref())?;
     let admin_client = connect::admin(common)?;
     let outcome = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await;
@@ -92,7 +93,7 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
     });
     let target =
         crate::wire::admin::Target::Admin { channel: channel.clone(), side, admin: name.clone() };
-    super::qos::warn_of(&admin_client, &target, &flags.qos).await;
+    super::qos::warn_of(&admin_client, &target, &settings).await;
     Ok(())
 }
 

@@ -43,7 +43,7 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
             let answer = Validation::of(answer);
             output::result(common.output, &answer, |a| validation_text(&a.value));
-            for (message, hint) in qos_warnings::of_bare_numbers(&spec) {
+            for (message, hint) in qos_warnings::of_values(&spec) {
                 output::warn(&message, &hint);
             }
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });
@@ -143,7 +143,8 @@ pub fn values(properties: &[PropertyValues]) -> String {
 
 fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
     let mut shown = answer.value.clone();
-    shown.properties.retain(|line| changes.iter().any(|entry| entry.key() == line.property));
+    let settings = values::settings(changes);
+    shown.properties.retain(|line| settings.iter().any(|(key, _)| *key == line.property));
     format!(
         "{}\n\napplies from log index {}; the first event accepted after the change has sequence {}",
         report(&shown),

@@ -28,20 +28,20 @@ pub fn property_change(text: &str) -> Result<QosEntry, String> {
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
     let entry = name.trim().parse().and_then(|key| QosEntry::parse(key, value.trim()));
     let entry = entry.map_err(|error| error.to_string())?;
-    warn_of_bare_number(entry.key(), value);
+    warn_of_value(entry.key(), value);
     Ok(entry)
 }
 
-/// Warns while parsing, because only the text shows whether a duration had a unit.
-fn warn_of_bare_number(key: QosKey, text: &str) {
-    if let Some((message, hint)) = qos_warnings::of_bare_number(key, text) {
+/// Warns while parsing, because only the text shows whether a duration had a unit, or is rounded.
+fn warn_of_value(key: QosKey, text: &str) {
+    if let Some((message, hint)) = qos_warnings::of_value(key, text) {
         output::warn(&message, &hint);
     }
 }
 
 /// Parses the age limit of a history into milliseconds.
 pub fn history_age(text: &str) -> Result<u64, ParseError> {
-    warn_of_bare_number(QosKey::HISTORY_AGE, text);
+    warn_of_value(QosKey::HISTORY_AGE, text);
     parse::millis(text)
 }
 
@@ -54,9 +54,9 @@ pub fn proxy_property(text: &str) -> Result<QosEntry, String> {
 }
 
 /// The same for any other new object.
-pub fn property_value(text: &str) -> Result<QosSetting, String> {
+pub fn property_value(text: &str) -> Result<QosEntry, String> {
     match proxy_property(text)? {
-        entry if entry.channel().is_none() => Ok(entry.setting()),
+        entry if entry.channel().is_none() => Ok(entry),
         entry => Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key())),
     }
 }
@@ -99,20 +99,25 @@ pub fn qos(level: Level, changes: &[QosSetting]) -> Result<Qos, Failure> {
 
 /// Checks changes like [`check`], and returns them as a request carries them.
 pub fn qos_spec(level: Level, changes: &[QosEntry]) -> Result<QosSpec, Failure> {
-    check(level, &changes.iter().map(QosEntry::setting).collect::<Vec<_>>())?;
+    check(level, &settings(changes))?;
     Ok(changes.iter().map(|entry| (entry.key().to_string(), entry.text())).collect())
+}
+
+/// All that these entries set.
+pub fn settings(entries: &[QosEntry]) -> Vec<QosSetting> {
+    entries.iter().flat_map(QosEntry::settings).collect()
 }
 
 /// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
-    named: &[QosSetting],
+    named: &[QosEntry],
     flags: [(QosKey, Option<u64>); N],
 ) -> Vec<QosSetting> {
     // Saturate, so that the range check reports a value that is too large.
     let change = |(property, value): (QosKey, Option<u64>)| {
         Some((property, Some(i64::try_from(value?).unwrap_or(i64::MAX))))
     };
-    named.iter().copied().chain(flags.into_iter().filter_map(change)).collect()
+    settings(named).into_iter().chain(flags.into_iter().filter_map(change)).collect()
 }
 
 /// Parses the value of an event property, and checks its range.
@@ -133,7 +138,7 @@ pub fn priority(text: &str) -> Result<i16, String> {
 /// Parses an event timeout into milliseconds. A bare number is milliseconds.
 pub fn event_timeout(text: &str) -> Result<u32, String> {
     let millis = number(QosKey::TIMEOUT, text)?;
-    warn_of_bare_number(QosKey::TIMEOUT, text);
+    warn_of_value(QosKey::TIMEOUT, text);
     u32::try_from(millis).map_err(|why| why.to_string())
 }
 

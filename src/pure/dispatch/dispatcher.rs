@@ -10,6 +10,7 @@ use super::content::FilterWork;
 use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
+use super::flow::rate::Rate;
 use super::jobs::activity::RecentWork;
 use super::leases::LeaseActions;
 use super::owner::Owner;
@@ -23,8 +24,8 @@ use super::{Action, Attachment, ConsumerKey, Departure, Failure, Mode, Pull, Rea
 use crate::fairness::Claim;
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, ProxyId, RedeliveryDelays, Rejection, SeqRange, SeqRanges,
-    Tenure, Timestamp, limits,
+    ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
+    limits,
 };
 
 /// Extra turns per poll for proxies with more to settle. Each covers thousands of events, while
@@ -163,6 +164,8 @@ impl Dispatcher {
             queue.records.is_on = self.is_recording && records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
             queue.seek_end = view.seek_end(proxy);
+            queue.timing = view.timing(proxy);
+            queue.rate = view.rate_used(proxy).map(Rate::empty_at).unwrap_or_default();
             queue
         };
         let queue = self.queues.entry(proxy).or_insert_with(make);
@@ -358,27 +361,6 @@ impl Dispatcher {
         let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
         let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
         self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, reasons, now));
-    }
-
-    /// Like [`Dispatcher::nack`] without a delay. If the proxy has no `redelivery_delay`, `delay_ms` gives
-    /// one for each event's number of failures.
-    pub fn back_off(
-        &mut self,
-        proxy: ProxyId,
-        from: Option<ConsumerKey>,
-        (ranges, reasons): (&SeqRanges, &Reasons),
-        delay_ms: fn(u32) -> u64,
-        now: Timestamp,
-    ) {
-        self.change(proxy, ranges, |queue, range| {
-            let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE;
-            let in_flight = queue.window.range(range).filter(|slot| slot.state.is_in_flight());
-            let failures: Vec<_> = in_flight.map(|slot| (slot.seq, slot.failed)).collect();
-            for (seq, before) in failures {
-                let until = (!has_own).then(|| now.plus_millis(delay_ms(before.saturating_add(1))));
-                queue.nack(SeqRange::one(seq), from, until, reasons, now);
-            }
-        });
     }
 
     /// Whether an [`Action::Delay`] is to come.
@@ -634,6 +616,7 @@ impl Dispatcher {
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
+        queue.timing = view.timing(proxy);
         queue.forget_cancelled(view);
         queue.pass_time(view, now);
         self.failure_counts.collect(view, queue, now);
@@ -647,6 +630,8 @@ impl Dispatcher {
         if given > 0 || queue.unproposed.has_acks() {
             self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
         }
+        let used = queue.rate.propose(|| view.rate_used(proxy), now);
+        self.lease_actions.rates.extend(used.map(|used| (proxy, used)));
         queue.record_lasting(now);
         let records = queue.records.propose(now);
         self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));

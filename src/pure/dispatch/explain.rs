@@ -33,8 +33,8 @@ pub enum Wait {
     InFlightLimit(u32),
     /// There are consumers, but none has credit or a waiting pull.
     Demand,
-    /// The proxy's `rate_limit`, in events per second.
-    RateLimit(u64),
+    /// The proxy's `rate_limit`: so many events in so many milliseconds.
+    RateLimit(u64, u64),
     /// Its batch is full or the `pacing_interval` ends, at this time.
     Pacing(Timestamp),
     /// The events before it in the proxy's order; nothing holds the proxy up.
@@ -200,7 +200,7 @@ impl Queue {
             self.attached.is_empty().then(|| self.wait_for_worker()),
             (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
             (!has_demand).then_some(Wait::Demand),
-            self.rate.next_due().map(|_| Wait::RateLimit(service.rate)),
+            self.rate.next_due().map(|_| Wait::RateLimit(service.rate, self.timing.rate_period_ms)),
             self.pacing.next_due().map(Wait::Pacing),
         ];
         obstacles.into_iter().flatten().next()

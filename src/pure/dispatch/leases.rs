@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::flow::rate::Rate;
 use super::owner::Owner;
 use super::{Claim, ConsumerKey, Dispatcher, Protected, StateView, Terms};
 use crate::leases::LeaseTable;
@@ -15,13 +16,23 @@ pub struct LeaseActions {
     pub proposals: Vec<(ProxyId, LeaseTable)>,
     /// The consumers whose deliveries of this poll wait for [`Dispatcher::latest_batch`].
     pub deferred: BTreeSet<ConsumerKey>,
+    /// The times of deliveries under low rate limits, to record. They need no report.
+    pub rates: Vec<(ProxyId, Timestamp)>,
 }
 
 impl Dispatcher {
-    /// Takes over the leases that earlier leaders have recorded. Call it once, before any other input.
+    /// Takes over the leases and rate limits of earlier leaders. Call it once, before any other input.
     pub fn inherit(&mut self, view: &impl StateView, now: Timestamp) {
         self.recent_work.began = now;
         for proxy in view.channels().into_iter().flat_map(|channel| view.proxies(channel)) {
+            if view.proxy(proxy).is_some_and(|known| known.service.rate > 0)
+                && let Ok(queue) = self.queue(view, proxy)
+            {
+                if !queue.rate_limit().is_low() {
+                    queue.rate = Rate::empty_at(now);
+                }
+                self.run_queue.wake(Owner::Proxy(proxy));
+            }
             let has_records = view.leases(proxy).is_some_and(|records| !records.is_empty());
             if has_records && let Ok(queue) = self.queue(view, proxy) {
                 queue.inherit(view, now);

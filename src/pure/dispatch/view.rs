@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::leases::LeaseTable;
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -123,6 +124,16 @@ pub trait StateView {
 
     /// The proxy's effective properties about keys.
     fn key_qos(&self, proxy: ProxyId) -> KeyQos;
+
+    /// The period of the proxy's rate limit, and the limit of its delays.
+    fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
+        ProxyTiming::default()
+    }
+
+    /// The proxy's latest recorded delivery under a rate limit of less than one event a second.
+    fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {
+        None
+    }
 
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;

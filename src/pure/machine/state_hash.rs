@@ -65,6 +65,7 @@ pub(super) enum HashKind {
     Schedule = 64,
     TimeOffset = 65,
     ScheduleExtras = 70,
+    RateUsed = 79,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

@@ -1,5 +1,7 @@
 //! Superseded and cancelled events, with the dispatcher on the real machine.
 
+mod retries;
+
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};
 use crate::machine::tests::filters::{PROXY, World};
 use crate::machine::tests::subjects::{
@@ -60,8 +62,19 @@ impl Leader {
                         self.dispatcher.applied(proxy, proposal, false, self.now);
                         self.dispatcher.channel_touched(CHANNEL);
                     }
+                    Action::Delay { proxy, proposal, events } => {
+                        self.world.apply(Command::Delay { proxy, events }).unwrap();
+                        self.dispatcher.applied(proxy, proposal, false, self.now);
+                    }
+                    Action::CountAttempts { proxy, proposal, sequences } => {
+                        self.world.apply(Command::CountAttempts { proxy, sequences }).unwrap();
+                        self.dispatcher.applied(proxy, proposal, false, self.now);
+                    }
                     _ => {}
                 }
+            }
+            for (proxy, used) in self.dispatcher.take_lease_actions().rates {
+                self.world.apply(Command::RecordRate { proxy, used }).unwrap();
             }
         }
         delivered

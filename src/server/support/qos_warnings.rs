@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
-use crate::types::{EventQos, Level, Name, PropertyValue, Qos, QosKey, QosValues};
+use crate::types::{
+    EventQos, Level, Name, PropertyValue, Qos, QosKey, QosValues, RedeliveryDelays, parse,
+};
 use crate::wire::admin::{QosSpec, Target};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -43,8 +45,30 @@ type Admin = AdminClient<Network>;
 /// Messages, each with its hint.
 type Warnings = Vec<(String, String)>;
 
+/// The warning if a property does not get the value that `text` seems to give it.
+pub fn of_value(key: QosKey, text: &str) -> Option<(String, String)> {
+    if key == QosKey::REDELIVERY_DELAY {
+        of_rounded_delays(text)
+    } else {
+        of_bare_number(key, text)
+    }
+}
+
+fn of_rounded_delays(text: &str) -> Option<(String, String)> {
+    let delays: RedeliveryDelays = text.parse().ok()?;
+    let change = |(asked, failures): (&str, u32)| {
+        let ms = delays.after(failures);
+        let time = humantime::format_duration(Duration::from_millis(ms));
+        (parse::millis(asked).ok()? != ms).then(|| format!("{} to {time}", asked.trim()))
+    };
+    let changes: Vec<String> = text.split('/').zip(1..).filter_map(change).collect();
+    let message = format!("redelivery_delay is rounded: {}", changes.join(", "));
+    let hint = "it keeps two significant digits up to an hour, and has coarser steps above";
+    (!changes.is_empty()).then(|| (message, hint.into()))
+}
+
 /// The warning if `text` is a number without a unit, and the property makes data expire.
-pub fn of_bare_number(key: QosKey, text: &str) -> Option<(String, String)> {
+fn of_bare_number(key: QosKey, text: &str) -> Option<(String, String)> {
     let (_, effect) = EXPIRIES.iter().find(|(expiry, _)| *expiry == key)?;
     let ms = text.trim().parse::<u64>().ok().filter(|ms| *ms > 0)?;
     let time = humantime::format_duration(Duration::from_millis(ms));
@@ -52,9 +76,9 @@ pub fn of_bare_number(key: QosKey, text: &str) -> Option<(String, String)> {
     Some((message, format!("write {ms}s for seconds, or {ms}ms")))
 }
 
-/// [`of_bare_number`] for all properties of a request.
-pub fn of_bare_numbers(spec: &QosSpec) -> Warnings {
-    spec.iter().filter_map(|(name, text)| of_bare_number(name.parse().ok()?, text)).collect()
+/// [`of_value`] for all properties of a request.
+pub fn of_values(spec: &QosSpec) -> Warnings {
+    spec.iter().filter_map(|(name, text)| of_value(name.parse().ok()?, text)).collect()
 }
 
 /// The warnings about a target at which the properties `set` have just been set.

@@ -201,7 +201,8 @@ impl DroppedEvents {
 
 /// How `asked` differs from what is set at `levels`, the lowest first.
 pub fn other_qos(asked: &Qos, levels: &[&Qos]) -> Option<String> {
-    let (key, value) = asked.entries().find(|(key, value)| key.resolve(levels) != *value)?;
+    let (key, value) =
+        asked.implied_entries().find(|(key, value)| key.resolve(levels) != *value)?;
     let (has, asked) = (key.show(Some(key.resolve(levels))), key.show(Some(value)));
     Some(format!("its {key} is {has}; the request has {asked}"))
 }

@@ -150,7 +150,8 @@ async fn wrong_requests_are_refused_and_create_nothing() {
         (PULL, json!({"wait_ms": 60_001}), 400),
         (PULL, json!({"wait": 1}), 400),
         (SETTLE, json!({"acks": []}), 400),
-        (SETTLE, json!({"delay_ms": 3_600_001}), 400),
+        (SETTLE, json!({"delay_ms": 604_800_001}), 400),
+        (SETTLE, json!({"snooze": ["17-4211-93-1"]}), 400),
         (SETTLE, json!({"ack": vec!["1-1-1-1"; 10_001]}), 400),
     ] {
         assert!(http.json("POST", path, body).await.json(status)["error"]["message"].is_string());

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::table::DEFINITIONS;
 use super::{Definition, Level, Qos, QosKey, SettingError};
-use crate::parse;
+use crate::{RedeliveryDelays, parse};
 
 impl QosKey {
     /// All properties, in numeric order.
@@ -35,7 +35,11 @@ impl QosKey {
     #[doc(hidden)]
     pub fn since_with(self, value: Option<i64>) -> u16 {
         let is_keep_latest = self == QosKey::ON_SAME_SUBJECT && value == Some(3);
-        if is_keep_latest { 16 } else { self.since() }
+        let is_long_delay = self == QosKey::REDELIVERY_DELAY
+            && value
+                .and_then(RedeliveryDelays::of_number)
+                .is_some_and(RedeliveryDelays::exceeds_an_hour);
+        if is_keep_latest || is_long_delay { 16 } else { self.since() }
     }
 
     /// The greatest [`since`](QosKey::since) of the named properties. Unknown names count as 0.
@@ -74,7 +78,7 @@ impl QosKey {
     /// The effective value: the first one set in `levels`, which lists the lowest level first, or
     /// else the default.
     pub fn resolve(self, levels: &[&Qos]) -> i64 {
-        let set = levels.iter().find_map(|qos| qos.value(self));
+        let set = levels.iter().find_map(|qos| qos.implied(self));
         set.unwrap_or_else(|| self.definition().default)
     }
 }

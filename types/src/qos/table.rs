@@ -44,10 +44,13 @@ const SCHEDULES: Domain =
     Domain::Word(&["round_robin", "weighted", "priority", "earliest_deadline"]);
 /// The domain of `dead_letter_channel`, whose value is a name. Its one number stands for the default.
 pub(super) const CHANNEL_NAMES: Domain = Domain::Word(&["CHANNEL.dead"]);
+/// The domain of `rate_limit`, which may be written with a period.
+pub(super) const RATES: Domain = number(0, 1_000_000_000, "events per second");
 /// The longest duration of a property, in milliseconds: 49 days.
 const SPAN_MS: i64 = u32::MAX as i64;
 /// The latest time of a property, in milliseconds since the Unix epoch: the year 9999.
 const MOMENT_MS: i64 = 253_402_300_799_999;
+const WEEK_MS: i64 = 604_800_000;
 const COUNT_MAX: i64 = 1 << 40;
 const BYTES_MAX: i64 = 1 << 50;
 /// Ten years in milliseconds.
@@ -131,10 +134,10 @@ table! {
         "with the scheduling policy weighted, the relative share of a proxy or lane";
     SCHEDULING_PRIORITY = 20, since 0, "scheduling_priority" "SchedulingPriority", number(-32_767, 32_767, ""), default 0, SERVED,
         "with the scheduling policy priority, the priority of a proxy or lane; higher is served first";
-    RATE_LIMIT = 21, since 0, "rate_limit" "RateLimit", number(0, 1_000_000_000, "events per second"), default 0, ABOVE_EVENT,
-        "maximum number of deliveries per second, including redeliveries; 0: no limit";
+    RATE_LIMIT = 21, since 0, "rate_limit" "RateLimit", RATES, default 0, ABOVE_EVENT,
+        "maximum number of deliveries per second, or per period as in 30/m, 5/10s, 100/h or 1/d, including redeliveries; 0: no limit";
     REDELIVERY_DELAY = 22, since 0, "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default RedeliveryDelays::NONE.number(), ABOVE_EVENT,
-        "delays before redelivery after the first failed delivery, the second and so on; the last delay repeats";
+        "delays before redelivery after the first failed delivery, the second and so on; the last delay repeats, unless redelivery_delay_max is set";
     ORDER_BY_KEY = 23, since 0, "order_by_key" "OrderByKey", Domain::Flag, default 0, ABOVE_EVENT,
         "whether events with the same key are delivered one at a time and in order, across all clients of the proxy";
     ACK_WAIT = 24, since 0, "ack_wait" "AckWait", number(1, 86_400_000, "ms"), default limits::ACK_WAIT_MS as i64, ABOVE_EVENT,
@@ -191,4 +194,8 @@ table! {
         "maximum total size of the last events; more is refused";
     MAX_SUBJECTS = 50, since 15, "max_subjects" "MaxSubjects", number(1, 10_000_000, "subjects"), default 2_000_000, CHANNEL,
         "maximum number of kept or pending subjects; more are refused";
+    REDELIVERY_DELAY_MAX = 51, since 16, "redelivery_delay_max" "RedeliveryDelayMax", number(0, limits::NACK_DELAY_MS_MAX as i64, "ms"), default 0, ABOVE_EVENT,
+        "after the last step of redelivery_delay, or from 1 s, the delay doubles up to this, with jitter; 0: no doubling";
+    RATE_LIMIT_PERIOD = 52, since 16, "rate_limit_period" "RateLimitPeriod", number(1, WEEK_MS, "ms"), default 1000, ABOVE_EVENT,
+        "period of rate_limit; setting rate_limit sets it too";
 }

@@ -113,7 +113,7 @@ impl PropertyValues {
             QosKey::DEAD_LETTER_CHANNEL => {
                 qos.dead_letter_channel().map(|name| PropertyValue::Word(name.to_string()))
             }
-            _ => qos.value(key).map(|value| PropertyValue::of(key, value)),
+            _ => qos.implied(key).map(|value| PropertyValue::of(key, value)),
         };
         let first = |levels: &[(QosSource, &Qos)]| {
             let set = levels.iter().find_map(|(from, qos)| Some((set_in(qos)?, *from)));

@@ -466,12 +466,15 @@ impl Consumer {
         self.settling.release(&seqs, batch);
     }
 
-    /// Reports a failed attempt, and leaves the delay to the server.
-    pub(super) fn back_off(&mut self, seq: Seq, batch: &mut u64) {
-        self.stale.remove(&seq);
-        if self.moves.former_id(seq).is_none() {
-            self.settling.back_off(seq, batch);
+    /// Like [`Consumer::settle`], for a back-off or a snooze.
+    pub(super) fn special_nack(&mut self, seq: Seq, delay_ms: u64, batch: &mut u64) {
+        if self.options.name.is_some() {
+            self.stale.remove(&seq);
         }
+        if self.moves.former_id(seq).is_none() {
+            self.settling.special_nack(seq, delay_ms, batch);
+        }
+        self.rouse();
     }
 
     /// Buffers deliveries. An error means that the server far exceeded the credit, and the

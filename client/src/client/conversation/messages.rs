@@ -9,11 +9,10 @@ use super::lane::{Lane, LaneOutput};
 use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
-    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, Nack, OpenLane, Poll, Polled,
-    Publish, PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
+    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish,
+    PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
     ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip,
     TouchDelivery,
 };
@@ -54,12 +53,8 @@ impl Conversation {
                 self.news.insert(key);
             }
             let mut settle = settling.say(now, &mut self.last_batch)?;
-            if version < BRIDGE_UPDATES_SINCE {
-                // The verdict was given while a newer node led.
-                let unknown =
-                    settle.nacks.iter_mut().filter(|nack| nack.delay_ms == Nack::BACK_OFF);
-                unknown.for_each(|nack| nack.delay_ms = Nack::backoff_ms(1));
-            }
+            // The verdict may have been given while a newer node led.
+            settle.nacks.iter_mut().for_each(|nack| nack.limit_to(version, settling.lease));
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);

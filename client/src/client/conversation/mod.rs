@@ -248,7 +248,14 @@ impl Conversation {
         if self.version < BRIDGE_UPDATES_SINCE {
             self.settle(key, &[seq], Verdict::Nack { delay_ms: Nack::backoff_ms(attempt) });
         } else if let Some(consumer) = self.consumers.get_mut(&key) {
-            consumer.back_off(seq, &mut self.last_batch);
+            consumer.special_nack(seq, Nack::BACK_OFF, &mut self.last_batch);
+        }
+    }
+
+    /// Puts a job off without a failed attempt.
+    pub(super) fn snooze(&mut self, key: Key, seq: Seq, delay: Duration) {
+        if let Some(consumer) = self.consumers.get_mut(&key) {
+            consumer.special_nack(seq, Nack::snooze(delay), &mut self.last_batch);
         }
     }
 

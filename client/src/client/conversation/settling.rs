@@ -206,9 +206,9 @@ impl Settling {
         self.gather(seqs, Verdict::Nack { delay_ms: Nack::RELEASE }, batch);
     }
 
-    /// Reports a failed attempt, and leaves the delay to the server: see [`Nack::BACK_OFF`].
-    pub(super) fn back_off(&mut self, seq: Seq, batch: &mut u64) {
-        self.gather(&[seq], Verdict::Nack { delay_ms: Nack::BACK_OFF }, batch);
+    /// Gives a nack with one of the special values of [`Nack::delay_ms`].
+    pub(super) fn special_nack(&mut self, seq: Seq, delay_ms: u64, batch: &mut u64) {
+        self.gather(&[seq], Verdict::Nack { delay_ms }, batch);
     }
 
     /// Adds the reason to the nack that was just given.

@@ -329,10 +329,15 @@ impl QosValidation {
     /// Parses a [`QosSpec`] of numbers and keywords for the given level, in its order. The error lists
     /// every invalid entry.
     pub fn settings(level: Level, requested: &QosSpec) -> Result<Vec<QosSetting>, Vec<QosFault>> {
-        parse_entries(requested, |name, value| {
-            let key = name.parse()?;
-            Ok((key, parse_value(key, level, value)?))
-        })
+        let entries = parse_entries(requested, |name, value| {
+            let key: QosKey = name.parse()?;
+            if key == QosKey::RATE_LIMIT {
+                key.check(level, None)?;
+                return QosEntry::parse(key, value);
+            }
+            Ok(QosEntry::from((key, parse_value(key, level, value)?)))
+        })?;
+        Ok(entries.iter().flat_map(QosEntry::settings).collect())
     }
 }
 

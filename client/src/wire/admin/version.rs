@@ -2,6 +2,7 @@
 //! closes the connection, so the sender checks first.
 
 use super::{AdminServiceRequest as Request, HOSTS_SINCE, OVERVIEW_SINCE, QosSpec, SYSTEM_SINCE};
+use crate::types::unstable::QosEntry;
 use crate::types::{BridgeSpec, Code, QosKey, Rejection, Subscription};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
@@ -33,7 +34,9 @@ pub(super) fn of_filter(subscription: &Subscription) -> Since {
 }
 
 pub(super) fn of_qos(qos: &QosSpec) -> Since {
-    of_property(QosKey::since_of(qos.keys()))
+    let entries =
+        qos.iter().filter_map(|(name, text)| QosEntry::parse(name.parse().ok()?, text).ok());
+    of_property(QosKey::since_of(qos.keys()).max(QosEntry::collect(entries).since()))
 }
 
 pub(super) fn of_bridge(spec: &BridgeSpec) -> Since {

@@ -139,9 +139,7 @@ impl Handler {
                         settler.ack(&[seq]).await?;
                         continue;
                     }
-                    settler
-                        .fail(seq, Duration::ZERO, &format!("the command failed ({status})"))
-                        .await?;
+                    settler.back_off(delivery, &format!("the command failed ({status})")).await?;
                     let consequence = match settler.proxy() {
                         Some(_) => "that counts as a failed delivery",
                         None => "without --name it is not redelivered",

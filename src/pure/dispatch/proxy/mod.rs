@@ -1,6 +1,7 @@
 //! The delivery state of one durable proxy: which events are in flight, and which goes next.
 
 pub mod claims;
+pub mod delays;
 pub mod exclusive;
 pub mod failures;
 pub mod key_order;

@@ -12,7 +12,7 @@ use super::window::{State, Window, WindowEntry};
 use crate::dispatch::channel::index::Rank;
 use crate::dispatch::content::proxy::ProxyFilter;
 use crate::dispatch::flow::pacing::Pacing;
-use crate::dispatch::flow::rate::Rate;
+use crate::dispatch::flow::rate::{Limit, Rate};
 use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
@@ -20,6 +20,7 @@ use crate::dispatch::settle::type_filter::TypeFilter;
 use crate::dispatch::{Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey};
 use crate::fairness::{Claim, RoundRobin};
 use crate::planted::{Bug, planted};
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
 };
@@ -79,6 +80,7 @@ pub(crate) struct Queue {
     pub(crate) proposals: Proposals,
     pub(crate) pacing: Pacing,
     pub(crate) rate: Rate,
+    pub(crate) timing: ProxyTiming,
     /// Events before this sequence were already checked against the proxy's timeout.
     pub(crate) timed_out: Seq,
     /// When the next event times out.
@@ -119,6 +121,7 @@ impl Queue {
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),
+            timing: ProxyTiming::default(),
             heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
             key_order: KeyOrder::new(KeyRules::of(&definition, keys)),
             definition,
@@ -160,6 +163,10 @@ impl Queue {
         Claim { weight: service.weight, priority: service.urgency, deadline }
     }
 
+    pub fn rate_limit(&self) -> Limit {
+        Limit { events: self.definition.service.rate, period_ms: self.timing.rate_period_ms }
+    }
+
     pub fn join(&mut self, consumer: ConsumerKey, identity: ConsumerIdentity) {
         self.attached.insert(consumer, identity);
         // It may have claimed events under this key.
@@ -186,6 +193,7 @@ impl Queue {
             && self.passed.is_empty()
             && self.key_order.is_empty()
             && self.holder_state.is_idle()
+            && self.rate.next_due().is_none()
             && !self.definition.acts_alone()
             && self.filter.is_none()
             && !self.subjects.may_skip
@@ -525,13 +533,6 @@ impl Queue {
         due
     }
 
-    /// The end of the backoff for an event that fails now.
-    fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
-        let failures = self.window.get(seq)?.failed.saturating_add(1);
-        let pause = self.definition.service.backoff.after(failures);
-        (pause > 0).then(|| now.plus_millis(pause))
-    }
-
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
     fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
         if self.count_failure(seq, until, failure) {
@@ -561,7 +562,7 @@ impl Queue {
     }
 
     /// Requeues a failed event and records its delay, if any.
-    fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
+    pub(super) fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
         if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
             self.unproposed.delay(seq, Delay { until, failed: slot.failed });
         }
@@ -655,7 +656,11 @@ impl Queue {
         let holder_state = self.holder_state.next_due(!self.attached.is_empty());
         let report = self.filter.as_ref().and_then(|filter| filter.next_due());
         let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
-        let own = own.into_iter().chain([self.records.next_due(), self.subjects.ack_check]);
+        let own = own.into_iter().chain([
+            self.records.next_due(),
+            self.subjects.ack_check,
+            self.rate.record_due(),
+        ]);
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
         let awaits_filter = self.filter.as_ref().is_some_and(|filter| filter.awaits_barrier());

@@ -65,14 +65,14 @@ impl Queue {
         }
         let settled = self.settled_unreported(context);
         if may_deliver && self.paces_beside_pulls(consumers) {
-            let allowed = self.rate.allows(self.definition.service.rate, context.now);
+            let allowed = self.rate.allows(self.rate_limit(), context.now);
             let batch = events_max.min(usize::try_from(allowed).unwrap_or(usize::MAX));
             given = self.deliver(context, (batch, Recipients::Pullers), consumers, out);
             self.rate.spend(given as u64);
         }
         while may_deliver && given < events_max {
             let paced = self.allowance(context, consumers, settled);
-            let allowed = paced.min(self.rate.allows(self.definition.service.rate, context.now));
+            let allowed = paced.min(self.rate.allows(self.rate_limit(), context.now));
             let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
             let gone = self.deliver(context, (batch, Recipients::All), consumers, out);
             self.rate.spend(gone as u64);
@@ -331,6 +331,9 @@ impl Queue {
         }
         let max = self.definition.service.max_deliveries;
         if max > 0 {
+            // Nothing was delivered since a running delay began. So a further attempt on record was counted
+            // ahead, for a delivery that ended in a snooze, and stands for the next one.
+            next.counted |= delay.until > context.now && view.attempts(self.id, seq) > delay.failed;
             let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
             next.failed = next.failed.max(recorded);
             if next.failed >= max {

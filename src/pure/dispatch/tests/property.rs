@@ -351,7 +351,12 @@ impl World {
         }
         let from = if n.is_multiple_of(3) { None } else { self.some_consumer(n) };
         let ranges = SeqRanges::from_iter([range]);
-        self.dispatcher.nack(id, from, &ranges, delay_ms, self.now);
+        let is_snooze = n % 5 == 4;
+        if is_snooze {
+            self.dispatcher.snooze(id, from, &ranges, delay_ms, self.now);
+        } else {
+            self.dispatcher.nack(id, from, &ranges, delay_ms, self.now);
+        }
         let until = if delay_ms > 0 { self.now.plus_millis(delay_ms) } else { Timestamp(0) };
         let max = self.max(id);
         let proxy = self.model.proxies.get_mut(&id).unwrap();
@@ -363,7 +368,11 @@ impl World {
             }
         }
         for seq in theirs.into_iter().filter(|s| (range.first..=range.last).contains(s)) {
-            proxy.fail(seq, until, max);
+            if is_snooze {
+                proxy.events.get_mut(&seq).unwrap().place = Place::Waiting { not_before: until };
+            } else {
+                proxy.fail(seq, until, max);
+            }
         }
     }
 

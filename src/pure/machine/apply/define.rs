@@ -189,7 +189,7 @@ impl Machine {
             channel.map_or(&nothing, |channel| channel.qos()),
         ];
         let differs = |(key, value): &(QosKey, i64)| key.resolve(&levels) != *value;
-        if let Some((property, value)) = request.qos.entries().find(differs) {
+        if let Some((property, value)) = request.qos.implied_entries().find(differs) {
             let has = property.show(Some(property.resolve(&levels)));
             let asked = property.show(Some(value));
             return other(format!("QoS: its {property} is {has}; the request has {asked}"));

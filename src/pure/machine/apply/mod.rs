@@ -138,6 +138,7 @@ impl Machine {
             Command::Settle(settle) => self.settle(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
+            Command::RecordRate { proxy, used } => self.record_rate(*proxy, *used),
             Command::RecordLeases { proxy, leases } => self.record_leases(*proxy, leases),
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.index, hash: self.hash() }),
             Command::ReplayLetters { channel, sequences, to } => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply, Target};
+use crate::types::unstable::ProxyTiming;
 use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, QosKey, Side};
 
 impl Machine {
@@ -121,6 +122,10 @@ fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
         let proxy = Arc::make_mut(proxy);
         proxy.fair_by_key = is_fair;
         proxy.max_in_flight_per_key = per_key;
+    }
+    let timing = ProxyTiming::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
+    if proxy.timing != timing {
+        Arc::make_mut(proxy).timing = timing;
     }
     let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
     if let Some(selection) = proxy.changed_selection(admin.types, on_error) {

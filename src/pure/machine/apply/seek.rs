@@ -34,6 +34,7 @@ impl Machine {
         let mut new = Proxy::new(ProxyId(self.next_id()), place, old.name().clone(), first);
         (new.qos, new.types, new.suspended) = (old.qos.clone(), old.types.clone(), old.suspended);
         new.first_id = Some(old.first_id());
+        new.rate_used = old.rate_used;
         let former_ids = [id].into_iter().chain(old.seeks.former_ids.iter().copied());
         new.seeks = Seeks { end, former_ids: former_ids.take(FORMER_IDS_MAX).collect() };
         if first < position {

@@ -131,6 +131,12 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    pub(super) fn record_rate(&mut self, id: ProxyId, used: Timestamp) -> Answer {
+        let proxy = Arc::make_mut(self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?);
+        proxy.rate_used = proxy.rate_used.max(Some(used));
+        Ok(Reply::Done)
+    }
+
     pub(super) fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
         let (proxy, _) = self.proxy_and_channel(id)?;
         for range in sequences.iter().filter(|range| !range.is_empty()) {

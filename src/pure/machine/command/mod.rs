@@ -506,6 +506,12 @@ pub enum Command {
         revision: u64,
         publish: Box<Publish>,
     },
+    /// Records a delivery under a rate limit of less than one event a second, so that the next leader
+    /// knows when another may follow.
+    RecordRate {
+        proxy: ProxyId,
+        used: Timestamp,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

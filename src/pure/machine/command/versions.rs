@@ -50,7 +50,7 @@ impl Command {
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => 14,
             Command::UpdateBridge { update, .. } => {
-                update.qos.iter().map(|(key, _)| key.since()).fold(15, u16::max)
+                update.qos.iter().map(|(key, value)| key.since_with(*value)).fold(15, u16::max)
             }
             Command::ConfirmImportUpdate { .. }
             | Command::CancelSubject { .. }
@@ -68,6 +68,7 @@ impl Command {
             | Command::FireSchedule(_)
             | Command::PermitRelay { .. } => 15,
             Command::SetTime { .. }
+            | Command::RecordRate { .. }
             | Command::BeginProtocol16
             | Command::CancelPending { .. }
             | Command::SetScheduleWithDeadline { .. }

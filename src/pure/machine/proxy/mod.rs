@@ -15,6 +15,7 @@ use self::filter::{FilterState, Selection};
 use self::settled::Settled;
 use super::state_hash::{self, HashKind, HashSum};
 use crate::leases::LeaseTable;
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
     SeqRanges, Subscription, Timestamp,
@@ -41,6 +42,12 @@ pub struct Proxy {
     pub(crate) fair_by_key: bool,
     #[serde(skip)]
     pub(crate) max_in_flight_per_key: u32,
+    #[serde(skip)]
+    pub(super) timing: ProxyTiming,
+    /// The latest delivery under a rate limit of less than one event a second. Serialized in a separate
+    /// snapshot section, which builds before protocol version 16 lack.
+    #[serde(skip)]
+    pub(crate) rate_used: Option<Timestamp>,
     /// Whether the proxy or its admin is suspended.
     #[serde(skip)]
     pub(super) delivery_suspended: bool,
@@ -113,6 +120,8 @@ impl Proxy {
             service: ProxyQos::default(),
             fair_by_key: false,
             max_in_flight_per_key: 0,
+            timing: ProxyTiming::default(),
+            rate_used: None,
             delivery_suspended: false,
             selection: Arc::default(),
             holder: None,
@@ -130,6 +139,11 @@ impl Proxy {
             obsolete: SeqRanges::new(),
             seeks: Seeks::default(),
         }
+    }
+
+    /// The effective period of its rate limit, and the limit of its delays.
+    pub fn timing(&self) -> ProxyTiming {
+        self.timing
     }
 
     pub fn id(&self) -> ProxyId {
@@ -322,6 +336,7 @@ impl Proxy {
                 [self.id.0, *seq, delay.until.0, delay.failed.into()],
             )
         };
+        let rate_used = |at: Timestamp| state_hash::of_words(HashKind::RateUsed, [self.id.0, at.0]);
         let first_id =
             |first: ProxyId| state_hash::of_words(HashKind::FirstId, [self.id.0, first.0]);
         let leases =
@@ -334,6 +349,7 @@ impl Proxy {
             .wrapping_add(leases.chain(obsolete).collect::<HashSum>().value())
             .wrapping_add(hold)
             .wrapping_add(activity)
+            .wrapping_add(self.rate_used.map_or(0, rate_used))
             .wrapping_add(state_hash::of_value(HashKind::ProxyQos, &qos))
             .wrapping_add(self.settled.hash())
             .wrapping_add(self.filter.hash(self.id))

@@ -14,6 +14,7 @@
 mod allowances;
 mod extension;
 mod moves;
+mod rates;
 mod sections;
 mod subjects;
 mod versions;

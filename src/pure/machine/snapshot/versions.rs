@@ -13,7 +13,7 @@ use super::sections::{
     RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
 use super::subjects::{OrderSection, SubjectSection};
-use super::{SnapshotError, put, take};
+use super::{SnapshotError, put, rates, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
 
 /// The version without any section.
@@ -187,5 +187,12 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: |machine| !machine.schedule_extras().is_empty(),
         write: |machine, out| put(out, &machine.schedule_extras()),
         read: |machine, rest| take(rest).map(|read| machine.restore_schedule_extras(read)),
+    },
+    // The latest deliveries under low rate limits.
+    Section {
+        version: 29,
+        is_needed: |machine| !rates::of(machine).is_empty(),
+        write: |machine, out| put(out, &rates::of(machine)),
+        read: |machine, rest| take(rest).map(|read| rates::restore(machine, read)),
     },
 ];

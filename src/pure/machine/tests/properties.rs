@@ -213,6 +213,7 @@ fn compare_proxies(machine: &Machine, model: &Model) {
         assert_eq!(proxy.revision(), expected.revision());
         assert_eq!((proxy.holder(), proxy.fencing()), (expected.holder, expected.fencing));
         assert_eq!(proxy.last_active(), expected.last_active);
+        assert_eq!(proxy.rate_used, expected.rate_used);
         assert_eq!(machine.offered(proxy), next - expected.start);
         assert_eq!(proxy.counts().total(), expected.outcomes.len() as u64);
         for outcome in crate::types::Outcome::ALL {

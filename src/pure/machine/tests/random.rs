@@ -106,6 +106,10 @@ pub enum Op {
         pick: u8,
         ranges: Vec<(u8, u8)>,
     },
+    RecordRate {
+        pick: u8,
+        used: u64,
+    },
     MarkActive {
         pick: u8,
     },
@@ -181,13 +185,15 @@ pub fn op() -> impl Strategy<Value = Op> {
     let owned = (open_lane(), user_name(), prop::bool::weighted(0.3)).prop_map(
         |(open, owner, takes_over)| Op::OpenOwnedLane { open: Box::new(open), owner, takes_over },
     );
+    let rate = (any::<u8>(), 0..9u64).prop_map(|(pick, used)| Op::RecordRate { pick, used });
     prop_oneof![
         16 => released_op(),
         4 => filter_op().prop_map(Op::Filter),
         1 => webhook_op().prop_map(Op::Webhook),
         1 => user_command().prop_map(Op::User),
         1 => super::hosts::host_command().prop_map(Op::Host),
-        1 => owned,
+        // A recorded rate begins protocol 16, so it is rare.
+        1 => prop_oneof![6 => owned, 1 => rate],
         2 => job_op().prop_map(Op::Job),
     ]
 }
@@ -434,6 +440,9 @@ impl Op {
             Op::CountAttempts { pick, ranges } => {
                 let id = proxy(*pick);
                 Command::CountAttempts { proxy: id, sequences: near(floor(id), ranges) }
+            }
+            Op::RecordRate { pick, used } => {
+                Command::RecordRate { proxy: proxy(*pick), used: Timestamp(*used) }
             }
             Op::MarkActive { pick } => Command::MarkActive { proxies: vec![proxy(*pick)] },
             Op::ExpireProxies => {

@@ -130,6 +130,18 @@ fn the_stored_entry_that_ends_delays_is_read() {
 }
 
 #[test]
+fn the_stored_entry_and_snapshot_with_a_used_rate_are_read() {
+    let command = Command::RecordRate { proxy: MOVED, used: Timestamp(5) };
+    let entry = batch(Tenure(0), Timestamp(8), vec![command]);
+    let mut written = machine();
+    assert_eq!(written.apply_batch(6, &entry), [Reply::Done]);
+    assert_eq!(Batch::decode(sample("entry-record-rate", &entry.encode()).into()), Ok(entry));
+    let stored = sample("machine-version-29", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    assert_eq!((stored[4], machine.proxy(MOVED).unwrap().rate_used), (29, Some(Timestamp(5))));
+}
+
+#[test]
 fn the_stored_snapshot_is_read() {
     let stored = sample("machine-version-10", &machine().encode());
     let machine = Machine::decode(&stored).unwrap();

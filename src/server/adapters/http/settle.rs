@@ -20,6 +20,7 @@ use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
 use crate::types::limits::NACK_DELAY_MS_MAX;
 use crate::types::{Code, Name, ProxyId, Rejection};
+use crate::wire::Nack;
 
 /// Tokens per request. A request with more is refused with 400.
 pub const TOKENS_MAX: usize = 10_000;
@@ -49,8 +50,14 @@ struct SettleRequest {
     /// Not processed: delivered again at once, and no failed attempt is counted.
     #[serde(default)]
     release: Vec<String>,
-    #[schema(maximum = 3600000)]
+    /// Put off: delivered again after `delay_ms`, and no failed attempt is counted.
+    #[serde(default)]
+    snooze: Vec<String>,
+    #[schema(maximum = 604800000)]
     delay_ms: Option<u64>,
+    /// Gives `nack` the proxy's delays, or without any, one that doubles from a second to a minute.
+    /// `delay_ms` then applies to it only under a leader before protocol version 16.
+    back_off: Option<bool>,
     /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
     /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
     #[schema(maximum = 43200000)]
@@ -70,11 +77,12 @@ enum Action {
     Touch,
     GiveUp,
     Release,
+    Snooze,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Settled {
-    /// One for each token: those of `ack`, `nack`, `touch`, `give_up` and `release`, in that order.
+    /// One for each token: those of `ack`, `nack`, `touch`, `give_up`, `release` and `snooze`, in that order.
     results: Vec<TokenResult>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
@@ -127,7 +135,11 @@ async fn settle(
 ) -> Result<Json<Settled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
     instance::check(caller.api(), &headers)?;
-    let (lease, warnings) = (request.lease()?, request.unused_options());
+    let lease = request.lease()?;
+    let mut warnings = request.unused_options();
+    let wants_back_off = request.back_off == Some(true);
+    let needs_version_16 =
+        !request.snooze.is_empty() || request.delay_ms > Some(Nack::OLDER_DELAY_MS_MAX);
     let worker = caller.worker(request.consumer.as_ref());
     let reason = request.reason.clone().unwrap_or_default();
     let mut lists = request.into_lists()?;
@@ -136,10 +148,20 @@ async fn settle(
         known = proxies::current(&caller, &channel, &proxy).await?;
     }
     let client = caller.account().client().await?;
+    let is_older = client.server().is_some_and(|server| server.version < Nack::SNOOZE_SINCE);
+    if is_older && needs_version_16 {
+        let message = "a snooze counts as a failed attempt, and a delay is cut to an hour";
+        warnings.add(Warning::new(
+            message.to_owned(),
+            "upgrade every node to protocol version 16".to_owned(),
+        ));
+    }
+    let backs_off = wants_back_off && !is_older;
     let settled = async {
         let seeks = seeks(&client, &lists, known.id).await;
         lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy, &seeks));
-        let each = lists.iter_mut().map(|list| list.settle(&client, lease, &worker, &reason));
+        let each =
+            lists.iter_mut().map(|list| list.settle(&client, lease, &worker, &reason, backs_off));
         futures::future::join_all(each).await
     };
     timeout(limits::WAIT_MAX, settled).await.map_err(|_| {
@@ -184,7 +206,12 @@ impl SettleRequest {
     fn unused_options(&self) -> Warnings {
         let mut warnings = Warnings::default();
         for (option, is_given, list, count) in [
-            ("delay_ms", self.delay_ms.is_some(), "nack", self.nack.len()),
+            (
+                "delay_ms",
+                self.delay_ms.is_some(),
+                "nack and snooze",
+                self.nack.len() + self.snooze.len(),
+            ),
             ("lease_ms", self.lease_ms.is_some(), "touch", self.touch.len()),
             (
                 "reason",
@@ -201,12 +228,18 @@ impl SettleRequest {
         warnings
     }
 
-    fn into_lists(self) -> Result<[List; 5], ApiError> {
-        let SettleRequest { ack, nack, touch, give_up, release, delay_ms, reason, .. } = self;
-        let count = ack.len() + nack.len() + touch.len() + give_up.len() + release.len();
+    fn into_lists(self) -> Result<[List; 6], ApiError> {
+        let SettleRequest { ack, nack, touch, give_up, release, snooze, delay_ms, reason, .. } =
+            self;
+        let count =
+            ack.len() + nack.len() + touch.len() + give_up.len() + release.len() + snooze.len();
         if count > TOKENS_MAX {
             return Err(ApiError::malformed(format!("the request has {count} tokens"))
                 .hint(format!("send at most {TOKENS_MAX} at a time")));
+        }
+        if !snooze.is_empty() && delay_ms.is_none() {
+            return Err(ApiError::malformed("snooze needs delay_ms")
+                .hint("use release to give an event back at once"));
         }
         let delay_ms = in_range("delay_ms", delay_ms.unwrap_or(0), 0, NACK_DELAY_MS_MAX)?;
         let mut reason = reason.unwrap_or_else(|| "no reason given".into());
@@ -217,6 +250,7 @@ impl SettleRequest {
             List::new(Action::Touch, Verdict::Touch, touch),
             List::new(Action::GiveUp, Verdict::Terminate { reason }, give_up),
             List::new(Action::Release, Verdict::Nack { delay_ms: 0 }, release),
+            List::new(Action::Snooze, Verdict::Nack { delay_ms }, snooze),
         ])
     }
 }
@@ -254,11 +288,16 @@ impl List {
         lease: Option<Duration>,
         worker: &str,
         reason: &str,
+        backs_off: bool,
     ) {
         let valid: Vec<DeliveryToken> = self.valid().collect();
         let results = match self.verdict {
             _ if self.action == Action::Release => client.release_tokens(&valid).await,
             Verdict::Touch => client.touch_tokens_for(worker, &valid, lease).await,
+            Verdict::Nack { delay_ms } if self.action == Action::Snooze => {
+                client.snooze_tokens(&valid, Duration::from_millis(delay_ms)).await
+            }
+            Verdict::Nack { .. } if backs_off => client.back_off_tokens(&valid, reason).await,
             Verdict::Nack { delay_ms } => {
                 client.fail_tokens(&valid, Duration::from_millis(delay_ms), reason).await
             }

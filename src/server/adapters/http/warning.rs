@@ -77,7 +77,7 @@ impl Warnings {
 
     /// Checks the units of properties, as the request has written them.
     pub fn check_units(&mut self, spec: &QosSpec) {
-        self.add_all(qos_warnings::of_bare_numbers(spec));
+        self.add_all(qos_warnings::of_values(spec));
     }
 
     /// Adds messages, each with its hint.

@@ -25,6 +25,7 @@ pub(super) struct Plan {
     pub blocked: Option<String>,
     pub max_deliveries: u32,
     pub delays: RedeliveryDelays,
+    pub delay_max_ms: u64,
     pub time_limit: Duration,
     /// Its shares of [`CONNECTIONS_MAX`] and [`REQUEST_BYTES_MAX`].
     pub connections: usize,
@@ -57,6 +58,7 @@ pub(super) fn plans(machine: &Machine, policy: &Arc<Policy>) -> BTreeMap<ProxyId
             blocked: obstacle(machine, proxy, webhook, policy),
             max_deliveries: service.max_deliveries,
             delays: service.backoff,
+            delay_max_ms: proxy.timing().delay_max_ms,
             time_limit: Duration::from_millis(service.ack_wait_ms).min(REQUEST_TIME_MAX),
             connections: (CONNECTIONS_MAX / count).clamp(1, CONNECTIONS_EACH_MAX),
             bytes: REQUEST_BYTES_MAX / count,

@@ -141,12 +141,13 @@ impl Session {
             AttachTarget::Durable { types, qos, .. } => (
                 types,
                 qos.entries()
-                    .map(|(key, _)| key)
-                    .chain(qos.dead_letter_channel().map(|_| QosKey::DEAD_LETTER_CHANNEL))
-                    .max_by_key(|key| key.since()),
+                    .map(|(key, value)| (key, Some(value)))
+                    .chain(qos.dead_letter_channel().map(|_| (QosKey::DEAD_LETTER_CHANNEL, None)))
+                    .map(|(key, value)| (key.since_with(value), key.definition().name))
+                    .max_by_key(|(since, _)| *since),
             ),
         };
-        let property = newest.map_or((0, ""), |key| (key.since(), key.definition().name));
+        let property = newest.unwrap_or((0, ""));
         let filter_since = types.filter().map_or(0, |_| FILTERS_SINCE);
         for (since, feature) in [(filter_since, "a filter"), property] {
             if since > 0 {
@@ -185,7 +186,9 @@ impl Session {
         if let Some(proxy) = view.proxy(channel.id, &name)
             && admin.is_none()
             && types.is_empty()
-            && qos.entries().all(|(key, value)| proxy.qos.value(key) == Some(value))
+            && qos
+                .implied_entries()
+                .all(|asked| proxy.qos.implied_entries().any(|has| has == asked))
         {
             let attachment = Attachment::Durable(proxy.id);
             return self.attached(&attach, channel, attachment, proxy.revision, view);
@@ -391,7 +394,7 @@ pub(super) fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejectio
         return bad(message, "name the one that was delivered".into());
     }
     let is_special = |nack: &Nack| {
-        nack.delay_ms == Nack::RELEASE || (nack.delay_ms == Nack::BACK_OFF && !of_one)
+        matches!(nack.delay_ms, Nack::RELEASE | Nack::BACK_OFF) || nack.snooze_ms().is_some()
     };
     let mut delayed = settle.nacks.iter().filter(|nack| !is_special(nack));
     if let Some(nack) = delayed.find(|n| n.delay_ms > limits::NACK_DELAY_MS_MAX) {

@@ -47,8 +47,10 @@ impl<N: Net> AdminContext<N> {
                 }
                 None => machine.check_settings(&of, &[entry.setting()]),
             };
-            let checked =
-                self.check_known(entry.setting()).and_then(|()| self.replica().read(check));
+            let checked = entry
+                .settings()
+                .try_for_each(|one| self.check_known(one))
+                .and_then(|()| self.replica().read(check));
             if let Err(rejection) = checked {
                 answer.errors.push(QosFault::for_now(name, value, &rejection));
             }
@@ -249,7 +251,7 @@ impl<N: Net> AdminContext<N> {
         what: &str,
     ) -> Result<Vec<QosEntry>, Rejection> {
         let settings = parse_settings(level, requested, what)?;
-        settings.iter().try_for_each(|entry| self.check_known(entry.setting()))?;
+        settings.iter().flat_map(QosEntry::settings).try_for_each(|one| self.check_known(one))?;
         Ok(settings)
     }
 
@@ -346,12 +348,15 @@ fn parse_settings(
 
 /// The command for `settings`: if possible the one that nodes of protocol 12 can read.
 fn set_command(target: machine::Target, entries: &[QosEntry]) -> Command {
-    let settings: Vec<QosSetting> = entries.iter().map(QosEntry::setting).collect();
+    let settings: Vec<QosSetting> = entries.iter().flat_map(QosEntry::settings).collect();
     let channel = entries.iter().rev().find_map(QosEntry::channel).cloned();
     if let (machine::Target::Proxy(proxy), Some(channel)) = (&target, channel) {
         return Command::SetDeadLetterChannel { proxy: *proxy, channel, settings };
     }
-    match settings.iter().map(|(key, value)| Some((key.property()?, *value))).collect() {
+    let as_released = |&(key, value): &QosSetting| {
+        (key.since_with(value) == 0).then_some((key.property()?, value))
+    };
+    match settings.iter().map(as_released).collect() {
         Some(changes) => Command::SetQos { target, changes },
         None => Command::ChangeQos { target, settings },
     }

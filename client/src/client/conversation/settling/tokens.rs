@@ -25,13 +25,19 @@ impl Conversation {
         key
     }
 
-    /// Releases the delivery that a token names.
-    pub(in crate::client) fn release_elsewhere(&mut self, token: DeliveryToken) -> Key {
+    /// Gives a nack with a special `delay_ms` to the delivery that a token names.
+    pub(in crate::client) fn special_nack_elsewhere(
+        &mut self,
+        token: DeliveryToken,
+        delay_ms: u64,
+        reason: &str,
+    ) -> Key {
         let key = self.key();
         let mut settling = Settling { lease: token.lease, ..Settling::default() };
         settling.attach(Some(token.proxy));
         settling.delivered(token.seq, token.fencing);
-        settling.release(&[token.seq], &mut self.last_batch);
+        settling.special_nack(token.seq, delay_ms, &mut self.last_batch);
+        settling.add_reason(token.seq, reason);
         self.tokens.insert(key, settling);
         key
     }

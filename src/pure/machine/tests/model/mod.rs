@@ -161,6 +161,7 @@ pub struct ProxyModel {
     /// Every token there ever was rises above those before.
     pub fencing: u64,
     pub last_active: Timestamp,
+    pub rate_used: Option<Timestamp>,
     revision: u64,
     pub start: Seq,
     pub outcomes: BTreeMap<Seq, Outcome>,
@@ -551,6 +552,11 @@ impl Model {
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
             Command::OpenSeatedLane { .. } => unreachable!("seats are tested with sessions"),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
+            Command::RecordRate { proxy, used } => {
+                let proxy = self.proxies.get_mut(proxy).ok_or(refuse(Code::UnknownProxy))?;
+                proxy.rate_used = proxy.rate_used.max(Some(*used));
+                Ok(Reply::Done)
+            }
             Command::Hold { proxy, holder } => self.hold(*proxy, *holder),
             Command::MarkActive { proxies } => {
                 let now = self.stamp;
@@ -720,7 +726,7 @@ impl Model {
             let levels = [&proxy.qos, set, &host.qos];
             let unlike = |(key, value): (QosKey, i64)| key.resolve(&levels) != value;
             if admin.is_some_and(|admin| *admin != proxy.admin)
-                || qos.entries().any(unlike)
+                || qos.implied_entries().any(unlike)
                 || types.has_patterns() && types.without_filter() != proxy.types.without_filter()
                 || types.filter().is_some() && types.filter() != proxy.types.filter()
             {
@@ -757,6 +763,7 @@ impl Model {
             holder: None,
             fencing: 0,
             last_active: self.stamp,
+            rate_used: None,
             revision: 1,
             start: start_seq,
             outcomes: holes.map(|seq| (seq, Outcome::Skipped)).collect(),

@@ -257,7 +257,7 @@ async fn change_bridge(
     update.priorities = body.priorities.unwrap_or_default();
     let input = body.qos.unwrap_or_default();
     let entries = input.entries(Level::Proxy)?;
-    update.qos = entries.iter().map(QosEntry::setting).collect();
+    update.qos = entries.iter().flat_map(QosEntry::settings).collect();
     update.known_as = body.known_as;
     update.standby_for = body.standby_for;
 

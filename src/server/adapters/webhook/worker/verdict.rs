@@ -58,7 +58,8 @@ impl Worker {
         }
         // Without a delay of its own, the proxy's `redelivery_delay` applies.
         let least = self.pace.retry_delay().as_millis() as u64;
-        let is_longer = attempts > 1 && least > self.plan.delays.after(attempts);
+        let is_longer =
+            attempts > 1 && least > self.plan.delays.doubling(attempts, self.plan.delay_max_ms, 0);
         counts.then_some(Verdict::Nack { delay_ms: if is_longer { least } else { 0 } })
     }
 

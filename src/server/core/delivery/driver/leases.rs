@@ -216,6 +216,11 @@ impl Driver {
             self.leases.proposals.insert(token, proxy);
             self.outputs.push(Output::Propose { proxy, command, token });
         }
+        for (proxy, used) in actions.rates {
+            let token = self.token();
+            let command = Command::RecordRate { proxy, used };
+            self.outputs.push(Output::Propose { proxy, command, token });
+        }
         actions.deferred
     }
 

@@ -81,14 +81,14 @@ impl Driver {
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
             for nack in &settle.nacks {
                 let events = (&nack.sequences, &reasons);
-                match (nack.delay_ms, from) {
+                match (nack.delay_ms, nack.snooze_ms()) {
                     (wire::Nack::RELEASE, _) => {
                         self.dispatcher.release(proxy, from, &nack.sequences);
                     }
                     (wire::Nack::BACK_OFF, _) => {
-                        let delay_ms = wire::Nack::backoff_ms;
-                        self.dispatcher.back_off(proxy, from, events, delay_ms, now);
+                        self.dispatcher.back_off(proxy, from, events, now);
                     }
+                    (_, Some(ms)) => self.dispatcher.snooze(proxy, from, &nack.sequences, ms, now),
                     _ => self.dispatcher.nack_with(proxy, from, events, nack.delay_ms, now),
                 }
             }

@@ -234,10 +234,11 @@ impl Case<'_> {
                  pulling; if that continues, check them or add one."
                     .into(),
             ),
-            Wait::RateLimit(rate) => (
-                "rate_limit",
-                format!("the rate_limit of {} a second. Raise it to deliver faster.", count(rate, "event")),
-            ),
+            Wait::RateLimit(rate, ms) => {
+                let period = if ms == 1000 { "a second".into() } else { format!("in {}", duration(ms)) };
+                let events = count(rate, "event");
+                ("rate_limit", format!("the rate_limit of {events} {period}. Raise it to deliver faster."))
+            }
             Wait::Pacing(at) => {
                 ("pacing", format!("a full batch or the end of the pacing_interval, at {}.", when(at)))
             }

@@ -161,7 +161,8 @@ fn each_wait_has_its_sentence() {
         (Wait::Holder, "holder: the holder of the exclusive proxy"),
         (Wait::InFlightLimit(1), "in_flight_limit: the limit of 1 event in flight"),
         (Wait::Demand, "no_demand: a consumer to ask for more"),
-        (Wait::RateLimit(5), "rate_limit: 5 events a second"),
+        (Wait::RateLimit(5, 1000), "rate_limit: 5 events a second"),
+        (Wait::RateLimit(30, 60_000), "rate_limit: 30 events in 1m"),
         (Wait::Pacing(at(101)), "pacing: in 1s."),
         (Wait::Turn, "turn: its turn"),
     ] {

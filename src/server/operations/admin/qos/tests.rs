@@ -188,3 +188,17 @@ fn a_spec_is_parsed_whole_or_rejected_with_all_its_faults() {
         assert!(rejection.message.contains(said), "{said}: {rejection}");
     }
 }
+
+#[test]
+fn only_long_delays_and_periods_need_protocol_16() {
+    for (key, text, since) in [
+        (QosKey::REDELIVERY_DELAY, "125s/1h", 0),
+        (QosKey::REDELIVERY_DELAY, "1m/2h", 16),
+        (QosKey::RATE_LIMIT, "30/s", 0),
+        (QosKey::RATE_LIMIT, "30/m", 16),
+    ] {
+        let target = machine::Target::Proxy(crate::types::ProxyId(3));
+        let command = set_command(target, &[QosEntry::parse(key, text).unwrap()]);
+        assert_eq!(command.since(), since, "{text}");
+    }
+}

@@ -1,0 +1,77 @@
+//! When an event comes again after a failure or a snooze.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::failures::Reasons;
+use super::queue::Queue;
+use crate::dispatch::{ConsumerKey, Dispatcher};
+use crate::types::{ProxyId, RedeliveryDelays, Seq, SeqRange, SeqRanges, Timestamp, limits};
+
+/// The longest back-off at a proxy that sets no delays.
+const DEFAULT_DELAY_MAX_MS: u64 = 60_000;
+
+impl Dispatcher {
+    /// Like [`Dispatcher::nack_with`] without a delay. If the proxy sets no delays, they double from a
+    /// second to a minute.
+    pub fn back_off(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        (ranges, reasons): (&SeqRanges, &Reasons),
+        now: Timestamp,
+    ) {
+        self.report(proxy, |queue| {
+            let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE
+                || queue.timing.delay_max_ms > 0;
+            let max_ms = if has_own { queue.timing.delay_max_ms } else { DEFAULT_DELAY_MAX_MS };
+            for seq in queue.in_flight_at(from, ranges) {
+                let until = queue.pause_up_to(seq, max_ms, now);
+                queue.nack(SeqRange::one(seq), from, until, reasons, now);
+            }
+        });
+    }
+
+    /// Like [`Dispatcher::nack`], but counts no failed attempt.
+    pub fn snooze(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        ranges: &SeqRanges,
+        delay_ms: u64,
+        now: Timestamp,
+    ) {
+        let until =
+            (delay_ms > 0).then(|| now.plus_millis(delay_ms.min(limits::NACK_DELAY_MS_MAX)));
+        self.report(proxy, |queue| {
+            for seq in queue.in_flight_at(from, ranges) {
+                queue.retry(seq, until);
+            }
+        });
+        // None of them is in flight now, so this only delays those whose leases had ended.
+        self.nack(proxy, from, ranges, delay_ms, now);
+    }
+}
+
+impl Queue {
+    /// Those of these events that are at this consumer, or with `None` at any.
+    fn in_flight_at(&self, from: Option<ConsumerKey>, ranges: &SeqRanges) -> Vec<Seq> {
+        let entries = ranges.iter().flat_map(|range| self.window.range(range));
+        let held = entries.filter(|entry| {
+            entry.state.is_in_flight() && from.is_none_or(|from| entry.state.is_at(from))
+        });
+        held.map(|entry| entry.seq).collect()
+    }
+
+    /// The end of the proxy's delay for an event that fails now.
+    pub(super) fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
+        self.pause_up_to(seq, self.timing.delay_max_ms, now)
+    }
+
+    fn pause_up_to(&self, seq: Seq, max_ms: u64, now: Timestamp) -> Option<Timestamp> {
+        let failures = self.window.get(seq)?.failed.saturating_add(1);
+        // A hash spreads the events that fail together, and keeps dispatch deterministic.
+        let random = xxh3_64_with_seed(&seq.to_le_bytes(), now.0 ^ self.id.0);
+        let pause = self.definition.service.backoff.doubling(failures, max_ms, random);
+        (pause > 0).then(|| now.plus_millis(pause))
+    }
+}
