@@ -461,10 +461,12 @@ impl ProxyModel {
     fn inherit(&mut self, facts: &FakeFacts, id: ProxyId) {
         for seq in std::mem::take(&mut self.kept) {
             if self.events.get(&seq).is_none_or(|event| event.place == Place::Returned) {
-                let not_before = facts.delay(id, seq).expect("a delay on record").until;
-                let (failed, waiting) =
-                    (failures(facts, id, seq), Event::new(Place::Waiting { not_before }));
-                self.events.insert(seq, Event { failed, is_out: true, ..waiting });
+                let delay = facts.delay(id, seq).expect("a delay on record");
+                let failures = failures(facts, id, seq);
+                let ahead = failures > delay.failed;
+                let failed = failures - u32::from(ahead);
+                let waiting = Event::new(Place::Waiting { not_before: delay.until });
+                self.events.insert(seq, Event { failed, ahead, is_out: true, ..waiting });
             }
         }
     }

@@ -28,7 +28,7 @@ use crate::core::access::Need;
 use crate::core::filter::Origin;
 use crate::types::Name;
 use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
-use crate::wire::{DeadLetter, LeaseRule};
+use crate::wire::{DeadLetter, LeaseRule, Nack};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(pull))

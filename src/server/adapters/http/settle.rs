@@ -151,10 +151,7 @@ async fn settle(
     let is_older = client.server().is_some_and(|server| server.version < Nack::SNOOZE_SINCE);
     if is_older && needs_version_16 {
         let message = "a snooze counts as a failed attempt, and a delay is cut to an hour";
-        warnings.add(Warning::new(
-            message.to_owned(),
-            "upgrade every node to protocol version 16".to_owned(),
-        ));
+        warnings.add(Warning::new(message, "upgrade every node to protocol version 16"));
     }
     let backs_off = wants_back_off && !is_older;
     let settled = async {

@@ -67,6 +67,17 @@ function origin({ own, effective_from, inherited, inherited_from, unit }, admin)
   return badge(effective_from === "admin" ? `admin ${admin}` : effective_from);
 }
 
+/** Writes the values of `rate_limit` with their periods, because a bare number means per second. */
+function withRatePeriods(properties) {
+  const period = properties.find(({ property }) => property === "rate_limit_period");
+  return properties.map((row) => {
+    if (row.property !== "rate_limit" || !period) return row;
+    const rate = (which) =>
+      row[which] && period[which] !== 1000 ? `${row[which]}/${exact(period[which], "ms")}` : row[which];
+    return { ...row, own: rate("own"), inherited: rate("inherited"), effective: rate("effective") };
+  });
+}
+
 /** `route` is the path of the channel, admin or proxy. Values that were set somewhere come first. */
 export function qosTable({ channel, route, properties, admin }) {
   const rank = ({ own, effective_from }) =>
@@ -75,7 +86,7 @@ export function qosTable({ channel, route, properties, admin }) {
     button("Edit", () => edit(route, row), { kind: "quiet small", about: row.property });
   return table({
     label: "QoS",
-    rows: properties.toSorted((a, b) => rank(a) - rank(b)),
+    rows: withRatePeriods(properties).toSorted((a, b) => rank(a) - rank(b)),
     key: ({ property }) => property,
     columns: [
       [
