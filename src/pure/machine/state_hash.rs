@@ -66,6 +66,7 @@ pub(super) enum HashKind {
     TimeOffset = 65,
     ScheduleExtras = 70,
     Jobs = 78,
+    RateUsed = 79,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

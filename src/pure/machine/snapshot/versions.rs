@@ -13,7 +13,7 @@ use super::sections::{
     PredecessorSection, RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
 use super::subjects::{OrderSection, SubjectSection};
-use super::{SnapshotError, put, take};
+use super::{SnapshotError, put, rates, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
 
 /// The version without any section.
@@ -194,5 +194,12 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: |machine| machine.all_proxies().any(|proxy| !proxy.jobs.is_empty()),
         write: |machine, out| put(out, &JobSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: JobSection| read.restore(machine)),
+    },
+    // The latest deliveries under low rate limits.
+    Section {
+        version: 29,
+        is_needed: |machine| !rates::of(machine).is_empty(),
+        write: |machine, out| put(out, &rates::of(machine)),
+        read: |machine, rest| take(rest).map(|read| rates::restore(machine, read)),
     },
 ];
