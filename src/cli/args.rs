@@ -26,7 +26,6 @@ mod webhook;
 
 use std::path::PathBuf;
 
-use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Parser, Subcommand};
 use serde::Serialize;
 
@@ -54,7 +53,7 @@ pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{history_age, property_value, seconds};
 use crate::node::ByteSize;
-use crate::types::Name;
+use crate::types::{Name, QosSetting};
 
 /// A fault-tolerant event channel service.
 ///
@@ -478,7 +477,7 @@ pub struct ChannelCreate {
     /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosEntry>,
+    pub qos: Vec<QosSetting>,
     /// Succeed if the channel exists with these properties.
     #[arg(long)]
     pub if_missing: bool,

@@ -1,10 +1,9 @@
 //! Arguments of `bench`.
 
-use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::support::values;
-use crate::types::Name;
+use crate::types::{Name, QosSetting};
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
@@ -364,7 +363,7 @@ pub struct BenchOrder {
     pub timeouts: u16,
     /// Set a QoS property of the consumer, such as order_policy=priority; repeatable.
     #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
-    pub qos: Vec<QosEntry>,
+    pub qos: Vec<QosSetting>,
 }
 
 /// How events reach a consumer.

@@ -8,7 +8,7 @@ use crate::support::values::{
     property_change, property_text, property_value, proxy_property, start, type_pattern,
 };
 use crate::types::parse::millis;
-use crate::types::{Name, Side, Start, TypePattern};
+use crate::types::{Name, QosSetting, Side, Start, TypePattern};
 use crate::wire::admin::Target;
 
 #[derive(Debug, Subcommand)]
@@ -141,7 +141,7 @@ pub struct AdminCreate {
     /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosEntry>,
+    pub qos: Vec<QosSetting>,
     /// Event types that the admin's proxies receive, such as 'telecom::*'; repeatable
     /// [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use aqueduct_client::unstable::QosEntry;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
 use crate::support::values::{lease, property_value, seconds, start, type_pattern};
-use crate::types::{Name, Start, TypePattern};
+use crate::types::{Name, QosSetting, Start, TypePattern};
 
 #[derive(Debug, Args)]
 pub struct Subscribe {
@@ -99,7 +98,7 @@ pub struct ConsumerSettings {
     /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
     /// the value of an existing consumer. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosEntry>,
+    pub qos: Vec<QosSetting>,
 }
 
 /// How `sub` settles events.

@@ -143,7 +143,7 @@ pub fn values(properties: &[PropertyValues]) -> String {
 
 fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
     let mut shown = answer.value.clone();
-    let settings = values::settings(changes);
+    let settings: Vec<_> = changes.iter().flat_map(QosEntry::settings).collect();
     shown.properties.retain(|line| settings.iter().any(|(key, _)| *key == line.property));
     format!(
         "{}\n\napplies from log index {}; the first event accepted after the change has sequence {}",

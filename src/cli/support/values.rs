@@ -18,6 +18,9 @@ pub const FOREVER_SECS: f64 = 315_360_000.0;
 /// The default port of a server address.
 const CLIENT_PORT: u16 = 7400;
 
+/// More than any `rate_limit`. See [`property_value`].
+const PERIOD_FACTOR: i64 = 1 << 32;
+
 /// The hint for errors about properties.
 const PROPERTIES_HINT: &str = "`aqueduct qos properties` lists names, levels and values";
 
@@ -53,12 +56,17 @@ pub fn proxy_property(text: &str) -> Result<QosEntry, String> {
     }
 }
 
-/// The same for any other new object.
-pub fn property_value(text: &str) -> Result<QosEntry, String> {
-    match proxy_property(text)? {
-        entry if entry.channel().is_none() => Ok(entry),
-        entry => Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key())),
+/// The same for any other new object. Read the results with [`settings`].
+///
+/// The released types of these flags hold one number, so a rate carries its period in its upper half.
+pub fn property_value(text: &str) -> Result<QosSetting, String> {
+    let entry = proxy_property(text)?;
+    if entry.channel().is_some() {
+        return Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key()));
     }
+    let (key, value) = entry.setting();
+    let period_ms = entry.settings().nth(1).and_then(|(_, ms)| ms).unwrap_or(0);
+    Ok((key, value.map(|value| value + period_ms * PERIOD_FACTOR)))
 }
 
 /// Splits `PROPERTY=VALUE` without checking it, so that the cluster can validate it.
@@ -99,18 +107,25 @@ pub fn qos(level: Level, changes: &[QosSetting]) -> Result<Qos, Failure> {
 
 /// Checks changes like [`check`], and returns them as a request carries them.
 pub fn qos_spec(level: Level, changes: &[QosEntry]) -> Result<QosSpec, Failure> {
-    check(level, &settings(changes))?;
+    check(level, &changes.iter().flat_map(QosEntry::settings).collect::<Vec<_>>())?;
     Ok(changes.iter().map(|entry| (entry.key().to_string(), entry.text())).collect())
 }
 
-/// All that these entries set.
-pub fn settings(entries: &[QosEntry]) -> Vec<QosSetting> {
-    entries.iter().flat_map(QosEntry::settings).collect()
+/// All that these results of [`property_value`] set.
+pub fn settings(values: &[QosSetting]) -> Vec<QosSetting> {
+    let split = |setting: &QosSetting| match *setting {
+        (key, Some(rate)) if key == QosKey::RATE_LIMIT && rate >= PERIOD_FACTOR => vec![
+            (key, Some(rate % PERIOD_FACTOR)),
+            (QosKey::RATE_LIMIT_PERIOD, Some(rate / PERIOD_FACTOR)),
+        ],
+        other => vec![other],
+    };
+    values.iter().flat_map(split).collect()
 }
 
 /// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
-    named: &[QosEntry],
+    named: &[QosSetting],
     flags: [(QosKey, Option<u64>); N],
 ) -> Vec<QosSetting> {
     // Saturate, so that the range check reports a value that is too large.
@@ -319,5 +334,16 @@ mod tests {
         for text in ["", "-1", "NaN", "soon"] {
             assert!(seconds(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_rate_in_a_flag_keeps_its_period() {
+        let read = |text| settings(&[property_value(text).unwrap()]);
+        let most = (QosKey::RATE_LIMIT, Some(1_000_000_000));
+        assert_eq!(read("rate_limit=1000000000"), [most]);
+        assert_eq!(
+            read("rate_limit=1000000000/7d"),
+            [most, (QosKey::RATE_LIMIT_PERIOD, Some(604_800_000))]
+        );
     }
 }
