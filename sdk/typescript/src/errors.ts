@@ -52,3 +52,12 @@ export class Retry extends Error {
     super(`try again in ${afterMs} ms`);
   }
 }
+
+/** Thrown by a handler: the job comes again `afterMs` later, and no attempt has failed. */
+export class Snooze extends Error {
+  override name = "Snooze";
+
+  constructor(readonly afterMs: number) {
+    super(`come again in ${afterMs} ms`);
+  }
+}

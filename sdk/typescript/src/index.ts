@@ -2,7 +2,7 @@
 
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
-export { AqueductError, GiveUp, OutcomeUnknown, Retry } from "./errors.js";
+export { AqueductError, GiveUp, OutcomeUnknown, Retry, Snooze } from "./errors.js";
 export type { Accepted, AddressedEvent, Delivery, Event, EventOptions, Gap, Job, NewEvent } from "./events.js";
 export { LongNumber } from "./json.js";
 export type { Backlog, ProxyOptions, Qos, ScheduleOptions } from "./settings.js";

@@ -14,6 +14,7 @@ import { every, now } from "./timers.js";
 export type Verdict =
   | { action: "ack" | "release" }
   | { action: "nack"; delay_ms: number; reason: string }
+  | { action: "snooze"; delay_ms: number }
   | { action: "give_up"; reason?: string };
 
 interface Settled {
@@ -27,6 +28,9 @@ const TOKENS_MAX = 10_000;
 const SETTLEMENTS_MAX = 16;
 /** The most lease times for which a renewal asks while handlers block the event loop. */
 const BLOCKED_LEASES_MAX = 10;
+/** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
+const OLDER_REFUSAL = /unknown field `snooze`|delay_ms cannot be/;
+const OLDER_DELAY_MS_MAX = 3_600_000;
 
 /** The leases that one worker holds. */
 export class Leases {
@@ -144,15 +148,27 @@ export class Leases {
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
-    const { action, ...options } = JSON.parse(key) as Verdict;
-    const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
-    const outcome = await this.nodes.attempt<Settled>(request, cancellation);
+    const attempt = ({ action, ...options }: Verdict) => {
+      const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
+      return this.nodes.attempt<Settled>(request, cancellation);
+    };
+    const verdict = JSON.parse(key) as Verdict;
+    let outcome = await attempt(verdict);
+    if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message)) outcome = await attempt(this.#forOlderNode(verdict));
     if (!("value" in outcome)) return parts.forEach((part) => part.finish(outcome));
     for (const [index, part] of parts.entries()) {
       const { error } = outcome.value.results[index];
       if (!error || error.code === "already_settled") part.finish({ value: undefined });
       else part.finish({ problem: error, isFinal: !error.retryable, mayHaveEffect: error.retryable });
     }
+  }
+
+  #forOlderNode(verdict: Extract<Verdict, { delay_ms: number }>): Verdict {
+    const hint = "upgrade all nodes to release 0.4.0";
+    if (verdict.action === "snooze") this.nodes.log.warn({ message: "a snooze counts as a failed attempt at this node", hint });
+    if (verdict.delay_ms > OLDER_DELAY_MS_MAX) this.nodes.log.warn({ message: "a job comes again in an hour, the longest delay at this node", hint });
+    const reason = verdict.action === "snooze" ? "the handler asked for a snooze" : verdict.reason;
+    return { action: "nack", delay_ms: Math.min(verdict.delay_ms, OLDER_DELAY_MS_MAX), reason };
   }
 
   #request(body: object, newerFields: string[]): Request {

@@ -7,7 +7,7 @@ import { proxyPath } from "./addresses.js";
 import { checkType, given, typeName } from "./arguments.js";
 import { call, within } from "./calls.js";
 import { openJob, readDelivery, type Pulled } from "./cloud-events.js";
-import { AqueductError, GiveUp, Retry } from "./errors.js";
+import { AqueductError, GiveUp, Retry, Snooze } from "./errors.js";
 import type { Delivery, Job } from "./events.js";
 import type { ToJson } from "./json.js";
 import { LEASE_MS_MAX, Leases, type Verdict } from "./leases.js";
@@ -19,7 +19,7 @@ import { onAbort, onTermination } from "./signals.js";
 import { after, nextTurn, now } from "./timers.js";
 import { Steps } from "./transactions.js";
 
-/** Returning acknowledges the event. Throwing fails the attempt; see also `Retry` and `GiveUp`. */
+/** Returning acknowledges the event. Throwing fails the attempt; see also `Retry`, `Snooze` and `GiveUp`. */
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
 
 /** A `Handler` that may publish. */
@@ -61,7 +61,7 @@ const OVERDUE_MAX = 100;
 const CONCURRENCY_MAX = 10_000;
 /** The limits of the API. */
 const PULL_MAX = 1_000;
-const DELAY_MS_MAX = 3_600_000;
+const DELAY_MS_MAX = 7 * 86_400_000;
 const REASON_MAX = 1_024;
 const NO_GENERATOR = "a handler must not be or return a generator, because nothing would run its body";
 
@@ -348,10 +348,11 @@ export class Worker<T> {
       this.nodes.log.write(`event ${seq} is given up: ${JSON.stringify(thrown.message)}`);
       return { action: "give_up", reason: asReason(thrown.message) || undefined };
     }
-    if (thrown instanceof Retry) {
+    if (thrown instanceof Retry || thrown instanceof Snooze) {
       const afterMs = Number(thrown.afterMs) || 1;
-      if (afterMs > DELAY_MS_MAX) this.nodes.log.write(`event ${seq} comes again in an hour, the longest delay`);
-      return { action: "nack", delay_ms: Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX)), reason: "the handler asked for a retry" };
+      if (afterMs > DELAY_MS_MAX) this.nodes.log.write(`event ${seq} comes again in seven days, the longest delay`);
+      const delay_ms = Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX));
+      return thrown instanceof Snooze ? { action: "snooze", delay_ms } : { action: "nack", delay_ms, reason: "the handler asked for a retry" };
     }
     this.nodes.log.write(`delivery ${delivery} of event ${seq} has failed`, thrown);
     return this.#backOff(pulled, describe(thrown));
