@@ -13,7 +13,7 @@ import { every, now } from "./timers.js";
 /** What is to become of an event. */
 export type Verdict =
   | { action: "ack" | "release" }
-  | { action: "nack"; delay_ms: number; reason: string }
+  | { action: "nack"; delay_ms: number; reason: string; back_off?: true }
   | { action: "snooze"; delay_ms: number }
   | { action: "give_up"; reason?: string };
 
@@ -29,7 +29,7 @@ const SETTLEMENTS_MAX = 16;
 /** The most lease times for which a renewal asks while handlers block the event loop. */
 const BLOCKED_LEASES_MAX = 10;
 /** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
-const OLDER_REFUSAL = /unknown field `snooze`|delay_ms cannot be/;
+const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
 const OLDER_DELAY_MS_MAX = 3_600_000;
 
 /** The leases that one worker holds. */

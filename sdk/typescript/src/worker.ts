@@ -359,7 +359,7 @@ export class Worker<T> {
   }
 
   #backOff({ delivery }: Pulled, reason: string): Verdict {
-    // Without a delay of ours, the proxy's `redelivery_delay` applies.
-    return { action: "nack", delay_ms: this.#hasDelays ? 0 : Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX), reason };
+    // The leader chooses the delay. An older one takes ours, or without one the proxy's `redelivery_delay`.
+    return { action: "nack", delay_ms: this.#hasDelays ? 0 : Math.min(1_000 * 2 ** (delivery - 1), BACKOFF_MS_MAX), reason, back_off: true };
   }
 }
