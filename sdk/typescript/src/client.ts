@@ -3,18 +3,24 @@
 import { addresses, channelPath, proxyPath, schedulePath } from "./addresses.js";
 import { checkType, given } from "./arguments.js";
 import { repeat, TOO_LATE } from "./calls.js";
-import { encode } from "./cloud-events.js";
+import { DEFAULT_TYPE, encode, FIELDS } from "./cloud-events.js";
 import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent } from "./events.js";
-import { Log } from "./log.js";
+import type { Handlers, JobHandler } from "./handlers.js";
+import { Log, type JobFields } from "./log.js";
+import { warnOfOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
-import { backlogOf, ensureChannel, ensureProxy, ensureSchedule, removeSchedule, reportRequest } from "./settings.js";
-import type { Backlog, ChannelOptions, ProxyOptions, ScheduleOptions } from "./settings.js";
+import { acceptedIn, result, type ResultOptions } from "./results.js";
+import { ensureSchedule, removeSchedule, runSchedule, SCHEDULE_OPTIONS, schedules, switchSchedule } from "./schedules.js";
+import type { Schedule, ScheduleOptions } from "./schedules.js";
+import { backlogOf, ensureChannel, ensureProxy, reportRequest } from "./settings.js";
+import type { Backlog, ChannelOptions, ProxyOptions } from "./settings.js";
 import { Slots } from "./slots.js";
 import { stream, type StreamOptions } from "./stream.js";
 import { cancel, last, subjects, type Cancellation, type CancelOptions, type LastOptions, type SubjectsOptions } from "./subjects.js";
+import { eventAttributes, inSendSpan } from "./tracing.js";
 import { transact, type TransactionOptions } from "./transactions.js";
-import { Worker, type JobHandler, type WorkOptions } from "./worker.js";
+import { Worker, type WorkOptions, type WorkSource } from "./worker.js";
 
 /** How to reach a cluster. */
 export interface ClientOptions {
@@ -24,8 +30,8 @@ export interface ClientOptions {
   ca?: string | Uint8Array;
   /** How long a request is repeated across the nodes: 60,000. Keep it below the channels' `dedup_window`. */
   timeoutMs?: number;
-  /** Gets warnings, and the errors of handlers. By default `console.warn`. */
-  log?: (message: string, cause?: unknown) => void;
+  /** Gets warnings, and the errors of handlers with the fields of their job. By default `console.warn`. */
+  log?: (message: string, cause?: unknown, job?: JobFields) => void;
   /**
    * Gets each instance of a class in published data that has no `toJSON`, such as a `Map`.
    * Returns what is published in its place, or `undefined` to leave it as it is.
@@ -68,12 +74,33 @@ export class Client {
 
   /** Creates or replaces a schedule. `schedule` is a cron expression, or an interval such as `@every 10s`. */
   async ensureSchedule(channel: string, name: string, schedule: string, data?: unknown, options: ScheduleOptions = {}): Promise<void> {
+    warnOfOptionsAsData(this.#nodes.log, data, options, SCHEDULE_OPTIONS);
     await ensureSchedule(this.#send, schedulePath(channel, name), schedule, data, options, this.#toJson);
   }
 
   /** Removes a schedule if it exists. */
   async removeSchedule(channel: string, name: string): Promise<void> {
     await removeSchedule(this.#send, schedulePath(channel, name));
+  }
+
+  /** Lists the schedules of a channel. */
+  async schedules(channel: string): Promise<Schedule[]> {
+    return await schedules(this.#send, channelPath(channel));
+  }
+
+  /** Keeps a schedule from firing until it is resumed. */
+  async pauseSchedule(channel: string, name: string): Promise<void> {
+    await switchSchedule(this.#send, schedulePath(channel, name), "pause");
+  }
+
+  /** Lets a paused schedule fire again. */
+  async resumeSchedule(channel: string, name: string): Promise<void> {
+    await switchSchedule(this.#send, schedulePath(channel, name), "resume");
+  }
+
+  /** Publishes a schedule's event now, also while it is paused, and returns its sequence. A lost answer is an `OutcomeUnknown`. */
+  async runSchedule(channel: string, name: string): Promise<number> {
+    return await runSchedule(this.#send, schedulePath(channel, name));
   }
 
   /** Counts the events that a proxy has yet to settle. */
@@ -86,21 +113,37 @@ export class Client {
    * Concurrent calls share requests, and each has its own outcome.
    */
   async publish(channel: string, data: unknown, options: EventOptions = {}): Promise<Accepted> {
-    return await this.#publisher.publish(channelPath(channel), encode(data, options, this.#toJson));
+    const path = channelPath(channel);
+    warnOfOptionsAsData(this.#nodes.log, data, options, FIELDS);
+    const accepted = await inSendSpan(channel, (span) => {
+      const event = encode(data, options, this.#toJson);
+      span?.setAttributes(eventAttributes(event.id, options?.type ?? DEFAULT_TYPE));
+      return this.#publisher.publish(path, event);
+    });
+    return acceptedIn(channel, accepted);
   }
 
   /** Publishes up to 1,000 events in their order, in one request. It is no transaction. */
   async publishBatch(channel: string, events: Iterable<NewEvent>): Promise<Accepted[]> {
-    const batch = [...events].map((event, index) => {
-      if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
-      return encode(event.data, event, this.#toJson);
+    const accepted = await inSendSpan(channel, (span) => {
+      const batch = [...events].map((event, index) => {
+        if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
+        return encode(event.data, event, this.#toJson);
+      });
+      span?.setAttributes({ "messaging.batch.message_count": batch.length });
+      return this.#publisher.publishBatch(channelPath(channel), batch, this.#send);
     });
-    return await this.#publisher.publishBatch(channelPath(channel), batch, this.#send);
+    return accepted.map((each) => acceptedIn(channel, each));
   }
 
   /** Publishes all of up to 1,000 events, for any channels, or none. */
   async transact(events: Iterable<AddressedEvent>, options: TransactionOptions = {}): Promise<Accepted[]> {
-    return await transact(this.#send, events, options, this.#toJson);
+    const listed = [...events];
+    const accepted = await inSendSpan(undefined, (span) => {
+      span?.setAttributes({ "messaging.batch.message_count": listed.length });
+      return transact(this.#send, listed, options, this.#toJson);
+    });
+    return accepted.map((each, index) => acceptedIn(listed[index].channel, each));
   }
 
   /** Cancels a subject's delayed event, and forgets its last one. */
@@ -118,9 +161,26 @@ export class Client {
     return subjects<T>(this.#nodes, this.#send, channelPath(channel), options);
   }
 
+  /** Calls a handler for each event of a proxy: the one given, or that of the event's type. An event of any other type fails. */
+  work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T> | Handlers, options?: WorkOptions): Promise<void>;
   /** Calls `handler` for each event of a proxy. It must not block for long, because the same event loop renews the leases. */
-  async work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T>, options: WorkOptions = {}): Promise<void> {
-    await new Worker(this.#nodes, channel, proxy, handler, options, this.#toJson).run();
+  // A mock of `work` takes its type from the last signature, and may call the handler.
+  work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T>, options?: WorkOptions): Promise<void>;
+  async work(channel: string, proxy: string, handler: JobHandler | Handlers, options: WorkOptions = {}): Promise<void> {
+    await new Worker(this.#nodes, this.#publisher, [[channel, proxy, handler]], options, this.#toJson).run();
+  }
+
+  /** Works on several proxies, which share `concurrency`. A free slot goes to the first that has an event. */
+  async workMany(sources: Iterable<WorkSource>, options: WorkOptions = {}): Promise<void> {
+    await new Worker(this.#nodes, this.#publisher, sources, options, this.#toJson).run();
+  }
+
+  /**
+   * What the handler of a job has returned, in a worker with the option `results`. `job` is the answer of `publish`, or its id.
+   * Throws `JobFailed` if the job has failed for good, and an error with the name `TimeoutError` if it has no result in time.
+   */
+  async result<T = unknown>(results: string, job: Accepted | string, options: ResultOptions = {}): Promise<T> {
+    return await result<T>(this.#nodes, this.#send, channelPath(results), job, options);
   }
 
   /** Reads a channel without consuming it. It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed. */

@@ -5,7 +5,10 @@ import { types } from "node:util";
 import { checkType, distinctText, given, givenEntries } from "./arguments.js";
 import type { AddressedEvent, Delivery, Event, Job, NewEvent } from "./events.js";
 import { JsonText, parse, stringify, type ToJson } from "./json.js";
+import type { Log } from "./log.js";
+import { warnOfOptionsAsData, warnOfUnsentPublish } from "./mistakes.js";
 import { wallClock } from "./timers.js";
+import { traceAttributes } from "./tracing.js";
 
 /** An event that is ready to be sent. */
 export interface Encoded {
@@ -35,19 +38,21 @@ export interface Pulled extends Listed {
   data_format?: "json" | "text" | "binary" | "none";
 }
 
-const FIELDS = [
+/** The names of an event's data and options. */
+export const FIELDS = [
   "data", "type", "id", "source", "subject", "key", "priority", "delayMs", "at", "expiresInMs", "contentType", "attributes",
 ] as const;
 /** The limits of the API on a request. */
 export const EVENTS_MAX = 1_000;
 const REQUEST_BYTES_MAX = 16 << 20;
-const DEFAULT_SOURCE = "aqueduct-client";
-const DEFAULT_TYPE = "event";
+/** What an event has unless it says otherwise. */
+export const DEFAULT_SOURCE = "aqueduct-client";
+export const DEFAULT_TYPE = "event";
 /** A delay of 31 years is a Unix time that was given by mistake. */
 const DELAY_MS_LIMIT = 31 * 365 * 86_400_000;
 
-/** Writes an event as a CloudEvent with an id. Throws for what would lose or change it. */
-export function encode(data: unknown, options: Partial<NewEvent> | undefined, toJson?: ToJson): Encoded {
+/** Writes an event as a CloudEvent with an id and the caller's trace context. Throws for what would lose or change it. */
+export function encode(data: unknown, options: Partial<NewEvent> | undefined, toJson?: ToJson, isTraced = true): Encoded {
   const event = given(options, FIELDS);
   const id = distinctText("id", event.id ?? randomUUID());
   if (id === "") throw new TypeError("id must not be empty");
@@ -62,11 +67,12 @@ export function encode(data: unknown, options: Partial<NewEvent> | undefined, to
     ...times(event),
     ...body(data, event.contentType),
   };
-  if (event.attributes === undefined) return { id, json: stringify(members, toJson) };
+  const trace = isTraced && !event.attributes?.traceparent ? traceAttributes() : undefined;
+  if (event.attributes === undefined && !trace) return { id, json: stringify(members, toJson) };
   const attributes = givenEntries("attributes", event.attributes);
   const taken = Object.entries(members).find(([name, value]) => value !== undefined && name in attributes);
   if (taken) throw new TypeError(`'${taken[0]}' cannot be in attributes, because an option sets it`);
-  return { id, json: stringify({ ...members, ...attributes }, toJson) };
+  return { id, json: stringify({ ...members, ...attributes, ...trace }, toJson) };
 }
 
 /** Writes an event with its channel, as a transaction lists it. */
@@ -139,14 +145,19 @@ export function readDelivery<T>(pulled: Pulled): Delivery<T> {
   return Object.assign(event as Event<T>, { body, delivery, maybeRedelivered, fencing });
 }
 
-/** Lets a delivery publish. `close` refuses further events, and returns the others as a transaction lists them. */
-export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson): { job: Job<T>; close: () => string[] } {
+/**
+ * Lets a delivery publish. `close` refuses further events, and returns the others as a transaction lists them.
+ * `log` is that of the worker, so a hand-made delivery has none.
+ */
+export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): { job: Job<T>; close: () => string[] } {
   const published: AddressedEvent[] = [];
   const encoded: string[] = [];
   let bytes = 0;
   let isOpen = true;
   const publish: Job["publish"] = (channel, data, options) => {
     if (!isOpen) throw new Error("the job has ended; publish within the handler");
+    if (log) warnOfOptionsAsData(log, data, options, FIELDS);
+    else warnOfUnsentPublish(channel);
     const event = { ...given<Partial<NewEvent>>(options, FIELDS), channel, data };
     const { json } = encodeFor(event, toJson);
     const total = bytes + Buffer.byteLength(json);
@@ -172,7 +183,7 @@ export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Deliver
   const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
     "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal",
   ]);
-  const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }).json);
+  const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }, undefined, false).json);
   const delivery = { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };
   // It has no client, so it publishes any type that a `toJson` could convert.
   return openJob(delivery, String).job;

@@ -1,5 +1,10 @@
 // The errors that the client throws, and those that a handler throws to it.
 
+import { inspect, types } from "node:util";
+
+/** The limit of the API. */
+const REASON_MAX = 1_024;
+
 /** An error as a node writes it. */
 export interface Problem {
   code: string;
@@ -39,6 +44,18 @@ export class OutcomeUnknown extends AqueductError {
   }
 }
 
+/** Thrown by `result`: the job has ended without a result. */
+export class JobFailed extends Error {
+  override name = "JobFailed";
+
+  constructor(
+    readonly id: string,
+    readonly reason: string,
+  ) {
+    super(`the job '${id}' has failed: ${reason}`);
+  }
+}
+
 /** Thrown by a handler: the event becomes a dead letter, with this error's message. */
 export class GiveUp extends Error {
   override name = "GiveUp";
@@ -59,5 +76,25 @@ export class Snooze extends Error {
 
   constructor(readonly afterMs: number) {
     super(`come again in ${afterMs} ms`);
+  }
+}
+
+/** Also true for an error of another realm. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/** Cuts a text to the API's limit. The Buffer replaces half of a surrogate pair, which is not text. */
+export function asReason(text: string): string {
+  return Buffer.from(text.slice(0, REASON_MAX)).toString();
+}
+
+/** The type and the message of an error with those of its cause, or any other value as the console would show it. */
+export function describe(thrown: unknown): string {
+  try {
+    if (!isError(thrown)) return asReason(inspect(thrown, { breakLength: Infinity }));
+    return asReason([thrown, thrown.cause].filter(isError).join(", caused by "));
+  } catch {
+    return "an error that cannot be read";
   }
 }

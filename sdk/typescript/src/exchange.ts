@@ -1,10 +1,12 @@
 // One HTTP request to one address.
 
+import { AsyncResource } from "node:async_hooks";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { Address } from "./addresses.js";
 import type { Cancellation } from "./signals.js";
 import { Silence } from "./timers.js";
+import { untraced } from "./tracing.js";
 
 /** What is sent. */
 export interface Message {
@@ -12,6 +14,8 @@ export interface Message {
   path: string;
   headers?: Record<string, string>;
   body?: string;
+  /** It may carry the events of several callers, so it is sent in the context of none. */
+  isShared?: boolean;
 }
 
 /** An HTTP answer, from a node or from anything else. */
@@ -40,6 +44,7 @@ export const EVENT_STREAM = "text/event-stream";
 export const ANSWER_BYTES_MAX = 256 << 20;
 /** A long body is written in parts, each of which shows progress. */
 const PART_BYTES = 64 * 1024;
+const outsideCalls = new AsyncResource("AqueductRequest");
 
 /** Sends a request, and gives it up after `limitMs` without progress in either direction. */
 export function exchange(address: Address, agent: http.Agent, message: Message, limitMs: number, cancellation: Cancellation) {
@@ -48,7 +53,10 @@ export function exchange(address: Address, agent: http.Agent, message: Message, 
     const isSecure = address.target.protocol === "https:";
     const headers = { "content-type": "application/json", "content-length": body.length, ...address.headers, ...message.headers };
     const path = address.prefix + message.path;
-    const request = (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers });
+    const open = () => untraced(() => (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers }));
+    const request = message.isShared ? outsideCalls.runInAsyncScope(open) : open();
+    // Other tracers than OpenTelemetry add this header too, and a node would give it to all of the events.
+    if (message.isShared && !request.headersSent) request.removeHeader("traceparent");
     const silence = new Silence(limitMs, () => fail({ code: "SILENT", message: "no answer in time" }));
     let wasSent = false;
     let isOver = false;

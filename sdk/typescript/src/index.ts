@@ -2,11 +2,15 @@
 
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
-export { AqueductError, GiveUp, OutcomeUnknown, Retry, Snooze } from "./errors.js";
+export { AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze } from "./errors.js";
 export type { Accepted, AddressedEvent, Delivery, Event, EventOptions, Gap, Job, NewEvent } from "./events.js";
+export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
-export type { Backlog, ProxyOptions, Qos, ScheduleOptions } from "./settings.js";
+export type { JobFields } from "./log.js";
+export type { ResultOptions } from "./results.js";
+export type { Schedule, ScheduleOptions } from "./schedules.js";
+export type { Backlog, ProxyOptions, Qos } from "./settings.js";
 export type { StreamOptions } from "./stream.js";
 export type { Cancellation, CancelOptions, LastOptions, SubjectsOptions } from "./subjects.js";
 export type { Ack, TransactionOptions } from "./transactions.js";
-export type { Handler, JobHandler, WorkOptions } from "./worker.js";
+export type { WorkOptions, WorkSource } from "./worker.js";

@@ -32,7 +32,10 @@ const BLOCKED_LEASES_MAX = 10;
 const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
 const OLDER_DELAY_MS_MAX = 3_600_000;
 
-/** The leases that one worker holds. */
+/** The leases of all workers in this process, whose handlers share one event loop. */
+const allLeases = new Set<Leases>();
+
+/** The leases that a worker holds at one proxy. */
 export class Leases {
   /** The sequence of each event whose lease is renewed, by its token. */
   readonly #held = new Map<string, number>();
@@ -53,6 +56,7 @@ export class Leases {
     private readonly pin: Pin,
     readonly leaseMs: number,
   ) {
+    allLeases.add(this);
     this.#periodMs = leaseMs / 4;
     this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
   }
@@ -62,22 +66,25 @@ export class Leases {
     this.#held.set(token, seq);
   }
 
-  /** Tries for the client's timeout to settle an event, and logs a failure. */
-  async settle(pulled: Pulled, verdict: Verdict): Promise<void> {
+  /** Tries for the client's timeout to settle an event, and logs a failure. Resolves with whether it is settled. */
+  async settle(pulled: Pulled, verdict: Verdict): Promise<boolean> {
     const key = JSON.stringify(verdict);
     this.expectEnd(pulled);
     try {
       await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
+      return true;
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
+      return false;
+    } finally {
+      this.end(pulled);
     }
-    this.end(pulled);
   }
 
   /** Notes that the event is being settled, after which a renewal is refused. */
   expectEnd({ token }: Pulled): void {
     this.#settling.add(token);
-    this.#renewIfBlocked();
+    for (const leases of allLeases) leases.#renewIfBlocked();
   }
 
   /** Renews an event's lease no more. */
@@ -99,6 +106,7 @@ export class Leases {
 
   /** Ends the renewals. */
   close(): void {
+    allLeases.delete(this);
     this.#endRenewals();
     this.#closed.abort();
   }
@@ -113,8 +121,9 @@ export class Leases {
    * can still leave on an idle connection, so it asks for the time that they may all need. The next renewal shortens it.
    */
   #renewIfBlocked(): void {
-    const running = this.#held.size - this.#settling.size;
-    if (running <= 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
+    if (this.#held.size === 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
+    const running = [...allLeases].reduce((sum, leases) => sum + leases.#held.size - leases.#settling.size, 0);
+    if (running <= 0) return;
     this.#checkedAt = now();
     // It is not pinned, because the pin may have no idle connection.
     void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX));

@@ -8,12 +8,23 @@ export interface Warning {
   hint: string;
 }
 
-type Write = (message: string, cause?: unknown) => void;
+/** The job that a record of the log is about. */
+export interface JobFields {
+  channel: string;
+  proxy: string;
+  type: string;
+  id: string;
+  /** The number of the delivery, from 1. */
+  attempt: number;
+  seq: number;
+}
+
+type Write = (message: string, cause?: unknown, job?: JobFields) => void;
 
 const QUIET_MS = 60_000;
 const REMEMBERED_MAX = 100;
 
-const toConsole = (...parts: unknown[]) => console.warn("aqueduct:", ...parts);
+const toConsole = (...parts: unknown[]) => console.warn("aqueduct:", ...parts.filter((part) => part !== undefined));
 
 /** Writes to the option `log`. It never throws, so a broken log cannot change what becomes of an event. */
 export class Log {

@@ -23,8 +23,12 @@ export interface Request extends Message {
   pin?: Pin;
   /** The fields of the body that a node of release 0.2.0 does not take. */
   newerFields?: string[];
-  /** What the request needs, if a node of release 0.2.0 lacks its route. */
+  /** What the request needs, if an older node lacks its route. */
   feature?: string;
+  /** The release that has brought the feature: 0.3.0. */
+  release?: string;
+  /** A repeat would take effect again, so none follows an attempt that may have. */
+  isUnrepeatable?: boolean;
 }
 
 /** Repeats a short request, and returns its answer. */
@@ -94,9 +98,12 @@ export class Nodes {
         this.#leave(address);
         if (target) pin?.noteFailure(target);
       }
-      return outcome;
+      return request.isUnrepeatable && "problem" in outcome && outcome.mayHaveEffect ? { ...outcome, isFinal: true } : outcome;
     }
   }
+
+  /** Only without a cluster: moves the clock to the next delayed event of these proxies, and returns whether one is due. */
+  skipDelay?(paths: string[]): boolean;
 
   /** Sends a request, and to an older node without its newer fields. */
   async #negotiate<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
@@ -129,7 +136,8 @@ export class Nodes {
       this.#floorMs = Math.min(Math.max(3 * (answer.silenceMs - waitMs), this.#floorMs / 2), FLOOR_MS_MAX);
     }
     if (request.feature && !("value" in outcome) && outcome.problem.message.startsWith("there is no route")) {
-      outcome.problem = { code: "version_mismatch", message: `${address.name} has no ${request.feature}, which need release 0.3.0`, hint: "upgrade all nodes" };
+      const message = `${address.name} has no ${request.feature}, which need release ${request.release ?? "0.3.0"}`;
+      outcome.problem = { code: "version_mismatch", message, hint: "upgrade all nodes" };
     }
     return outcome;
   }

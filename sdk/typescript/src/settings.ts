@@ -1,10 +1,8 @@
-// Creating channels, proxies and schedules, changing their settings, and reading a proxy's report.
+// Creating channels and proxies, changing their settings, and reading a proxy's report.
 
 import { checkType, given, givenEntries, typeList } from "./arguments.js";
-import { encode } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
-import type { EventOptions } from "./events.js";
-import { JsonText, stringify, type ToJson } from "./json.js";
+import { stringify } from "./json.js";
 import type { Request, Send } from "./nodes.js";
 
 /** Properties of quality of service by name, such as `{ ack_wait: "30s" }`. */
@@ -27,14 +25,6 @@ export interface ProxyOptions extends ChannelOptions {
   filter?: string;
 }
 
-/** The settings of a schedule and of its event, to which it gives an id and a time. */
-export interface ScheduleOptions extends Omit<EventOptions, "id" | "delayMs" | "at"> {
-  /** The time zone of a cron expression, such as `Europe/Berlin`: UTC. */
-  zone?: string;
-  /** Skips a time while the last event is pending. */
-  noOverlap?: boolean;
-}
-
 /** The events that a proxy has yet to settle. */
 export interface Backlog {
   /** They wait for a worker, or for an earlier event of their key. */
@@ -49,6 +39,7 @@ export interface Backlog {
 export interface ProxyReport {
   properties: { property: string; effective: unknown }[];
   types: string[];
+  filter?: unknown;
   pending: number;
   in_flight: number;
   backlog?: Backlog;
@@ -71,31 +62,13 @@ export async function ensureProxy(send: Send, path: string, options?: ProxyOptio
   // A node does not compare what the request leaves empty.
   const clears = filter === "" || (types !== undefined && add.length === 0);
   if (!isOther && !(update && clears)) return;
+  const current = await send<ProxyReport>(reportRequest(path));
+  // A change needs the right `manage` even if it changes nothing.
+  if (!isOther && !(filter === "" && current.filter) && !(types !== undefined && add.length === 0 && current.types.length > 0)) return;
   await changeQos(send, path, properties);
-  if (types !== undefined) {
-    // A node removes before it adds, in one step.
-    const { types: remove } = await send<ProxyReport>(reportRequest(path));
-    await send(change("PATCH", `${path}/types`, { add, remove }));
-  }
+  // A node removes before it adds, in one step.
+  if (types !== undefined) await send(change("PATCH", `${path}/types`, { add, remove: current.types }));
   if (filter !== undefined) await send(filter ? change("PUT", `${path}/filter`, { filter }) : change("DELETE", `${path}/filter`));
-}
-
-/** Creates or replaces the schedule at `path`. */
-export async function ensureSchedule(send: Send, path: string, schedule: string, data: unknown, options?: ScheduleOptions, toJson?: ToJson): Promise<void> {
-  const { zone, noOverlap, ...fields } = given(options, [
-    "zone", "noOverlap", "type", "source", "subject", "key", "priority", "expiresInMs", "contentType", "attributes",
-  ]);
-  const event = new JsonText(encode(data, { ...fields, id: "template" }, toJson).json);
-  await send({ ...change("PUT", path, { schedule, zone, no_overlap: noOverlap, event }), feature: "schedules" });
-}
-
-/** Removes the schedule at `path` if it exists. */
-export async function removeSchedule(send: Send, path: string): Promise<void> {
-  try {
-    await send({ ...change("DELETE", path), feature: "schedules" });
-  } catch (error) {
-    if (!(error instanceof AqueductError && error.code === "unknown_schedule")) throw error;
-  }
 }
 
 /** Creates what is missing. Returns whether it exists with other settings, which without `update` is an error. */
@@ -106,7 +79,20 @@ async function differs(send: Send, path: string, settings: object, update?: bool
     return false;
   } catch (error) {
     if (update && error instanceof AqueductError && error.code.endsWith("_exists")) return true;
+    // An older node compares only for a user who may create. Without settings there is nothing to compare.
+    const isBare = Object.entries(settings).every(([name, value]) => name === "from" || Object.keys(value ?? {}).length === 0);
+    if (isBare && (await readIfRefused(send, path, error))) return false;
     throw error;
+  }
+}
+
+/** What exists at `path`, if `error` says that the caller may not change it, and the caller may read it. */
+export async function readIfRefused<T>(send: Send, path: string, error: unknown): Promise<T | undefined> {
+  if (!(error instanceof AqueductError && error.status === 403)) return undefined;
+  try {
+    return await send<T>({ method: "GET", path, expects: "answered_by" });
+  } catch (second) {
+    if (!(second instanceof AqueductError && (second.status === 403 || second.status === 404))) throw second;
   }
 }
 
@@ -114,13 +100,19 @@ async function changeQos(send: Send, path: string, qos: Qos): Promise<void> {
   if (Object.keys(qos).length > 0) await send(change("PATCH", `${path}/qos`, qos));
 }
 
-function change(method: string, path: string, body?: object): Request {
+/** A request that changes settings. */
+export function change(method: string, path: string, body?: object): Request {
   return { method, path, body: body && stringify(body), expects: "answered_by" };
 }
 
 /** Asks for the report of the proxy at `path`. */
 export function reportRequest(path: string): Request {
   return { method: "GET", path, expects: "properties" };
+}
+
+/** The effective value of each property in a report. */
+export function propertiesOf({ properties }: Pick<ProxyReport, "properties">): Record<string, unknown> {
+  return Object.fromEntries(properties.map(({ property, effective }) => [property, effective]));
 }
 
 /** The backlog in a report. An older leader does not tell delayed events from ready ones. */

@@ -159,7 +159,7 @@ export class Steps {
     const request = transaction(id, steps.map((step) => step.ack), steps.flatMap((step) => step.events));
     try {
       return await repeat<Failure | undefined>(this.nodes, async (cancellation) => {
-        const outcome = await this.nodes.attempt<Committed>(request, cancellation);
+        const outcome = await this.nodes.attempt<Committed>({ ...request, isShared: true }, cancellation);
         if (!("value" in outcome)) return outcome.isFinal || isFull(outcome) ? { value: outcome } : outcome;
         this.#logDuplicates(steps, outcome.value);
         return { value: undefined };
