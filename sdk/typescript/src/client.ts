@@ -42,6 +42,9 @@ export interface ClientOptions {
 /** The connections for publishes and other short calls. Workers and streams have their own. */
 const CONNECTIONS_MAX = 64;
 
+/** What answers in place of a cluster, by the options of its client. It is no part of the package's interface. */
+export const standIns = new WeakMap<ClientOptions, Nodes>();
+
 /** A client of one cluster. It needs no closing: idle connections do not keep a process alive. */
 export class Client {
   readonly #slots = new Slots(CONNECTIONS_MAX);
@@ -57,7 +60,7 @@ export class Client {
     checkType("toJson", toJson, "function");
     const timeoutMs = Number(timeout); // it may come from the environment
     if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be 0 or more, not ${timeout}`);
-    this.#nodes = new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
+    this.#nodes = standIns.get(options) ?? new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
     this.#publisher = new Publisher(this.#nodes, this.#slots);
     this.#toJson = toJson;
   }

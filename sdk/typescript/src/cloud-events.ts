@@ -117,8 +117,12 @@ function body(data: unknown, contentType: string | undefined): Record<string, un
   const bytes = bytesOf(data);
   if (bytes) return { datacontenttype: contentType, data_base64: bytes.toString("base64") };
   if (typeof data !== "string") return { datacontenttype: contentType ?? "application/json", data };
-  const isJson = /^[^;]*[/+]json\s*(;|$)/i.test(contentType ?? "");
-  return { datacontenttype: contentType ?? "text/plain; charset=utf-8", data: isJson ? new JsonText(data) : data };
+  return { datacontenttype: contentType ?? "text/plain; charset=utf-8", data: isJsonType(contentType) ? new JsonText(data) : data };
+}
+
+/** Whether a content type is one of JSON. */
+export function isJsonType(contentType = ""): boolean {
+  return /^[^;]*[/+]json\s*(;|$)/i.test(contentType);
 }
 
 function bytesOf(data: unknown): Buffer | undefined {

@@ -1,0 +1,162 @@
+// The channels and proxies of `MemoryClient`.
+
+import type { Pulled } from "./cloud-events.js";
+import { backOffMs, bodyOf, DEFAULTS, matchesType, refuse, type Properties, type Sent } from "./memory-rules.js";
+import type { Backlog } from "./settings.js";
+import { wallClock } from "./timers.js";
+
+/** An accepted event. Its times are on the client's clock. */
+export interface Stored {
+  seq: number;
+  event: Sent;
+  acceptedAt: number;
+  dueAt: number;
+  expiresAt: number;
+}
+
+/** An event at one proxy. */
+interface Entry extends Stored {
+  state: "waiting" | "in_flight" | "acked" | "dead_lettered" | "expired";
+  deliveries: number;
+  failures: number;
+  reason: string;
+}
+
+const DEDUP_WINDOW_MS = 120_000;
+
+/** Keeps all events that it has accepted. */
+export class MemoryChannel {
+  qos: Partial<Properties> = {};
+  readonly events: Stored[] = [];
+  readonly proxies = new Map<string, MemoryProxy>();
+  readonly deadLetters: (Stored & { proxy: string; reason: string })[] = [];
+  readonly #byId = new Map<string, Stored>();
+  readonly #bySubject = new Map<string, Stored>();
+
+  constructor(
+    readonly name: string,
+    readonly clock: () => number,
+  ) {}
+
+  get properties(): Properties {
+    return { ...DEFAULTS, ...this.qos };
+  }
+
+  /** Stores an event and offers it to the proxies, unless it is a duplicate. */
+  accept(sent: Sent): { seq: number; duplicate: boolean } {
+    const time = this.clock();
+    const id = JSON.stringify([sent.source, sent.id]);
+    const first = this.#byId.get(id);
+    if (first && time - first.acceptedAt < DEDUP_WINDOW_MS) return { seq: first.seq, duplicate: true };
+    const event = sent.aqtimeoutms ? { ...sent, aqtimeoutms: String(sent.aqtimeoutms) } : sent;
+    // The start time is on the real clock, which `advance` does not move.
+    const dueAt = time + Math.max(Number(event.aqstartms ?? 0) - wallClock(), 0);
+    const stored = { seq: this.events.length + 1, event, acceptedAt: time, dueAt, expiresAt: time + Number(event.aqtimeoutms ?? Infinity) };
+    this.events.push(stored);
+    this.#byId.set(id, stored);
+    if (event.subject && this.qos.keep_last) this.#bySubject.set(event.subject, stored);
+    this.proxies.forEach((proxy) => proxy.offer(stored));
+    return { seq: stored.seq, duplicate: false };
+  }
+
+  /** A subject's last event, if its sequence is above `after`. */
+  last(subject: string, after: number): Stored | undefined {
+    if (!this.qos.keep_last) refuse(400, "bad_request", `channel '${this.name}' does not keep the last event of each subject`, "give it keep_last");
+    const stored = this.#bySubject.get(subject);
+    return stored && stored.seq > after && this.clock() - stored.acceptedAt < (this.qos.keep_last_age || Infinity) ? stored : undefined;
+  }
+}
+
+/** Delivers and retries events. Its leases never end, because their worker cannot crash without it. */
+export class MemoryProxy {
+  qos: Partial<Properties> = {};
+  types: string[] = [];
+  /** By sequence. */
+  readonly #entries = new Map<number, Entry>();
+  #pending: Entry[] = [];
+
+  constructor(
+    readonly name: string,
+    private readonly channel: MemoryChannel,
+  ) {}
+
+  get properties(): Properties {
+    return { ...this.channel.properties, ...this.qos };
+  }
+
+  /** Takes an event if it selects its type. */
+  offer(stored: Stored): void {
+    if (this.types.length > 0 && !this.types.some((pattern) => matchesType(pattern, stored.event.type))) return;
+    const entry: Entry = { ...stored, state: "waiting", deliveries: 0, failures: 0, reason: "" };
+    this.#entries.set(entry.seq, entry);
+    this.#pending.push(entry);
+  }
+
+  /** Lets events expire, and returns those that wait or are in flight. */
+  pending(): Entry[] {
+    const time = this.channel.clock();
+    for (const entry of this.#pending) {
+      if (entry.state === "waiting" && entry.expiresAt <= time) Object.assign(entry, { state: "expired", reason: "The event expired." });
+    }
+    this.#pending = this.#pending.filter(({ state }) => state === "waiting" || state === "in_flight");
+    return this.#pending;
+  }
+
+  /** The events that wait for nothing but their time and a worker. */
+  unblocked(): Entry[] {
+    const { order_by_key, order_policy } = this.properties;
+    const keys = new Set<string | undefined>();
+    const entries = this.pending().filter(({ state, event: { partitionkey: key } }) => {
+      const isBlocked = order_by_key && key !== undefined && keys.has(key);
+      keys.add(key);
+      return state === "waiting" && !isBlocked;
+    });
+    return order_policy === "priority" ? entries.sort((a, b) => (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0)) : entries;
+  }
+
+  /** What has become of an event, if the proxy has taken it. */
+  explain(seq: number): { state: string; reason: string } | undefined {
+    this.pending();
+    const entry = this.#entries.get(seq);
+    return entry && { state: entry.state, reason: entry.reason };
+  }
+
+  /** Counts the pending events. */
+  backlog(): Backlog {
+    const pending = this.pending();
+    const time = this.channel.clock();
+    const leased = pending.filter(({ state }) => state === "in_flight").length;
+    const delayed = pending.filter(({ dueAt }) => dueAt > time).length;
+    return { ready: pending.length - leased - delayed, leased, delayed };
+  }
+
+  /** Leases the next events that are due. */
+  pull(max: number): Pulled[] {
+    const time = this.channel.clock();
+    return this.unblocked().filter(({ dueAt }) => dueAt <= time).slice(0, max).map((entry) => {
+      entry.state = "in_flight";
+      entry.deliveries++;
+      const { seq, event, deliveries: delivery } = entry;
+      return { seq, event, token: String(seq), delivery, maybe_redelivered: delivery > 1, body_base64: bodyOf(event).toString("base64") };
+    });
+  }
+
+  /** Carries out an action of a settle request. */
+  settle(action: string, token: string, { delay_ms = 0, reason = "", back_off = false } = {}): void {
+    if (action === "touch") return;
+    const entry = this.#entries.get(Number(token)) ?? refuse(400, "bad_request", `'${token}' is no token of proxy '${this.name}'`);
+    const limit = this.properties.max_deliveries || Infinity;
+    if (action === "nack") entry.failures++;
+    entry.state = action === "ack" ? "acked" : "waiting";
+    entry.reason = reason;
+    entry.dueAt = this.channel.clock() + (back_off ? backOffMs(this.properties, entry.failures) : delay_ms);
+    if (action === "give_up") this.#makeDeadLetter(entry, "terminated by consumer");
+    if (action === "nack" && entry.failures >= limit) this.#makeDeadLetter(entry, `max deliveries (${limit}) reached`);
+  }
+
+  #makeDeadLetter(entry: Entry, cause: string): void {
+    entry.state = "dead_lettered";
+    entry.reason = entry.reason ? `${cause}: ${entry.reason}` : cause;
+    this.channel.deadLetters.push({ ...entry, proxy: this.name });
+  }
+}

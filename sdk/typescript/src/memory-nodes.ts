@@ -1,0 +1,173 @@
+// Answers the client's requests from memory, so that `MemoryClient` runs the real publisher and worker.
+
+import { proxyPath } from "./addresses.js";
+import { TOO_LATE } from "./calls.js";
+import { EVENTS_MAX } from "./cloud-events.js";
+import { AqueductError } from "./errors.js";
+import { parse, stringify } from "./json.js";
+import { MemoryChannel, MemoryProxy } from "./memory-channel.js";
+import { checkEvent, checkName, lack, readQos, refuse, type Properties, type Sent } from "./memory-rules.js";
+import { Nodes, type Request } from "./nodes.js";
+import type { Outcome } from "./outcomes.js";
+import type { Qos } from "./settings.js";
+import type { Cancellation } from "./signals.js";
+import { after, nextTurn, now } from "./timers.js";
+import type { Ack } from "./transactions.js";
+
+type Addressed = { channel: string; event: Sent };
+
+/** A request that waits is answered after this time, and its caller asks again. */
+const WAIT_MS = 5;
+/** Without a limit, a job that always fails would keep a test running for ever. */
+const DELIVERIES_MAX = 100;
+const ACTIONS = ["ack", "nack", "touch", "give_up", "release", "snooze"];
+
+function report(properties: Properties): object {
+  return { properties: Object.entries(properties).map(([property, effective]) => ({ property, effective })) };
+}
+
+function differs(wanted: Partial<Properties>, properties: Properties): boolean {
+  return Object.entries(wanted).some(([name, value]) => properties[name as keyof Properties] !== value);
+}
+
+/** Stands for a cluster. */
+export class MemoryNodes extends Nodes {
+  /** How far the clock is ahead of the real one. */
+  aheadMs = 0;
+  readonly #clock = () => now() + this.aheadMs;
+  readonly #channels = new Map([["default", new MemoryChannel("default", this.#clock)]]);
+  /** By path. */
+  readonly #proxies = new Map<string, MemoryProxy>();
+
+  /** The channel of a name, which must exist. */
+  channel(name: string): MemoryChannel {
+    if (name.endsWith(".dead")) refuse(400, "bad_request", `MemoryClient does not support the channel '${name}'; call deadLetters`);
+    return this.#channels.get(name) ?? refuse(404, "unknown_channel", `there is no channel '${name}'`, "create it with ensureChannel");
+  }
+
+  override async attempt<T>(request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+    await nextTurn();
+    if (cancellation.isCancelled) return TOO_LATE;
+    try {
+      // The copy keeps a handler from changing what is stored.
+      return { value: parse<T>(stringify(await this.#answer(request))) };
+    } catch (error) {
+      if (!(error instanceof AqueductError)) throw error;
+      return { problem: error, status: error.status, isFinal: true, mayHaveEffect: false };
+    }
+  }
+
+  override skipDelay(paths: string[]): boolean {
+    const [next] = paths.flatMap((path) => this.#proxies.get(path)?.unblocked() ?? []).sort((a, b) => a.dueAt - b.dueAt);
+    if (!next) return false;
+    this.aheadMs += Math.max(Math.min(next.dueAt, next.expiresAt) - this.#clock(), 0);
+    return true;
+  }
+
+  async #answer({ method, path, body = "{}", waitMs, feature }: Request): Promise<object> {
+    const [route, search] = path.split("?");
+    const query = new URLSearchParams(search);
+    const [, , root, name, kind, item, action] = route.split("/").map(decodeURIComponent);
+    const wait = () => waitMs && new Promise<void>((resolve) => after(WAIT_MS, resolve));
+    if (root === "transactions") return this.#transact(parse(body));
+    switch ([method, kind, item && "*", action].filter(Boolean).join(" ")) {
+      case "PUT":
+        return this.#ensureChannel(name, parse(body));
+      case "GET qos":
+        return report(this.channel(name).properties);
+      case "PATCH qos":
+        return Object.assign(this.channel(name).qos, readQos(parse(body), "channel"));
+      case "POST events":
+        return this.#transact({ ack: [], publish: [parse<Sent | Sent[]>(body)].flat().map((event) => ({ channel: name, event })) });
+      case "GET events *":
+        return { event: this.channel(name).events[Number(item) - 1].event };
+      case "GET explain":
+        return this.#explain(this.channel(name), query);
+      case "GET subjects *": {
+        const stored = this.channel(name).last(item, Number(query.get("after")));
+        if (stored) return { seq: stored.seq, event: stored.event };
+        await wait();
+        return refuse(404, "not_found", `the subject '${item}' has no event`);
+      }
+      case "PUT proxies *":
+        return this.#ensureProxy(this.channel(name), item, parse(body));
+      case "GET proxies *": {
+        const proxy = this.#proxy(name, item);
+        return { ...report(proxy.properties), types: proxy.types, backlog: proxy.backlog() };
+      }
+      case "PATCH proxies * qos":
+        return Object.assign(this.#proxy(name, item).qos, readQos(parse(body), "proxy"));
+      case "PATCH proxies * types":
+        this.#proxy(name, item).types = parse<{ add: string[] }>(body).add;
+        return {};
+      case "DELETE proxies * filter":
+        return {};
+      case "POST proxies * pull": {
+        const deliveries = this.#pull(this.#proxy(name, item), parse(body));
+        if (deliveries.length === 0) await wait();
+        return { deliveries };
+      }
+      case "POST proxies * settle": {
+        const settlement = parse<Record<string, string[] | undefined>>(body);
+        const results = ACTIONS.flatMap((action) => (settlement[action] ?? []).map((token) => ({ action, token })));
+        results.forEach(({ action, token }) => this.#proxy(name, item).settle(action, token, settlement));
+        return { results };
+      }
+      default:
+        return lack(kind === "subjects" ? "cancel and subjects" : (feature ?? "streams"));
+    }
+  }
+
+  #proxy(channel: string, name: string): MemoryProxy {
+    return this.channel(channel).proxies.get(name) ?? refuse(404, "unknown_proxy", `channel '${channel}' has no proxy '${name}'`, "create it with ensureProxy");
+  }
+
+  #ensureChannel(name: string, settings: { qos: Qos }): object {
+    checkName(name);
+    const qos = readQos(settings.qos, "channel");
+    if (!this.#channels.has(name)) this.#channels.set(name, Object.assign(new MemoryChannel(name, this.#clock), { qos }));
+    if (differs(qos, this.channel(name).properties)) refuse(409, "channel_exists", `channel '${name}' exists with other properties`);
+    return {};
+  }
+
+  #ensureProxy(channel: MemoryChannel, name: string, settings: { qos: Qos; from?: string | number; types: string[]; filter?: string }): object {
+    const { from = "new", types, filter } = settings;
+    checkName(name);
+    if (filter) lack("filters");
+    if (!/^(new|all|\d+)$/.test(String(from))) lack(`the start '${from}'`);
+    const qos = readQos(settings.qos, "proxy");
+    const found = channel.proxies.get(name);
+    if (found) {
+      const hasOtherTypes = types.length > 0 && String(types.toSorted()) !== String(found.types.toSorted());
+      return hasOtherTypes || differs(qos, found.properties) ? refuse(409, "proxy_exists", `proxy '${name}' exists with other settings`) : {};
+    }
+    const proxy = Object.assign(new MemoryProxy(name, channel), { qos, types });
+    channel.proxies.set(name, proxy);
+    this.#proxies.set(proxyPath(channel.name, name), proxy);
+    if (from !== "new") channel.events.filter(({ seq }) => from === "all" || seq >= Number(from)).forEach((stored) => proxy.offer(stored));
+    return {};
+  }
+
+  #transact({ ack, publish }: { ack: Ack[]; publish: Addressed[] }): object {
+    if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
+    const channels = publish.map(({ channel }) => this.channel(channel));
+    publish.forEach(({ event }) => checkEvent(event));
+    ack.forEach(({ channel, proxy, token }) => this.#proxy(channel, proxy).settle("ack", token));
+    return { accepted: publish.map(({ event }, index) => channels[index].accept(event)) };
+  }
+
+  #pull(proxy: MemoryProxy, { max }: { max: number }): object[] {
+    const limit = DELIVERIES_MAX + proxy.properties.max_deliveries;
+    const endless = proxy.pending().find(({ state, deliveries }) => state === "waiting" && deliveries > limit);
+    if (endless) throw new Error(`event ${endless.seq} was put off over ${limit} times (${endless.reason || "snoozed"}); let it end, or set max_deliveries`);
+    return proxy.pull(max);
+  }
+
+  #explain(channel: MemoryChannel, query: URLSearchParams): object {
+    const seq = Number(query.get("seq") ?? channel.events.findLast(({ event }) => event.id === query.get("id"))?.seq);
+    if (!seq) refuse(400, "bad_request", `channel '${channel.name}' has no event with this id`);
+    const only = query.get("proxy");
+    const proxies = only ? [this.#proxy(channel.name, only)] : [...channel.proxies.values()];
+    return { seq, proxies: proxies.flatMap((proxy) => proxy.explain(seq) ?? []) };
+  }
+}

@@ -1,0 +1,114 @@
+// What `MemoryClient` takes as settings and events. It refuses what a node would refuse, and what it cannot do itself.
+
+import { isJsonType, type Listed } from "./cloud-events.js";
+import { AqueductError } from "./errors.js";
+import { stringify } from "./json.js";
+import type { Qos } from "./settings.js";
+
+/** A CloudEvent as the client has sent it. */
+export type Sent = Listed["event"] & { datacontenttype?: string; aqpriority?: number; aqstartms?: string; aqtimeoutms?: number | string };
+
+/** The properties that exist here, with their defaults. */
+export const DEFAULTS = {
+  keep_last: false,
+  keep_last_age: 0,
+  ack_wait: 30_000,
+  max_deliveries: 0,
+  redelivery_delay: "0",
+  redelivery_delay_max: 0,
+  order_policy: "any",
+  order_by_key: false,
+};
+
+export type Properties = typeof DEFAULTS;
+
+const DAY_MS = 86_400_000;
+const UNITS_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
+const EVENT_BYTES_MAX = 1 << 20;
+const TEXTS = ["id", "source", "type", "subject", "datacontenttype"];
+
+/** Each gives `undefined` for a text that it does not take. */
+const READERS: { [Name in keyof Properties]: (text: string) => Properties[Name] | undefined } = {
+  keep_last: readBoolean,
+  keep_last_age: (text) => readTime(text, 3_650 * DAY_MS),
+  ack_wait: (text) => readTime(text, DAY_MS) || undefined,
+  max_deliveries: (text) => (/^\d+$/.test(text) && Number(text) <= 1_000_000 ? Number(text) : undefined),
+  redelivery_delay: (text) => {
+    const steps = text.split("/").map((step) => readTime(step, 7 * DAY_MS));
+    return steps.length > 7 || steps.includes(undefined) ? undefined : steps.join("/");
+  },
+  redelivery_delay_max: (text) => readTime(text, 7 * DAY_MS),
+  order_policy: (text) => (["any", "fifo", "priority"].includes(text) ? text : lack(`the order '${text}'`)),
+  order_by_key: readBoolean,
+};
+
+/** Refuses a request as a node would. */
+export function refuse(status: number, code: string, message: string, hint = ""): never {
+  throw new AqueductError({ code, message, hint }, status);
+}
+
+/** Refuses what only a node can do. It is no `AqueductError`, which the program under test might handle. */
+export function lack(what: string): never {
+  throw new Error(`MemoryClient does not support ${what}; test this against a node`);
+}
+
+function readBoolean(text: string): boolean | undefined {
+  return text === "true" || text === "false" ? text === "true" : undefined;
+}
+
+function readTime(text: string, maxMs: number): number | undefined {
+  const [, count, unit = "ms"] = /^(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text) ?? [];
+  const ms = Number(count) * UNITS_MS[unit];
+  return ms <= maxMs ? ms : undefined;
+}
+
+/** Reads the properties of a channel or a proxy. */
+export function readQos(qos: Qos, level: "channel" | "proxy"): Partial<Properties> {
+  const entries = Object.entries(qos).map(([name, value]) => {
+    if (!Object.hasOwn(READERS, name)) lack(`the property '${name}'`);
+    if (level === "proxy" && name.startsWith("keep_last")) refuse(400, "invalid_qos", `${name} is not set on a proxy; set it on a channel`);
+    return [name, READERS[name as keyof Properties](String(value)) ?? refuse(400, "invalid_qos", `${name} cannot be '${value}'`)];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Refuses a name that no channel or proxy can have. */
+export function checkName(name: string): void {
+  if (!/^[\w.-]+$/.test(name)) refuse(400, "bad_request", `the name '${name}' is not valid: use letters, digits, '.', '_' or '-'`);
+}
+
+/** The bytes of an event's data. */
+export function bodyOf({ data, data_base64, datacontenttype }: Sent): Buffer {
+  if (data === undefined) return Buffer.from(data_base64 ?? "", "base64");
+  return Buffer.from(typeof data === "string" && !isJsonType(datacontenttype) ? data : stringify(data));
+}
+
+/** Refuses an event that a node with the default settings would not take. */
+export function checkEvent(event: Sent): void {
+  for (const [name, value] of Object.entries(event)) {
+    if (["data", "data_base64", "aqtimeoutms"].includes(name)) continue;
+    const demand = (holds: boolean, what: string) => holds || refuse(400, "bad_request", `the attribute '${name}' must ${what}`);
+    demand(/^[a-z\d]+$/.test(name), "have a name of lower-case letters and digits");
+    demand(typeof value === "string" || typeof value === "boolean" || value === (Number(value) | 0), "be text, a boolean or a whole number of 32 bits");
+    demand(!TEXTS.includes(name) || (typeof value === "string" && value !== ""), "be text that is not empty");
+    demand(name !== "aqpriority" || Math.abs(Number(value)) <= 32_767, "be a number up to 32767");
+  }
+  if (bodyOf(event).length > EVENT_BYTES_MAX) refuse(413, "event_too_large", `the event has more than ${EVENT_BYTES_MAX} bytes`);
+}
+
+/** Whether a type fits a pattern. Both may have a domain before `::`. */
+export function matchesType(pattern: string, type: string): boolean {
+  if (pattern === "%ALL") return true;
+  const parts = (pattern.includes("::") ? pattern : `*::${pattern}`).split("*");
+  const expression = parts.map((part) => part.replace(/\W/g, "\\$&")).join(".*");
+  return new RegExp(`^${expression}$`, "s").test(type.includes("::") ? type : `::${type}`);
+}
+
+/** The delay after so many failed attempts, without the part that a node leaves to chance. */
+export function backOffMs({ redelivery_delay, redelivery_delay_max }: Properties, failures: number): number {
+  const steps = redelivery_delay === "0" ? [] : redelivery_delay.split("/").map(Number);
+  if (failures <= steps.length) return steps[failures - 1];
+  const last = steps.at(-1) ?? 0;
+  const maxMs = redelivery_delay_max || (steps.length === 0 ? 60_000 : last);
+  return Math.max(last, Math.min((last || 500) * 2 ** (failures - steps.length), maxMs));
+}
