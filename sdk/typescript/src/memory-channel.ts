@@ -102,16 +102,15 @@ export class MemoryProxy {
     return this.#pending;
   }
 
-  /** The events that wait for nothing but their time and a worker. */
-  unblocked(): Entry[] {
+  /** The events that wait for nothing but their time and a worker, in their order. */
+  unblocked(time = this.channel.clock()): Entry[] {
     const { order_by_key, order_policy } = this.properties;
-    const keys = new Set<string | undefined>();
-    const entries = this.pending().filter(({ state, event: { partitionkey: key } }) => {
-      const isBlocked = order_by_key && key !== undefined && keys.has(key);
-      keys.add(key);
-      return state === "waiting" && !isBlocked;
-    });
-    return order_policy === "priority" ? entries.sort((a, b) => (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0)) : entries;
+    const entries = this.pending().toSorted((a, b) => (order_policy === "priority" ? (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0) : 0));
+    // A key belongs to the event that has been delivered, or else to its first that is due.
+    const claims = order_by_key ? [...entries.filter(({ deliveries }) => deliveries > 0), ...entries.filter(({ dueAt }) => dueAt <= time)] : [];
+    const holders = new Map(claims.reverse().map((entry) => [entry.event.partitionkey, entry]));
+    holders.delete(undefined);
+    return entries.filter((entry) => entry.state === "waiting" && (holders.get(entry.event.partitionkey) ?? entry) === entry);
   }
 
   /** What has become of an event, if the proxy has taken it. */
@@ -133,7 +132,7 @@ export class MemoryProxy {
   /** Leases the next events that are due. */
   pull(max: number): Pulled[] {
     const time = this.channel.clock();
-    return this.unblocked().filter(({ dueAt }) => dueAt <= time).slice(0, max).map((entry) => {
+    return this.unblocked(time).filter(({ dueAt }) => dueAt <= time).slice(0, max).map((entry) => {
       entry.state = "in_flight";
       entry.deliveries++;
       const { seq, event, deliveries: delivery } = entry;

@@ -109,7 +109,7 @@ testBoth("a free slot goes to the first source that has an event", async ({ clie
 });
 
 testBoth("sources share the slots, and a stop releases what has not started", async ({ client, queue }) => {
-  const channels = [await queue({ max_deliveries: 1 }), await queue()];
+  const channels = [await queue(), await queue()];
   const [started, end, stop] = [[], gate(), new AbortController()];
   const handle = ({ data }) => started.push(data) && end.opened;
   const working = client.workMany(channels.map((channel) => [channel, "p", handle]), { concurrency: 2, signal: stop.signal });
@@ -144,14 +144,16 @@ testBoth("a middleware that does not await the handler loses no failure", async 
   await assert.rejects(client.result(results, job), { reason: /why/ });
 });
 
-testBoth("priorities and keys decide the order", async ({ client, queue, drain }) => {
+testBoth("priorities and keys decide the order", async ({ client, queue }) => {
   const channel = await queue({ order_policy: "priority", order_by_key: true });
   await client.publishBatch(channel, [{ data: "a1", key: "a", priority: 1 }, { data: "a2", key: "a", priority: 9 }, { data: "b", priority: 5 }]);
-  const done = [];
-  await drain(channel, ({ data, delivery }) => done.push(data) && data === "a1" && delivery === 1 && Promise.reject(new Retry(50)));
-  await client.publishBatch(channel, [{ data: "a3", key: "a", delayMs: 300 }, { data: "a4", key: "a" }]);
-  await drain(channel, ({ data }) => done.push(data));
-  assert.deepEqual(done, ["b", "a1", "a1", "a2", "a3", "a4"]);
+  await client.publish(channel, "later", { key: "a", priority: 99, delayMs: DAY_MS });
+  const [done, stop] = [[], new AbortController()];
+  await client.work(channel, "p", ({ data }) => {
+    if (done.push(data) === 1) throw new Retry(50);
+    if (done.length === 4) stop.abort();
+  }, { signal: stop.signal });
+  assert.deepEqual([done[0], done.filter((data) => data !== "b")], ["a2", ["a2", "a2", "a1"]]);
 });
 
 testBoth("a proxy gets the types from its start on, without duplicates and refused transactions", async ({ client, queue }) => {

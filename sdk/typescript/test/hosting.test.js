@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { test } from "node:test";
 import { Client } from "aqueduct-client";
@@ -55,23 +55,32 @@ test("a delay counts from the real time under a fake clock", async (context) => 
   assert.deepEqual([await program.ended, program.output], [[0, null], "1\n"]);
 });
 
-test("the manual's recipe for Express publishes, works and ends at SIGTERM", async (context) => {
+test("the manual's shop for Express passes its test, works in one trace, reports a failure and ends at SIGTERM", async (context) => {
   const manual = readFileSync(`${process.env.ROOT}/docs/guides/express.md`, "utf8");
-  const [, recipe] = /^```js\n(.*?)^```/ms.exec(manual);
   const cwd = mkdtempSync(resolve("express-"));
   context.after(() => rmSync(cwd, { recursive: true }));
-  mkdirSync(`${cwd}/node_modules`);
-  symlinkSync(resolve("../build/node_modules/express"), `${cwd}/node_modules/express`);
-  const program = runProgram(context, recipe, { cwd, env: { ...process.env, PORT: "0", NODE_EXTRA_CA_CERTS: access.ca } });
-  await until(() => program.output.includes("\n"));
-  assert.match(program.output, /^listening on \d+\n$/);
-  const url = `http://127.0.0.1:${/\d+/.exec(program.output)}/orders`;
-  for (const [total, key] of [[1, { "idempotency-key": "a" }], [1, { "idempotency-key": "a" }], [2], [3]]) {
-    const request = { method: "POST", headers: { "content-type": "application/json", ...key }, body: JSON.stringify({ total }) };
-    assert.equal((await fetch(url, request)).status, 202);
-  }
-  await until(() => program.output.includes("total: 3"));
+  for (const [, name, code] of manual.matchAll(/^```js\n\/\/ (\S+)\n(.*?)^```/gms)) writeFileSync(`${cwd}/${name}`, code);
+  symlinkSync(resolve("../build/node_modules"), `${cwd}/node_modules`);
+  const unit = runProgram(context, 'import "./shop.test.js"', { cwd, env: {} });
+  assert.deepEqual(await unit.ended, [0, null], unit.output);
+  assert.match(unit.output, /pass 1/);
+
+  const sentry = await serve(context, (_, response) => response.end());
+  const env = { ...process.env, PORT: "0", NODE_EXTRA_CA_CERTS: access.ca, SENTRY_DSN: `${sentry.url.replace("//", "//key@")}/1` };
+  const program = runProgram(context, 'await import("./instrument.js"); await import("./server.js")', { cwd, env });
+  const port = () => /listening on (\d+)\n/.exec(program.output)?.[1];
+  await until(() => port() || program.child.exitCode !== null);
+  assert.ok(port(), program.output);
+  const traceId = "a".repeat(32);
+  const post = (total) => {
+    const headers = { "content-type": "application/json", "idempotency-key": `k${total}`, traceparent: `00-${traceId}-${"b".repeat(16)}-01` };
+    return fetch(`http://127.0.0.1:${port()}/orders`, { method: "POST", headers, body: JSON.stringify({ total }) });
+  };
+  for (const total of [1, 1, 2]) assert.deepEqual(await (await post(total)).json(), { charged: total });
+  assert.equal((await post(0)).status, 422);
+  await until(() => program.output.includes("stock for 2") && sentry.requests.some(({ body }) => body.includes('"aqueduct.id":"k0"')));
   program.child.kill("SIGTERM");
   assert.deepEqual(await program.ended, [0, null]);
-  assert.equal((await api("GET", "orders/proxies/billing")).acked, 3);
+  assert.equal((await api("GET", "urgent/proxies/shop")).acked, 2);
+  assert.ok((await api("GET", "bulk/events/4")).event.traceparent.includes(traceId));
 });

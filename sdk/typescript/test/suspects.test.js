@@ -1,24 +1,32 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, events, gate, setUp, until } from "./cluster.js";
+import { Client } from "aqueduct-client";
+import { access, api, gate, order, setUp, until } from "./cluster.js";
+import { forward, serve } from "./servers.js";
 
 // The rules take minutes, so one test gives them the time itself.
 const { Suspects } = await import(new URL("suspects.js", import.meta.resolve("aqueduct-client")));
 
-test("a hung job and a suspect stop no other job, and the suspect is given back without an attempt", async () => {
+test("a hung job and a suspect stop no other job, and the suspect is given back without an attempt", async (context) => {
   const { client, channel } = await setUp();
   await client.ensureProxy(channel, "q", { qos: { max_deliveries: 2, ack_wait: "5m" } });
-  await client.publishBatch(channel, events(["hung", "suspect"]));
-  const pull = (lease_ms) => api("POST", `${channel}/proxies/q/pull`, JSON.stringify({ max: 1, wait_ms: 20_000, lease_ms }));
-  const [{ token }] = (await pull(300_000)).deliveries;
-  await pull(1000);
-  await until(async () => (await client.backlog(channel, "q")).ready === 1);
-  await api("POST", `${channel}/proxies/q/settle`, JSON.stringify({ release: [token] }));
-  await client.publish(channel, "sound", { delayMs: 1000 });
-  const [started, end] = [[], gate()];
-  const working = client.work(channel, "q", ({ data }) => started.push(data) && data === "hung" && end.opened, { concurrency: 8, untilEmpty: true });
+  await client.publish(channel, "hung");
+  const [leader] = (await order("urls")).split(",");
+  const [started, hasSuspect, end] = [[], gate(), gate()];
+  const gateway = await serve(context, async (request, response) => {
+    if (started.length > 0) await hasSuspect.opened;
+    if (!response.destroyed) forward(leader, request, response);
+  });
+  const handle = ({ data }) => started.push(data) && data === "hung" && end.opened;
+  const working = new Client(gateway.url, { token: access.token, log: () => {} }).work(channel, "q", handle, { concurrency: 8, untilEmpty: true });
   try {
-    await until(async () => started.includes("sound") && (await api("GET", `${channel}/explain?seq=2&proxy=q`)).proxies[0].delivery > 2);
+    await until(() => started.length > 0);
+    await client.publish(channel, "suspect");
+    await api("POST", `${channel}/proxies/q/pull`, '{"max": 1, "wait_ms": 20000, "lease_ms": 1000}');
+    hasSuspect.open();
+    await until(() => gateway.requests.some(({ body }) => body.includes('"release"')));
+    await client.publish(channel, "sound");
+    await until(() => started.length > 1);
     assert.deepEqual(started, ["hung", "sound"]);
   } finally {
     end.open();
