@@ -19,7 +19,7 @@ from ._threads import Threads
 
 BACKOFF_MAX = 60
 # The API's limits.
-DELAY_MS_MAX = 3_600_000
+DELAY_MS_MAX = 604_800_000
 REASON_MAX = 1024
 # So many handlers may run on after their time limit. Further ones keep their places.
 OVERDUE_MAX = 100
@@ -38,6 +38,12 @@ def _describe(error: BaseException) -> str:
         if text := str(error):
             return _reason(f"{type(error).__name__}: {text}")
     return type(error).__name__
+
+
+def _delay_ms(after: float, seq: int) -> int:
+    if 1000 * after > DELAY_MS_MAX:
+        log.warning("event %d comes again in seven days, the longest delay", seq)
+    return round(min(max(1000 * after, 1), DELAY_MS_MAX))
 
 
 def _has_ended(loop: asyncio.AbstractEventLoop, is_exiting: bool) -> bool:
@@ -71,7 +77,7 @@ class Jobs:
         on_error: Callable[[BaseException], None],
     ) -> None:
         self.has_delays = False
-        """Whether the proxy has a `redelivery_delay`."""
+        """Whether the proxy has delays of its own."""
         self._handler = handler
         self._concurrency = concurrency
         self._timeout = timeout
@@ -222,11 +228,9 @@ class Jobs:
             log.warning("event %d is given up: %r", seq, str(error))
             return Verdict("give_up", reason=_reason(str(error)) or None)
         if isinstance(error, Retry):
-            if 1000 * error.after > DELAY_MS_MAX:
-                log.warning("event %d comes again in an hour, the longest delay", seq)
             cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
             reason = "the handler asked for a retry" if cause is None else _describe(cause)
-            return Verdict("nack", round(min(max(1000 * error.after, 1), DELAY_MS_MAX)), reason)
+            return Verdict("nack", _delay_ms(error.after, seq), reason)
         log.error("delivery %d of event %d has failed", job.delivery.delivery, seq, exc_info=error)
         return self._failed(job, _describe(error))
 

@@ -16,6 +16,8 @@ from ._threads import Threads
 TOKENS_MAX = 10_000
 # Settlements with different verdicts that are under way at a time.
 REQUESTS_MAX = 16
+# The longest delay that a node of release 0.3.0 takes.
+OLDER_DELAY_MS_MAX = 3_600_000
 NEWER_FIELDS = {"nack": ("reason",), "touch": ("consumer",)}
 
 
@@ -126,6 +128,10 @@ class Leases:
             seq = self._seqs[token]
         log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
 
+    def _warn_of_older(self, effect: str) -> None:
+        message = f"{effect}, because the node is of an older release"
+        self._session.nodes.warn({"message": message, "hint": "upgrade all nodes"})
+
     def _send(
         self, action: str, tokens: Sequence[str], options: dict[str, Any]
     ) -> dict[str, AqueductError]:
@@ -144,6 +150,9 @@ class Leases:
         except Unwanted:
             return {}
         except AqueductError as error:
+            if "delay_ms" in error.message and options.get("delay_ms", 0) > OLDER_DELAY_MS_MAX:
+                self._warn_of_older("a delay is cut to an hour")
+                return self._send(action, tokens, options | {"delay_ms": OLDER_DELAY_MS_MAX})
             return dict.fromkeys(tokens, error)
         errors = {result["token"]: result.get("error") for result in answer["results"]}
         return {

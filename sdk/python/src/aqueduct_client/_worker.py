@@ -207,7 +207,9 @@ class Worker:
                 self._fail,
             )
             stack.callback(jobs.close)
-            jobs.has_delays = values["redelivery_delay"] != "0"
+            jobs.has_delays = values["redelivery_delay"] != "0" or bool(
+                values.get("redelivery_delay_max")
+            )
             self._jobs = jobs
             try:
                 while not self._should_stop():

@@ -1,0 +1,43 @@
+"""Jobs that are put off, and jobs that hang."""
+
+import json
+
+from conftest import Cluster, working
+from gateway import Gateway
+
+from aqueduct_client import Client, Delivery, Retry
+
+
+def settlements(cluster: Cluster, channel: str, error: Exception, refusal: str) -> list[bytes]:
+    """What a worker sends after `error` to a node that refuses the first request with a delay."""
+
+    def handle(_: Delivery) -> None:
+        raise error
+
+    def sent() -> list[bytes]:
+        return [body for _, body in gateway.requests if b"delay_ms" in body]
+
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
+        page = {"error": {"code": "bad_request", "message": refusal, "hint": ""}}
+        gateway.own_page = json.dumps(page).encode()
+        gateway.own_status = lambda body: 400 if body in sent()[:1] else None
+        client.ensure_proxy(channel, "q")
+        client.publish(channel, 1)
+        with working(client, channel, "q", handle):
+            cluster.until(lambda: client.backlog(channel, "q").delayed)
+        return list(dict.fromkeys(sent()))
+
+
+def test_a_delay_reaches_a_week_and_at_an_older_node_an_hour(
+    cluster: Cluster, channel: str
+) -> None:
+    sent = settlements(cluster, channel, Retry(1e9), "delay_ms is out of range")
+    assert [json.loads(body)["delay_ms"] for body in sent] == [604_800_000, 3_600_000]
+
+
+def test_a_doubling_delay_of_the_proxy_replaces_the_backoff(cluster: Cluster, channel: str) -> None:
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
+        client.ensure_proxy(channel, "q", qos={"redelivery_delay_max": "1d", "max_deliveries": 1})
+        client.publish(channel, 0)
+        client.work(channel, "q", lambda job: 1 / job.data, until_empty=True)
+    assert {json.loads(body)["delay_ms"] for _, body in gateway.requests if b"nack" in body} == {0}
