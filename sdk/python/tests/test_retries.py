@@ -5,7 +5,7 @@ import json
 from conftest import Cluster, working
 from gateway import Gateway
 
-from aqueduct_client import Client, Delivery, Retry
+from aqueduct_client import Client, Delivery, Retry, Snooze
 
 
 def settlements(cluster: Cluster, channel: str, error: Exception, refusal: str) -> list[bytes]:
@@ -41,3 +41,23 @@ def test_a_doubling_delay_of_the_proxy_replaces_the_backoff(cluster: Cluster, ch
         client.publish(channel, 0)
         client.work(channel, "q", lambda job: 1 / job.data, until_empty=True)
     assert {json.loads(body)["delay_ms"] for _, body in gateway.requests if b"nack" in body} == {0}
+
+
+def test_an_older_node_gets_a_nack_for_a_snooze(cluster: Cluster, channel: str) -> None:
+    first, second = settlements(cluster, channel, Snooze(900), "unknown field `snooze`")
+    assert json.loads(first)["snooze"] == json.loads(second)["nack"]
+    assert json.loads(second)["delay_ms"] == 900_000
+
+
+def test_a_snooze_is_no_failed_attempt(client: Client, channel: str) -> None:
+    runs = []
+
+    def handle(job: Delivery) -> None:
+        runs.append(job.data)
+        if len(runs) < 3:
+            raise Snooze(0.01)
+
+    client.ensure_proxy(channel, "q", qos={"max_deliveries": 1})
+    client.publish(channel, 1)
+    client.work(channel, "q", handle, until_empty=True)
+    assert runs == [1, 1, 1]

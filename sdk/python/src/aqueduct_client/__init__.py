@@ -3,7 +3,7 @@
 from ._admin import Backlog
 from ._async_client import AsyncClient
 from ._client import Client
-from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry
+from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry, Snooze
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
 from ._subjects import Cancellation
 
@@ -21,4 +21,5 @@ __all__ = [
     "NewEvent",
     "OutcomeUnknown",
     "Retry",
+    "Snooze",
 ]

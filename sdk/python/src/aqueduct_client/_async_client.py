@@ -192,9 +192,9 @@ class AsyncClient:
         """Calls `handler` for each event of a proxy until `stop`, or else SIGTERM or SIGINT.
 
         Returning acknowledges the event. An exception fails the attempt, and so does running for
-        `job_timeout` seconds; see also `Retry` and `GiveUp`. A handler that is not `async` runs in
-        a thread. With `until_empty`, the call also returns when the backlog is empty. Cancelling
-        it cancels `async` handlers, and waits for the others.
+        `job_timeout` seconds; see also `Retry`, `Snooze` and `GiveUp`. A handler that is not
+        `async` runs in a thread. With `until_empty`, the call also returns when the backlog is
+        empty. Cancelling it cancels `async` handlers, and waits for the others.
         """
         loop = asyncio.get_running_loop()
         options = WorkOptions(channel, proxy, handler, concurrency, stop, job_timeout, until_empty)

@@ -62,6 +62,14 @@ class Retry(Exception):
         self.after = seconds(after)
 
 
+class Snooze(Exception):
+    """Raised by a handler: the job comes again `after` seconds later, and no attempt has failed."""
+
+    def __init__(self, after: float | timedelta) -> None:
+        super().__init__(after)
+        self.after = seconds(after)
+
+
 def seconds(duration: float | timedelta) -> float:
     """A duration that a program has given, in seconds."""
     if isinstance(duration, timedelta):

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from ._errors import GiveUp, Retry
+from ._errors import GiveUp, Retry, Snooze
 from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import GENERATOR, Handler
 from ._leases import Verdict
@@ -224,6 +224,8 @@ class Jobs:
     def verdict(self, job: Job, error: BaseException) -> Verdict:
         """Logs the error of a job, and returns what is to become of its event."""
         seq = job.delivery.seq
+        if isinstance(error, Snooze):
+            return Verdict("snooze", _delay_ms(error.after, seq))
         if isinstance(error, GiveUp):
             log.warning("event %d is given up: %r", seq, str(error))
             return Verdict("give_up", reason=_reason(str(error)) or None)

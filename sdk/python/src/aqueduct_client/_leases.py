@@ -150,6 +150,9 @@ class Leases:
         except Unwanted:
             return {}
         except AqueductError as error:
+            if action == "snooze" and "unknown field `snooze`" in error.message:
+                self._warn_of_older("a snooze counts as a failed attempt")
+                return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})
             if "delay_ms" in error.message and options.get("delay_ms", 0) > OLDER_DELAY_MS_MAX:
                 self._warn_of_older("a delay is cut to an hour")
                 return self._send(action, tokens, options | {"delay_ms": OLDER_DELAY_MS_MAX})
