@@ -1,11 +1,13 @@
 """Jobs that are put off, and jobs that hang."""
 
 import json
+import threading
 
+import pytest
 from conftest import Cluster, working
 from gateway import Gateway
 
-from aqueduct_client import Client, Delivery, Retry, Snooze
+from aqueduct_client import Client, Delivery, Retry, Snooze, _suspects
 
 
 def settlements(cluster: Cluster, channel: str, error: Exception, refusal: str) -> list[bytes]:
@@ -61,3 +63,44 @@ def test_a_snooze_is_no_failed_attempt(client: Client, channel: str) -> None:
     client.publish(channel, 1)
     client.work(channel, "q", handle, until_empty=True)
     assert runs == [1, 1, 1]
+
+
+@pytest.mark.parametrize("hung", ["other", "suspect"])
+def test_a_hung_job_and_a_suspect_stop_no_other_job(
+    cluster: Cluster,
+    client: Client,
+    channel: str,
+    hung: str,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(_suspects, "PATIENCE", 0.2)
+    monkeypatch.setattr(_suspects, "ALONE", 0.2)
+    path = f"{channel}/proxies/q"
+    started = []
+    finish = threading.Event()
+
+    def handle(job: Delivery) -> None:
+        started.append(job.data)
+        if job.data == hung:
+            finish.wait()
+
+    client.ensure_proxy(channel, "q", qos={"max_deliveries": 2})
+    client.publish(channel, "suspect")
+    pulled = cluster.api("POST", f"{path}/pull", json={"wait_ms": 30_000, "lease_ms": 600_000})
+    client.publish(channel, "other")
+    with working(client, channel, "q", handle, concurrency=2):
+        try:
+            cluster.until(lambda: started)
+            expiry = {"touch": [pulled["deliveries"][0]["token"]], "lease_ms": 1}
+            cluster.api("POST", f"{path}/settle", json=expiry)
+            cluster.until(lambda: hung in started)
+            cluster.until(lambda: hung == "suspect" or "is given back" in caplog.text)
+            client.publish(channel, "sound")
+            cluster.until(lambda: "sound" in started)
+            assert ("suspect" in started) == (hung == "suspect")
+            monkeypatch.setattr(_suspects, "HUNG", 0.2)
+            cluster.until(lambda: "suspect" in started)
+        finally:
+            finish.set()
+        cluster.until(lambda: cluster.api("GET", path)["acked"] == 3)

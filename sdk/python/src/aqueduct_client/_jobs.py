@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from ._errors import GiveUp, Retry, Snooze
@@ -57,6 +57,7 @@ class Job:
     token: str
     delivery: Delivery
     outbox: Outbox
+    pulled: float = field(default_factory=time.monotonic)
     began: float | None = None
     is_on_loop: bool = False
     is_cancelled: bool = False

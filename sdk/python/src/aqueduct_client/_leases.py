@@ -1,6 +1,7 @@
 """The leases of a worker: renews them until their events are settled, and joins the settlements."""
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -51,6 +52,8 @@ class Leases:
         self._lock = threading.Lock()
         # The sequence of each event, by its token.
         self._seqs: dict[str, int] = {}
+        # When each job was started.
+        self._began: dict[str, float] = {}
         # The tokens that have no verdict yet, and those whose lease has ended.
         self._undecided: set[str] = set()
         self._lost: set[str] = set()
@@ -64,10 +67,27 @@ class Leases:
     def __len__(self) -> int:
         return len(self._seqs)
 
+    def __contains__(self, token: str) -> bool:
+        return token in self._seqs
+
     def add(self, token: str, seq: int) -> None:
         with self._lock:
             self._seqs[token] = seq
             self._undecided.add(token)
+
+    def begin(self, token: str) -> None:
+        """Notes that the event's job starts."""
+        with self._lock:
+            self._began[token] = time.monotonic()
+
+    def begun(self) -> int:
+        """How many jobs have started and are not settled."""
+        return len(self._began)
+
+    def start_times(self) -> list[float]:
+        """When those have started."""
+        with self._lock:
+            return list(self._began.values())
 
     def settle(self, token: str, verdict: Verdict) -> None:
         """Sends the verdict in the background."""
@@ -88,6 +108,7 @@ class Leases:
         with self._lock:
             for token in tokens:
                 del self._seqs[token]
+                self._began.pop(token, None)
             self._lost.difference_update(tokens)
         self._on_settled()
 

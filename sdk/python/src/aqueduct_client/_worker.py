@@ -31,6 +31,7 @@ from ._leases import TOKENS_MAX, Leases, Verdict
 from ._nodes import Cause, Failure, Nodes, log
 from ._runtime import Blocking, complete
 from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted, proxy_route
+from ._suspects import Suspects
 from ._transactions import Step, Steps
 
 # A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short.
@@ -101,6 +102,7 @@ class Worker:
         # The tokens of jobs that never ran. They are released after the last pull, which would
         # otherwise take them again.
         self._unprocessed: list[str] = []
+        self._suspects = Suspects()
         self._pid = os.getpid()
         self._changed = threading.Event()
         self._ended = threading.Event()
@@ -216,6 +218,7 @@ class Worker:
                     self._pull(jobs, leases, lease_ms)
             finally:
                 self.stop()
+                self._unprocessed.extend(job.token for job in self._suspects.held)
                 while leases:
                     while self._unprocessed:
                         leases.settle(self._unprocessed.pop(), Verdict("release"))
@@ -249,8 +252,14 @@ class Worker:
         return self._is_stopped
 
     def _pull(self, jobs: Jobs, leases: Leases, lease_ms: int) -> None:
+        suspect, must_wait = self._suspects.decide([leases])
+        if suspect:
+            leases.begin(suspect.token)
+            jobs.start([suspect])
+        if must_wait:
+            return self._wait()
         # A pull does not wait for the last settlement, so that both share an entry of the log.
-        free = min(jobs.free(), 2 * self._concurrency - len(leases), PULL_MAX)
+        free = min(jobs.free(), 2 * self._concurrency - leases.begun(), PULL_MAX)
         if free <= 0:
             return self._wait()
         wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
@@ -276,8 +285,10 @@ class Worker:
             for job in pulled:
                 leases.add(job.token, job.delivery.seq)
             if answer["deliveries"][0].get("suspect"):
-                self._run_alone(pulled, jobs, leases, lease_ms)
+                self._suspects.held.update(dict.fromkeys(pulled, leases))
             else:
+                for job in pulled:
+                    leases.begin(job.token)
                 jobs.start(pulled)
         elif self._options.until_empty and not leases:
             report = self._call(describe(self._path))
@@ -287,25 +298,6 @@ class Worker:
     def _job(self, pulled: dict[str, Any]) -> Job:
         outbox = Outbox(self._json_default)
         return Job(pulled["token"], read_delivery(pulled, outbox), outbox)
-
-    def _run_alone(self, pulled: list[Job], jobs: Jobs, leases: Leases, lease_ms: int) -> None:
-        """Runs a job that may have killed its earlier workers, while no other is unsettled."""
-        warn_at = time.monotonic() + lease_ms / 1000
-        while not self._should_stop() and len(leases) > len(pulled):
-            if time.monotonic() > warn_at:
-                warn_at = math.inf
-                log.warning(
-                    "event %s may have killed a worker, so it waits for this worker's other jobs, "
-                    "and no more are pulled; job_timeout ends a job that hangs",
-                    pulled[0].delivery.seq,
-                )
-            self._wait()
-        if self._is_stopped:
-            self._unprocessed.extend(job.token for job in pulled)
-            return
-        jobs.start(pulled)
-        while not self._should_stop() and leases:
-            self._wait()
 
     def _call(self, request: Request) -> Any:
         """Repeats a request while the cluster is away. Returns `None` after a stop."""
