@@ -37,12 +37,12 @@ def test_a_delay_reaches_a_week_and_at_an_older_node_an_hour(
     assert [json.loads(body)["delay_ms"] for body in sent] == [604_800_000, 3_600_000]
 
 
-def test_a_doubling_delay_of_the_proxy_replaces_the_backoff(cluster: Cluster, channel: str) -> None:
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
-        client.ensure_proxy(channel, "q", qos={"redelivery_delay_max": "1d", "max_deliveries": 1})
-        client.publish(channel, 0)
-        client.work(channel, "q", lambda job: 1 / job.data, until_empty=True)
-    assert {json.loads(body)["delay_ms"] for _, body in gateway.requests if b"nack" in body} == {0}
+def test_the_leader_chooses_the_backoff_unless_it_is_older(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    client.ensure_proxy(channel, "q", qos={"redelivery_delay": "1h"})
+    first, second = settlements(cluster, channel, KeyError(), "unknown field `back_off`")
+    assert json.loads(first) == json.loads(second) | {"back_off": True}
 
 
 def test_an_older_node_gets_a_nack_for_a_snooze(cluster: Cluster, channel: str) -> None:

@@ -240,4 +240,4 @@ class Jobs:
     def _failed(self, job: Job, reason: str) -> Verdict:
         # Without a delay of ours, the proxy's `redelivery_delay` applies.
         backoff = min(2 ** min(job.delivery.delivery - 1, 16), BACKOFF_MAX)
-        return Verdict("nack", 0 if self.has_delays else 1000 * backoff, reason)
+        return Verdict("nack", 0 if self.has_delays else 1000 * backoff, reason, back_off=True)

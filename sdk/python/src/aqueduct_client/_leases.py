@@ -28,6 +28,8 @@ class Verdict(NamedTuple):
     action: str
     delay_ms: int | None = None
     reason: str | None = None
+    back_off: bool | None = None
+    """Whether the leader chooses the delay. One of release 0.3.0 takes `delay_ms`."""
 
 
 class Leases:
@@ -171,6 +173,9 @@ class Leases:
         except Unwanted:
             return {}
         except AqueductError as error:
+            if "back_off" in options and "unknown field `back_off`" in error.message:
+                older = {name: value for name, value in options.items() if name != "back_off"}
+                return self._send(action, tokens, older)
             if action == "snooze" and "unknown field `snooze`" in error.message:
                 self._warn_of_older("a snooze counts as a failed attempt")
                 return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})

@@ -209,9 +209,7 @@ class Worker:
                 self._fail,
             )
             stack.callback(jobs.close)
-            jobs.has_delays = values["redelivery_delay"] != "0" or bool(
-                values.get("redelivery_delay_max")
-            )
+            jobs.has_delays = values["redelivery_delay"] != "0"
             self._jobs = jobs
             try:
                 while not self._should_stop():
