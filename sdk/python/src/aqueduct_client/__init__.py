@@ -3,8 +3,10 @@
 from ._admin import Backlog
 from ._async_client import AsyncClient
 from ._client import Client
-from ._errors import AqueductError, GiveUp, OutcomeUnknown, Retry, Snooze
+from ._errors import AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
+from ._middleware import Middleware
+from ._schedules import Schedule
 from ._subjects import Cancellation
 
 __all__ = [
@@ -18,8 +20,11 @@ __all__ = [
     "Event",
     "Gap",
     "GiveUp",
+    "JobFailed",
+    "Middleware",
     "NewEvent",
     "OutcomeUnknown",
     "Retry",
+    "Schedule",
     "Snooze",
 ]

@@ -1,4 +1,4 @@
-"""Defines channels, proxies and schedules, and reads a proxy's backlog."""
+"""Defines channels and proxies, and reads a proxy's backlog."""
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
@@ -6,7 +6,6 @@ from typing import Any, NamedTuple
 
 from . import _json
 from ._errors import AqueductError
-from ._events import EventOptions, NewEvent, encode
 from ._session import Request, Session, route
 
 Qos = Mapping[str, str | int | bool | None]
@@ -29,9 +28,13 @@ async def ensure_channel(session: Session, channel: str, qos: Qos | None, update
     try:
         await _call(session, "PUT", route(channel), "id", {"qos": given})
     except AqueductError as error:
-        if not (update and error.code == "channel_exists"):
+        if update and error.code == "channel_exists":
+            await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
+            return
+        # A node of release 0.3.0 compares only for a caller who may create the channel.
+        found = await read_instead(session, error, describe(f"{route(channel)}/qos"))
+        if not given.items() <= properties(found).items():
             raise
-        await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
 
 
 async def ensure_proxy(
@@ -46,52 +49,44 @@ async def ensure_proxy(
         wanted = {"qos": qos, "types": types, "filter": (filter or None) if update else filter}
         await _call(session, "PUT", path, "created", {**settings, **wanted})
     except AqueductError as error:
-        if not (update and error.code == "proxy_exists"):
-            raise
-        differs = True
+        differs = update and error.code == "proxy_exists"
+        if not differs:
+            found = await read_instead(session, error, describe(path))
+            has_types = not types or set(types) == set(found["types"])
+            has_filter = not filter or filter == found["filter"]
+            if not (has_types and has_filter and qos.items() <= properties(found).items()):
+                raise
     if differs and qos:
         await _call(session, "PATCH", f"{path}/qos", "cut", qos)
     # For a node, no types and no filter match any proxy.
     if update and settings["types"] is not None and (differs or not types):
         former = (await session.call(describe(path)))["types"]
-        await _call(session, "PATCH", f"{path}/types", "cut", {"remove": former, "add": types})
+        if set(former) != set(types):
+            await _call(session, "PATCH", f"{path}/types", "cut", {"remove": former, "add": types})
     if differs and filter:
         await _call(session, "PUT", f"{path}/filter", "cut", {"filter": filter})
-    elif update and filter == "":
+    elif update and filter == "" and (await session.call(describe(path)))["filter"]:
         await _call(session, "DELETE", f"{path}/filter", "cut", {})
 
 
-def encode_template(data: Any, options: EventOptions, json_default: _json.Default | None) -> bytes:
-    """The event of a schedule."""
-    for name in ("id", "delay", "at"):
-        if options.get(name) is not None:
-            raise TypeError(f"a schedule takes no `{name}`: it gives each event an id and a time")
-    fixed: EventOptions = {**options, "id": "template"}
-    return encode(NewEvent(data, **fixed), json_default)
+async def read_instead(session: Session, refusal: AqueductError, request: Request) -> Any:
+    """Reads what the caller had no right to create. Otherwise it raises `refusal`."""
+    if refusal.code == "not_allowed":
+        try:
+            return await session.call(request)
+        except AqueductError as error:
+            if error.status not in (403, 404):
+                raise
+    raise refusal
 
 
-async def ensure_schedule(
-    session: Session, path: str, settings: Mapping[str, Any], event: bytes
-) -> None:
-    """Creates or replaces a schedule. `settings` has `schedule`, `zone` and `no_overlap`."""
-    given: dict[str, Any] = {**_present(settings), "event": _json.Text(event.decode())}
-    if "zone" in given:
-        given["zone"] = str(_json.plain(given["zone"]))  # the text of a `ZoneInfo` is its name
-    body = _json.dumps(given).encode()
-    await session.call(Request("PUT", path, "schedule", body, feature="schedules"))
-
-
-async def remove_schedule(session: Session, path: str) -> None:
-    """Removes a schedule if it exists."""
-    try:
-        await session.call(Request("DELETE", path, "schedule", feature="schedules"))
-    except AqueductError as error:
-        if error.code != "unknown_schedule":
-            raise
+def properties(report: Mapping[str, Any]) -> dict[str, Any]:
+    """The values that are in effect, by name."""
+    return {of["property"]: of["effective"] for of in report["properties"]}
 
 
 def describe(path: str) -> Request:
-    """The request for a proxy's report."""
+    """The request for a report with properties."""
     return Request("GET", path, "properties")
 
 

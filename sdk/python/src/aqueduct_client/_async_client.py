@@ -9,14 +9,17 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _subjects
+from . import _admin, _schedules, _subjects
 from ._admin import Backlog, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
-from ._handlers import Handler
+from ._handlers import Handlers
 from ._json import Default
+from ._middleware import Middleware
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
+from ._results import Awaited
 from ._runtime import Asyncio
+from ._schedules import Schedule
 from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
@@ -33,6 +36,8 @@ class AsyncClient:
     seconds, which must stay below the `dedup_window` of the channels. `http_proxy` is the URL of
     a forward proxy, or "" for none. `json_default` converts data that is not JSON.
     """
+
+    _worker_class = Worker
 
     def __init__(
         self,
@@ -114,21 +119,44 @@ class AsyncClient:
         *,
         zone: str | tzinfo | None = None,
         no_overlap: bool | None = False,
+        deadline: float | timedelta | None = None,
         **options: Unpack[EventOptions],
     ) -> None:
         """Creates or replaces a schedule.
 
         `schedule` is a cron expression in `zone` (UTC), or an interval such as "@every 10s". With
-        `no_overlap`, a time is skipped while the last event is pending.
+        `no_overlap`, a time is skipped while the last event is pending. A time that would fire
+        more than `deadline` seconds late is missed.
         """
-        settings = {"schedule": schedule, "zone": zone, "no_overlap": no_overlap}
-        event = _admin.encode_template(data, options, self._json_default)
+        settings = {
+            "schedule": schedule,
+            "zone": zone,
+            "no_overlap": no_overlap,
+            "deadline": deadline,
+        }
+        event = _schedules.encode_template(data, options, self._json_default)
         path = schedule_route(channel, name)
-        await _admin.ensure_schedule(self._session(), path, settings, event)
+        await _schedules.ensure_schedule(self._session(), path, settings, event)
 
     async def remove_schedule(self, channel: str, name: str) -> None:
         """Removes a schedule if it exists."""
-        await _admin.remove_schedule(self._session(), schedule_route(channel, name))
+        await _schedules.remove_schedule(self._session(), schedule_route(channel, name))
+
+    async def schedules(self, channel: str) -> list[Schedule]:
+        """Lists the schedules of a channel."""
+        return await _schedules.schedules(self._session(), channel)
+
+    async def pause_schedule(self, channel: str, name: str) -> None:
+        """Keeps a schedule from firing."""
+        await _schedules.switch(self._session(), schedule_route(channel, name), "pause")
+
+    async def resume_schedule(self, channel: str, name: str) -> None:
+        """Lets a schedule fire again, from its next time on."""
+        await _schedules.switch(self._session(), schedule_route(channel, name), "resume")
+
+    async def run_schedule(self, channel: str, name: str) -> int:
+        """Publishes a schedule's event now, also during a pause, and returns its sequence."""
+        return await _schedules.run(self._session(), schedule_route(channel, name))
 
     async def transact(
         self,
@@ -182,12 +210,14 @@ class AsyncClient:
         self,
         channel: str,
         proxy: str,
-        handler: Handler,
+        handler: Handlers,
         *,
         concurrency: int | None = 1,
         stop: asyncio.Event | None = None,
         job_timeout: float | timedelta | None = None,
         until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        results: str | None = None,
     ) -> None:
         """Calls `handler` for each event of a proxy until `stop`, or else SIGTERM or SIGINT.
 
@@ -195,27 +225,50 @@ class AsyncClient:
         `job_timeout` seconds; see also `Retry`, `Snooze` and `GiveUp`. A handler that is not
         `async` runs in a thread. With `until_empty`, the call also returns when the backlog is
         empty. Cancelling it cancels `async` handlers, and waits for the others.
+
+        `handler` may map types to handlers. Each `middleware` is called as `(delivery, call_next)`
+        around every job, the first outermost. `results` names a channel with `keep_last`, which
+        keeps what the handler returns for `result`.
         """
-        loop = asyncio.get_running_loop()
-        options = WorkOptions(channel, proxy, handler, concurrency, stop, job_timeout, until_empty)
-        worker = Worker(self._nodes, self._json_default, options, lambda: loop)
-        ended = asyncio.Event()
+        sources = [(channel, proxy, handler)]
+        options = WorkOptions(
+            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+        )
+        await self._run_worker(options)
 
-        def on_end() -> None:
-            with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(ended.set)
+    async def work_many(
+        self,
+        sources: Iterable[tuple[str, str, Handlers]],
+        *,
+        concurrency: int | None = 1,
+        stop: asyncio.Event | None = None,
+        job_timeout: float | timedelta | None = None,
+        until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        results: str | None = None,
+    ) -> None:
+        """Like `work`, for several proxies. A free place goes to the first that has an event."""
+        options = WorkOptions(
+            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+        )
+        await self._run_worker(options)
 
-        with on_signal(worker.stop) if stop is None else nullcontext():
-            worker.start(on_end)
-            try:
-                await ended.wait()
-            except asyncio.CancelledError:
-                worker.cancel()
-                await ended.wait()
-                raise
-            finally:
-                worker.stop()
-        worker.raise_error()
+    async def result(
+        self,
+        results: str,
+        job: Accepted | str,
+        *,
+        wait: float | timedelta | None = None,
+        channel: str | None = None,
+        proxy: str | None = None,
+    ) -> Any:
+        """What the handler of a job has returned to a worker with these `results`.
+
+        Raises `JobFailed` if the job has failed for good, and `TimeoutError` after `wait` seconds.
+        `job` is what `publish` has returned, or an id. With an id, give the job's `channel` too,
+        or only a failure that a worker has stored is seen. `proxy` leaves out its other proxies.
+        """
+        return await Awaited(self._session(), job, channel, proxy).result(results, wait)
 
     async def stream(
         self,
@@ -232,6 +285,27 @@ class AsyncClient:
         with closing(Stream(route(channel), start, types, filter)) as stream:
             while True:
                 yield await stream.next(self._session())
+
+    async def _run_worker(self, options: WorkOptions) -> None:
+        loop = asyncio.get_running_loop()
+        worker = self._worker_class(self._nodes, self._json_default, options, lambda: loop)
+        ended = asyncio.Event()
+
+        def on_end() -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set)
+
+        with on_signal(worker.stop) if options.stop is None else nullcontext():
+            worker.start(on_end)
+            try:
+                await ended.wait()
+            except asyncio.CancelledError:
+                worker.cancel()
+                await ended.wait()
+                raise
+            finally:
+                worker.stop()
+        worker.raise_error()
 
     def _session(self) -> Session:
         return self._publisher().session

@@ -9,14 +9,17 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _subjects
+from . import _admin, _schedules, _subjects
 from ._admin import Backlog, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
-from ._handlers import Handler
+from ._handlers import Handlers
 from ._json import Default
+from ._middleware import Middleware
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
+from ._results import Awaited
 from ._runtime import Blocking, complete
+from ._schedules import Schedule
 from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
@@ -28,6 +31,8 @@ from ._worker import Worker, WorkOptions
 
 class Client:
     """A client of one cluster, which threads may share. `AsyncClient` describes the arguments."""
+
+    _worker_class = Worker
 
     def __init__(
         self,
@@ -100,17 +105,39 @@ class Client:
         *,
         zone: str | tzinfo | None = None,
         no_overlap: bool | None = False,
+        deadline: float | timedelta | None = None,
         **options: Unpack[EventOptions],
     ) -> None:
         """Creates or replaces a schedule: see `AsyncClient.ensure_schedule`."""
-        settings = {"schedule": schedule, "zone": zone, "no_overlap": no_overlap}
-        event = _admin.encode_template(data, options, self._json_default)
+        settings = {
+            "schedule": schedule,
+            "zone": zone,
+            "no_overlap": no_overlap,
+            "deadline": deadline,
+        }
+        event = _schedules.encode_template(data, options, self._json_default)
         path = schedule_route(channel, name)
-        complete(_admin.ensure_schedule(self._session(), path, settings, event))
+        complete(_schedules.ensure_schedule(self._session(), path, settings, event))
 
     def remove_schedule(self, channel: str, name: str) -> None:
         """Removes a schedule if it exists."""
-        complete(_admin.remove_schedule(self._session(), schedule_route(channel, name)))
+        complete(_schedules.remove_schedule(self._session(), schedule_route(channel, name)))
+
+    def schedules(self, channel: str) -> list[Schedule]:
+        """Lists the schedules of a channel."""
+        return complete(_schedules.schedules(self._session(), channel))
+
+    def pause_schedule(self, channel: str, name: str) -> None:
+        """Keeps a schedule from firing."""
+        complete(_schedules.switch(self._session(), schedule_route(channel, name), "pause"))
+
+    def resume_schedule(self, channel: str, name: str) -> None:
+        """Lets a schedule fire again, from its next time on."""
+        complete(_schedules.switch(self._session(), schedule_route(channel, name), "resume"))
+
+    def run_schedule(self, channel: str, name: str) -> int:
+        """Publishes a schedule's event now, also during a pause, and returns its sequence."""
+        return complete(_schedules.run(self._session(), schedule_route(channel, name)))
 
     def transact(
         self,
@@ -152,24 +179,50 @@ class Client:
         self,
         channel: str,
         proxy: str,
-        handler: Handler,
+        handler: Handlers,
         *,
         concurrency: int | None = 1,
         stop: threading.Event | None = None,
         job_timeout: float | timedelta | None = None,
         until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        results: str | None = None,
     ) -> None:
         """Calls `handler` in up to `concurrency` threads: see `AsyncClient.work`."""
-        options = WorkOptions(channel, proxy, handler, concurrency, stop, job_timeout, until_empty)
-        worker = Worker(self._nodes, self._json_default, options, self._process()[1].get)
-        with on_signal(worker.stop) if stop is None else nullcontext():
-            worker.start()
-            try:
-                worker.join()
-            finally:  # after an exception from a signal's handler, the running jobs finish too
-                worker.stop()
-                worker.join()
-        worker.raise_error()
+        sources = [(channel, proxy, handler)]
+        options = WorkOptions(
+            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+        )
+        self._run_worker(options)
+
+    def work_many(
+        self,
+        sources: Iterable[tuple[str, str, Handlers]],
+        *,
+        concurrency: int | None = 1,
+        stop: threading.Event | None = None,
+        job_timeout: float | timedelta | None = None,
+        until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        results: str | None = None,
+    ) -> None:
+        """Like `work`, for several proxies. A free place goes to the first that has an event."""
+        options = WorkOptions(
+            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+        )
+        self._run_worker(options)
+
+    def result(
+        self,
+        results: str,
+        job: Accepted | str,
+        *,
+        wait: float | timedelta | None = None,
+        channel: str | None = None,
+        proxy: str | None = None,
+    ) -> Any:
+        """What the handler of a job has returned: see `AsyncClient.result`."""
+        return complete(Awaited(self._session(), job, channel, proxy).result(results, wait))
 
     def stream(
         self,
@@ -183,6 +236,19 @@ class Client:
         with closing(Stream(route(channel), start, types, filter)) as stream:
             while True:
                 yield complete(stream.next(self._session()))
+
+    def _run_worker(self, options: WorkOptions) -> None:
+        worker = self._worker_class(
+            self._nodes, self._json_default, options, self._process()[1].get
+        )
+        with on_signal(worker.stop) if options.stop is None else nullcontext():
+            worker.start()
+            try:
+                worker.join()
+            finally:  # after an exception from a signal's handler, the running jobs finish too
+                worker.stop()
+                worker.join()
+        worker.raise_error()
 
     def _session(self) -> Session:
         return self._process()[0].session

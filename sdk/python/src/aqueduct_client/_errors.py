@@ -50,6 +50,18 @@ class Closed(RuntimeError, CancelledError):
         return "the client is closed"
 
 
+class JobFailed(Exception):
+    """A job has ended without a result, and will not be tried again."""
+
+    def __init__(self, id: str, reason: str) -> None:
+        super().__init__(id, reason)
+        self.id = id
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"job {self.id!r} has failed: {self.reason}"
+
+
 class GiveUp(Exception):
     """Raised by a handler: the event becomes a dead letter, with this exception's text."""
 

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, TypedDict
 
 from typing_extensions import Unpack
 
-from . import _json
+from . import _json, _mistakes, _telemetry
 from ._errors import seconds
 
 SOURCE = "aqueduct-client"
@@ -25,6 +25,8 @@ BYTES = (bytes, bytearray, memoryview)
 # In the text of an object that has none of its own. A later object may get the same address.
 ADDRESS = re.compile(" at 0x[0-9a-fA-F]+>")
 IN_HANDLER = ContextVar("aqueduct_in_handler", default=False)
+WORKERS: set[object] = set()
+"""The workers that run in this process."""
 # A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
 UNIX_TIME_MIN = 1e9
 # The API's limits on a request.
@@ -50,6 +52,12 @@ class EventOptions(TypedDict, total=False):
 
 OPTIONS = EventOptions.__annotations__.keys()
 DEFAULTS = dict.fromkeys(("data", *OPTIONS)) | {"type": "event", "source": SOURCE}
+
+
+def _looks_like_options(data: object) -> bool:
+    if not isinstance(data, dict) or not data.keys() <= DEFAULTS.keys():
+        return False
+    return "delay" in data or "expires_in" in data or ("data" in data and len(data) > 1)
 
 
 @dataclass(frozen=True, init=False)
@@ -82,6 +90,11 @@ class NewEvent:
     def __init__(self, data: Any, **options: Unpack[EventOptions]) -> None:
         if unknown := options.keys() - OPTIONS:
             raise TypeError(f"{min(unknown)!r} is no option; an event has {', '.join(OPTIONS)}")
+        if not options and _looks_like_options(data):
+            _mistakes.warn(
+                f"the data looks like options ({', '.join(data)}), which have no effect there; "
+                "pass them as keyword arguments, or give the event a `type` if they are data"
+            )
         fields = vars(self)
         fields.update(DEFAULTS, data=data)
         for name, value in options.items():
@@ -104,12 +117,29 @@ class NewEvent:
 class Accepted:
     """An event that is on the synced disks of a majority of the nodes."""
 
+    # `result` needs the channel, which the slot keeps out of the fields and of `vars`.
+    __slots__ = ("__dict__", "__weakref__", "_channel")
+
     id: str
     """For a repeated transaction the stored id, or empty if the event is not retained."""
     seq: int | None
     """Its position in the channel, unless a failover has made that unknown."""
     duplicate: bool
     """Whether the channel had the id already, possibly from an earlier attempt of this call."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | {"_channel": getattr(self, "_channel", None)}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        for name, value in state.items():
+            object.__setattr__(self, name, value)
+
+
+def accepted_by(channel: str, id: str, seq: int | None, duplicate: bool) -> Accepted:
+    """An `Accepted` that knows its channel."""
+    accepted = Accepted(id, seq, duplicate)
+    object.__setattr__(accepted, "_channel", channel)
+    return accepted
 
 
 @dataclass(frozen=True)
@@ -160,6 +190,18 @@ class Outbox:
         with self._lock:
             self._is_open = False
         return self._encoded
+
+
+class _UnsentOutbox(Outbox):
+    """The outbox of a delivery that the program has made."""
+
+    def add(self, channel: str, event: NewEvent) -> None:
+        super().add(channel, event)
+        if WORKERS:
+            _mistakes.warn(
+                "this delivery is a copy or was made by hand, so its event is never sent; "
+                "publish on the delivery that the handler was given"
+            )
 
 
 class _NoBody(bytes):
@@ -239,7 +281,7 @@ class Delivery(Event):
     def __post_init__(self, _outbox: Outbox | None = None) -> None:  # noqa: RUF033
         # A test's delivery has no client, so it takes any type that a `json_default` could.
         # One that a running handler makes is a copy, whose events no worker would send.
-        vars(self).update(_outbox=_outbox or Outbox(repr, is_open=not IN_HANDLER.get()))
+        vars(self).update(_outbox=_outbox or _UnsentOutbox(repr, is_open=not IN_HANDLER.get()))
         if not isinstance(self.body, _NoBody):
             return
         if isinstance(self.data, BYTES):
@@ -261,7 +303,7 @@ class Gap:
     """The channel was removed and made again. The stream goes on at the start of the new one."""
 
 
-def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
+def encode(event: NewEvent, json_default: _json.Default | None, *, is_traced: bool = True) -> bytes:
     """The event as a CloudEvent. Refuses options that would lose it or change its meaning."""
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch has NewEvent(data, ...) for each event, not {type(event)}")
@@ -297,6 +339,8 @@ def encode(event: NewEvent, json_default: _json.Default | None) -> bytes:
         if name in members:
             raise ValueError(f"{name!r} cannot be in `attributes`, because an option sets it")
         members[name] = value
+    if is_traced and "traceparent" not in members:
+        members = _telemetry.trace_context() | members
     return _json.dumps(members, json_default).encode()
 
 

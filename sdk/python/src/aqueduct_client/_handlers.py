@@ -2,13 +2,15 @@
 
 import dis
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
+from . import _json
 from ._events import Delivery
 
 Handler = Callable[[Delivery], object]
+Handlers = Handler | Mapping[str, Handler]
 
 GENERATOR = "the handler is a generator, whose code would never run: take `yield` out of it"
 WRAPPERS_MAX = 100
@@ -17,20 +19,56 @@ LOOPS = {"GET_ITER", "FOR_ITER", "GET_AITER"}
 CONSUMERS = {"all", "anext", "asend", "deque", "join", "list", "next", "send", "sum", "tuple"}
 
 
+class Routes:
+    """The handler for each type of event."""
+
+    def __init__(self, handlers: Handlers) -> None:
+        self._by_type: dict[str, Handler] = {}
+        self._default: Handler = self._refuse
+        if callable(handlers) or not isinstance(handlers, Mapping):
+            self._default = handlers
+        else:
+            self._by_type = {_json.plain(name): handler for name, handler in handlers.items()}
+            if not handlers or not all(isinstance(name, str) for name in self._by_type):
+                raise TypeError(f"give handlers as {{'type': function}}, not {handlers!r}")
+        self.handlers = [self._default, *self._by_type.values()]
+        for handler in self.handlers:
+            check_handler(handler)
+
+    def get(self, type: str) -> Handler:
+        return self._by_type.get(type, self._default)
+
+    def _refuse(self, delivery: Delivery) -> None:
+        known = ", ".join(map(repr, self._by_type))
+        raise LookupError(f"no handler for the type {delivery.type!r}; this worker has {known}")
+
+
+def check_middleware(middleware: Callable[..., object]) -> None:
+    """Refuses a middleware that could not run any job."""
+    form = "a middleware must be a function of (delivery, call_next) without `yield`"
+    if not callable(middleware) or _makes_generator(middleware):
+        raise TypeError(f"{form}, not {middleware!r}")
+    _check_arguments(middleware, 2, form)
+
+
 def check_handler(handler: Handler) -> None:
     """Refuses a handler that could not run any job."""
     if not callable(handler):
         raise TypeError(f"the handler must be a function, not {handler!r}")
     if _makes_generator(handler):
         raise TypeError(f"{GENERATOR}, or if a decorator runs it, pass `lambda d: handler(d)`")
+    _check_arguments(handler, 1, "the handler must take the delivery as its argument")
+
+
+def _check_arguments(function: Callable[..., object], count: int, rule: str) -> None:
     try:
-        signature = inspect.signature(handler, follow_wrapped=False)
+        signature = inspect.signature(function, follow_wrapped=False)
     except (TypeError, ValueError):  # a built-in function
         return
     try:
-        signature.bind(None)
+        signature.bind(*[None] * count)
     except TypeError as error:
-        raise TypeError(f"the handler must take the delivery as its argument: {error}") from None
+        raise TypeError(f"{rule}: {error}") from None
 
 
 def _makes_generator(function: Any) -> bool:

@@ -61,6 +61,7 @@ class Leases:
         self._lost: set[str] = set()
         # The tokens that wait for the next request of each verdict that has one under way.
         self._decided: dict[Verdict, list[str]] = {}
+        self._then: dict[str, Callable[[], None]] = {}
         self._closed = threading.Event()
         self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
         self._renewer = Threads("aqueduct-leases", 1, on_error)
@@ -91,9 +92,11 @@ class Leases:
         with self._lock:
             return list(self._began.values())
 
-    def settle(self, token: str, verdict: Verdict) -> None:
-        """Sends the verdict in the background."""
+    def settle(self, token: str, verdict: Verdict, then: Callable[[], None] | None = None) -> None:
+        """Sends the verdict in the background, and calls `then` after the answer."""
         with self._lock:
+            if then:
+                self._then[token] = then
             self._undecided.discard(token)
             is_first = verdict not in self._decided
             self._decided.setdefault(verdict, []).append(token)
@@ -131,6 +134,9 @@ class Leases:
                     return
             for token, error in self._send(verdict.action, tokens, options).items():
                 log.warning("event %d could not be settled: %s", self._seqs[token], error)
+            for token in tokens:
+                if then := self._then.pop(token, None):
+                    then()
             self.end(tokens)
 
     def _renew(self) -> None:

@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from . import _telemetry
 from ._errors import AqueductError, OutcomeUnknown
-from ._events import EVENTS_MAX, Accepted, NewEvent, encode
-from ._json import Default
+from ._events import EVENTS_MAX, Accepted, NewEvent, accepted_by, encode
+from ._json import Default, plain
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
 from ._runtime import Signal
 from ._session import Request, Session, route
@@ -94,25 +95,32 @@ class Publisher:
     async def publish(self, channel: str, event: NewEvent) -> Accepted:
         """Publishes one event, together with those of concurrent calls."""
         path = f"{route(channel)}/events"
-        attempt = partial(self._attempt, path, encode(event, self._json_default))
         try:
-            entry = await self.session.repeat(attempt)
+            with _telemetry.sending(
+                plain(channel), _telemetry.of_event(event.id, plain(event.type))
+            ):
+                attempt = partial(self._attempt, path, encode(event, self._json_default))
+                entry = await self.session.repeat(attempt)
         except OutcomeUnknown as error:
             error.ids = [event.id]
             raise
-        return Accepted(event.id, entry["seq"], entry["duplicate"])
+        return accepted_by(channel, event.id, entry["seq"], entry["duplicate"])
 
     async def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
         """Publishes events in a request of their own."""
         events = list(events)
-        encoded = [encode(event, self._json_default) for event in events]
         try:
-            answer = await self.session.call(_batch(f"{route(channel)}/events", encoded))
+            with _telemetry.sending(plain(channel), _telemetry.of_batch(len(events))):
+                encoded = [encode(event, self._json_default) for event in events]
+                answer = await self.session.call(_batch(f"{route(channel)}/events", encoded))
         except OutcomeUnknown as error:
             error.ids = [event.id for event in events]
             raise
         pairs = zip(events, answer["accepted"], strict=True)
-        return [Accepted(event.id, entry["seq"], entry["duplicate"]) for event, entry in pairs]
+        return [
+            accepted_by(channel, event.id, entry["seq"], entry["duplicate"])
+            for event, entry in pairs
+        ]
 
     async def _attempt(self, path: str, event: bytes, deadline: float) -> Any:
         with self._lock:

@@ -5,6 +5,7 @@ ever suspends, so `complete` runs one without an event loop. That suits gevent, 
 """
 
 import asyncio
+import contextvars
 import socket
 import ssl
 import threading
@@ -231,7 +232,8 @@ class Asyncio:
         await asyncio.sleep(seconds)
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(coroutine)
+        # It serves several callers, so it has the context of none.
+        task = contextvars.Context().run(asyncio.create_task, coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

@@ -89,7 +89,8 @@ class Request:
     newer_fields: tuple[str, ...] = ()
     """The fields of the body that a node of release 0.2.0 does not take."""
     feature: str = ""
-    """What the request needs, if a node of release 0.2.0 lacks its route."""
+    """What the request needs, if a node before the release `since` lacks its route."""
+    since: str = "0.3.0"
 
 
 class Session:
@@ -260,7 +261,7 @@ class Session:
             self.nodes.answered(silence)
         if request.feature and failure.error.message.startswith("there is no route"):
             message = f"{url} has no {request.feature}"
-            hint = "upgrade all nodes to 0.3.0 or later"
+            hint = f"upgrade all nodes to {request.since} or later"
             failure.error = AqueductError("version_mismatch", message, hint, response.status)
         self.nodes.has_answered |= failure.error.code != "bad_answer"
         raise failure

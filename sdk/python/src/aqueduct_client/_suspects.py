@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Sequence
 
-from ._jobs import Job
+from ._job import Job
 from ._leases import Leases, Verdict
 from ._nodes import log
 

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from . import _json
+from . import _json, _telemetry
 from ._errors import AqueductError, OutcomeUnknown
-from ._events import EVENTS_MAX, Accepted, NewEvent, encode_for, identifier
+from ._events import EVENTS_MAX, Accepted, NewEvent, accepted_by, encode_for, identifier
 from ._nodes import Cause, Failure, log
 from ._publisher import BYTES_MAX
 from ._runtime import complete
@@ -68,11 +68,11 @@ async def transact(
             caller = await session.call(Request("GET", "/v1/whoami", "name"))
             scope = f"{caller['name']}/{id}"
             events = [(to, _with_id(event, scope, i)) for i, (to, event) in enumerate(events)]
-    encoded = [encode_for(channel, event, json_default) for channel, event in events]
-    request = _request(_new_id() if id is None else id, acks, encoded)
     ids = [event.id for _, event in events]
     try:
-        answer = await session.call(request)
+        with _telemetry.sending(None, _telemetry.of_batch(len(events))):
+            encoded = [encode_for(channel, event, json_default) for channel, event in events]
+            answer = await session.call(_request(_new_id() if id is None else id, acks, encoded))
     except OutcomeUnknown as error:
         error.ids = ids
         raise
@@ -80,11 +80,10 @@ async def transact(
         ids = [
             entry.get("id", sent) or "" for sent, entry in zip(ids, answer["accepted"], strict=True)
         ]
-    pairs = zip(ids, answer["accepted"], strict=True)
     is_repeat = "repeated" in answer
     return [
-        Accepted(event_id, entry["seq"], is_repeat or entry["duplicate"])
-        for event_id, entry in pairs
+        accepted_by(channel, event_id, entry["seq"], is_repeat or entry["duplicate"])
+        for (channel, _), event_id, entry in zip(events, ids, answer["accepted"], strict=True)
     ]
 
 

@@ -1,4 +1,4 @@
-"""Pulls the events of a proxy for a handler.
+"""Pulls the events of one or several proxies for their handlers.
 
 A worker has threads of its own, also under asyncio. So its leases are renewed while a handler blocks
 the event loop, and no cancellation or signal interrupts its bookkeeping.
@@ -14,36 +14,39 @@ import socket
 import threading
 import time
 import uuid
-from collections.abc import Callable
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
 
 from . import _json
-from ._admin import describe, read_backlog
+from ._admin import describe, properties, read_backlog
 from ._errors import AqueductError, Closed, seconds
-from ._events import Outbox, read_delivery
-from ._handlers import Handler, check_handler
-from ._jobs import ACK, Job, Jobs
-from ._leases import TOKENS_MAX, Leases, Verdict
-from ._nodes import Cause, Failure, Nodes, log
+from ._events import WORKERS
+from ._handlers import Handlers, Routes, check_middleware
+from ._jobs import Jobs
+from ._leases import TOKENS_MAX, Verdict
+from ._middleware import Middleware
+from ._nodes import Nodes, log
 from ._runtime import Blocking, complete
-from ._session import JSON, STOP_CHECK, Pin, Request, Session, Unwanted, proxy_route
+from ._session import STOP_CHECK, Request, Session, Unwanted, proxy_route, route
+from ._source import Shared, Source
 from ._suspects import Suspects
-from ._transactions import Step, Steps
+from ._threads import Threads
 
 # A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short.
 PULL_WAIT = 2.0
 PULL_WAIT_UNTIL_EMPTY = 0.1
 PULL_TIMEOUT = 3
-LEAVE_TIMEOUT = 2
+# An event whose place was taken while its pull waited goes back to other workers after this time.
+HOLD_MAX = 1.0
+SOURCES_MAX = 100
 # A pull that is younger than this may be bringing events, so a stop waits for it.
 PULL_GRACE = 0.25
-# The limits of the API.
+# The limit of the API.
 PULL_MAX = 1000
-LEASE_MS_MAX = 43_200_000
 
 
 def _new_name() -> str:
@@ -60,15 +63,30 @@ class Flag(Protocol):
 
 @dataclass
 class WorkOptions:
-    """The arguments of `work`."""
+    """The arguments of `work_many`."""
 
-    channel: str
-    proxy: str
-    handler: Handler
+    sources: Iterable[tuple[str, str, Handlers]]
     concurrency: int | None
     stop: Flag | None
     job_timeout: float | timedelta | None
     until_empty: bool | None
+    middleware: Iterable[Middleware] | None
+    results: str | None
+
+
+def _by_path(sources: Iterable[tuple[str, str, Handlers]]) -> dict[str, tuple[str, str, Routes]]:
+    checked = {}
+    for source in sources:
+        if not isinstance(source, (tuple, list)) or len(source) != 3:
+            raise TypeError(f"a source must be (channel, proxy, handler), not {source!r}")
+        channel, proxy, handlers = source
+        path = proxy_route(channel, proxy)
+        if path in checked:
+            raise ValueError(f"{channel}/{proxy} is given twice: give it a handler for each type")
+        checked[path] = (channel, proxy, Routes(handlers))
+    if not 1 <= len(checked) <= SOURCES_MAX:
+        raise ValueError(f"give from 1 to {SOURCES_MAX} sources, not {len(checked)}")
+    return checked
 
 
 class Worker:
@@ -81,7 +99,12 @@ class Worker:
         options: WorkOptions,
         loop: Callable[[], asyncio.AbstractEventLoop],
     ) -> None:
-        check_handler(options.handler)
+        self._wanted = _by_path(options.sources)
+        if callable(options.middleware):
+            raise TypeError("middleware must be a list of functions")
+        self._middleware = list(options.middleware or ())
+        for middleware in self._middleware:
+            check_middleware(middleware)
         concurrency = 1 if options.concurrency is None else options.concurrency
         if not 1 <= concurrency <= TOKENS_MAX or concurrency % 1:
             raise ValueError(f"concurrency must be from 1 to {TOKENS_MAX}, not {concurrency}")
@@ -92,21 +115,17 @@ class Worker:
             raise TypeError(f"stop must be an Event, not {options.stop!r}")
         self._concurrency = int(concurrency)
         self._options = options
-        self._path = proxy_route(options.channel, options.proxy)
         self._json_default = json_default
         self._loop = loop
         self._context = contextvars.copy_context()
         self._session = Session(nodes, Blocking(), outlasts_client=True)
-        self._pin = Pin()
-        self._name = _new_name()
-        # The tokens of jobs that never ran. They are released after the last pull, which would
-        # otherwise take them again.
-        self._unprocessed: list[str] = []
+        self._sources: list[Source] = []
         self._suspects = Suspects()
         self._pid = os.getpid()
         self._changed = threading.Event()
         self._ended = threading.Event()
         self._jobs: Jobs | None = None
+        self._pullers: Threads | None = None
         self._watched = -math.inf
         self._is_stopped = False
         self._is_cancelled = False
@@ -140,13 +159,17 @@ class Worker:
     def _run(self, on_end: Callable[[], object]) -> None:
         # A worker in a daemon thread finishes its jobs before the process exits.
         atexit.register(self._finish)
+        WORKERS.add(self)
         try:
             with closing(self._session.pool):
                 self._work()
         except BaseException as error:  # noqa: BLE001 (`work` raises it)
             self._fail(error)
         atexit.unregister(self._finish)
+        WORKERS.discard(self)
         self._jobs = None
+        self._pullers = None
+        self._sources.clear()
         self._ended.set()
         on_end()
 
@@ -163,74 +186,67 @@ class Worker:
         self._is_stopped = True
 
     def _work(self) -> None:
-        report = self._call(describe(self._path))
-        if report is None:
-            return
-        values = {of["property"]: of["effective"] for of in report["properties"]}
-        lease_ms = min(values["ack_wait"], LEASE_MS_MAX)
-        wake = self._changed.set
-        channel, proxy = map(os.fsdecode, (self._options.channel, self._options.proxy))  # or bytes
-
-        def settle(job: Job, verdict: Verdict | None) -> None:
-            events = job.outbox.close()
-            if verdict is None:
-                self._unprocessed.append(job.token)
-            elif events and verdict == ACK:
-                leases.expect_end(job.token)
-                ack = (channel, proxy, job.token)
-                steps.commit(Step(job.delivery.seq, ack, events, partial(end_step, job)))
-            else:
-                leases.settle(job.token, verdict)
-            wake()
-
-        def end_step(job: Job, refusal: Failure | None) -> None:
-            if refusal is None:
-                leases.end([job.token])
-            elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
-                settle(job, None)
-            else:
-                settle(job, jobs.verdict(job, refusal.error))
-
+        results = self._options.results
+        if results is not None:
+            self._check_results(results)
+        shared = Shared(
+            self._session,
+            _new_name(),
+            self._json_default,
+            results,
+            self._changed.set,
+            lambda: self._is_stopped,
+            self._fail,
+        )
         with ExitStack() as stack:
-            leases = Leases(
-                self._session, self._path, self._name, lease_ms, self._pin, wake, self._fail
-            )
-            stack.callback(leases.close)
-            steps = Steps(self._session, lambda: self._is_stopped, self._fail)
-            stack.callback(steps.close)
-            handler = self._options.handler
+            for path, (channel, proxy, routes) in self._wanted.items():
+                report = self._call(describe(path))
+                if report is None:
+                    return
+                source = Source(shared, channel, proxy, routes, properties(report))
+                self._sources.append(stack.enter_context(closing(source)))
+            handlers = [of for *_, routes in self._wanted.values() for of in routes.handlers]
+            threads = stack.enter_context(closing(self._handler_threads()))
             jobs = Jobs(
-                handler,
-                self._concurrency,
+                handlers,
+                self._middleware,
+                threads,
                 self._timeout,
                 self._loop,
                 self._context,
-                settle,
                 self._fail,
             )
-            stack.callback(jobs.close)
-            jobs.has_delays = values["redelivery_delay"] != "0"
-            self._jobs = jobs
+            self._jobs = stack.enter_context(closing(jobs))
+            if len(self._sources) > 1:
+                pullers = Threads("aqueduct-pulls", len(self._sources), self._fail)
+                self._pullers = stack.enter_context(closing(pullers))
             try:
                 while not self._should_stop():
-                    self._pull(jobs, leases, lease_ms)
+                    self._take_turn(jobs)
+                    self._release_held()
             finally:
-                self.stop()
-                self._unprocessed.extend(job.token for job in self._suspects.held)
-                while leases:
-                    while self._unprocessed:
-                        leases.settle(self._unprocessed.pop(), Verdict("release"))
-                    self._wait()
-                    self._should_stop()
-                self._leave()
+                self._drain()
 
-    def _leave(self) -> None:
-        """Gives up an exclusive proxy, which a node would keep for a lease's time."""
-        if self._pin.instance is not None:
-            body = _json.dumps({"consumer": self._name, "leave": True}).encode()
-            request = Request("POST", f"{self._path}/pull", "deliveries", body, pin=self._pin)
-            with suppress(Failure):
-                complete(self._session.attempt(request, time.monotonic() + LEAVE_TIMEOUT))
+    def _handler_threads(self) -> Threads:
+        return Threads("aqueduct-handler", self._concurrency, self._fail)
+
+    def _check_results(self, channel: str) -> None:
+        report = self._call(describe(f"{route(channel)}/qos"))
+        if report is not None and not properties(report).get("keep_last"):
+            message = f"channel {channel!r} would not keep the results"
+            raise AqueductError("bad_request", message, "give it the property keep_last=true")
+
+    def _drain(self) -> None:
+        self.stop()
+        for job in self._suspects.held:
+            job.origin.settle(job, None)
+        while any(source.is_waiting or source.leases for source in self._sources):
+            for source in self._sources:
+                source.release_unprocessed()
+            self._wait()
+            self._should_stop()
+        for source in self._sources:
+            source.leave()
 
     def _wait(self) -> None:
         self._changed.wait(STOP_CHECK)
@@ -249,63 +265,67 @@ class Worker:
             self._fail(Closed())
         return self._is_stopped
 
-    def _pull(self, jobs: Jobs, leases: Leases, lease_ms: int) -> None:
-        suspect, must_wait = self._suspects.decide([leases])
+    def _take_turn(self, jobs: Jobs) -> None:
+        """Gives the free places to the first source that has events."""
+        suspect, must_wait = self._suspects.decide([source.leases for source in self._sources])
         if suspect:
-            leases.begin(suspect.token)
             jobs.start([suspect])
-        if must_wait:
+        free = self._free(jobs, sum(source.leases.begun() for source in self._sources))
+        if must_wait or free <= 0:
             return self._wait()
-        # A pull does not wait for the last settlement, so that both share an entry of the log.
-        free = min(jobs.free(), 2 * self._concurrency - leases.begun(), PULL_MAX)
-        if free <= 0:
-            return self._wait()
-        wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
-        options = {
-            "id": os.urandom(16).hex(),
-            "max": free,
-            "wait_ms": round(wait * 1000),
-            "lease_ms": lease_ms,
-            "commit_lease": True,
-            "consumer": self._name,
-            "body_base64": True,
-        }
-        body = _json.dumps(options).encode()
-        request = Request(
-            "POST", f"{self._path}/pull", "deliveries", body, wait=wait, pin=self._pin
-        )
-        request.headers = f"{JSON}Prefer: body-once\r\n"
-        request.newer_fields = ("id",)
-        answer = self._call(request)
-        if answer is None:
-            return
-        if pulled := [self._job(of) for of in answer["deliveries"]]:
-            for job in pulled:
-                leases.add(job.token, job.delivery.seq)
-            if answer["deliveries"][0].get("suspect"):
-                self._suspects.held.update(dict.fromkeys(pulled, leases))
-            else:
-                for job in pulled:
-                    leases.begin(job.token)
-                jobs.start(pulled)
-        elif self._options.until_empty and not leases:
-            report = self._call(describe(self._path))
-            if report is not None and not any(read_backlog(report)):
-                self.stop()
+        for source in self._sources:
+            if not source.is_waiting and not source.held:
+                self._pull(source, free)
+            if pulled := [source.held.popleft() for _ in range(min(len(source.held), free))]:
+                self._suspects.held.update({job: source.leases for job in pulled if job.is_suspect})
+                return jobs.start([job for job in pulled if not job.is_suspect])
+        self._idle()
 
-    def _job(self, pulled: dict[str, Any]) -> Job:
-        outbox = Outbox(self._json_default)
-        return Job(pulled["token"], read_delivery(pulled, outbox), outbox)
+    def _release_held(self) -> None:
+        for source in self._sources:
+            while source.held and time.monotonic() > source.held[0].pulled + HOLD_MAX:
+                source.leases.settle(source.held.popleft().token, Verdict("release"))
+
+    def _free(self, jobs: Jobs, unsettled: int) -> int:
+        # A pull does not wait for the last settlement, so that both share an entry of the log.
+        return min(jobs.free(), 2 * self._concurrency - unsettled, PULL_MAX)
+
+    def _pull(self, source: Source, free: int) -> None:
+        wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
+        source.pull(free, 0 if self._pullers else wait, self._call)
+        if self._pullers and not source.held and not self._options.until_empty:
+            # While this pull waits, the source is known to be empty, and costs no further request.
+            source.is_waiting = True
+            self._pullers.run(partial(self._pull_in_background, source))
+
+    def _pull_in_background(self, source: Source) -> None:
+        try:
+            source.pull(1, PULL_WAIT, partial(self._call_until, lambda: self._is_stopped))
+        except BaseException as error:  # noqa: BLE001 (`work` raises it)
+            self._fail(error)
+        source.is_waiting = False
+        self._changed.set()
+
+    def _idle(self) -> None:
+        if self._options.until_empty and not any(source.leases for source in self._sources):
+            reports = (self._call(describe(source.path)) for source in self._sources)
+            if not any(report and any(read_backlog(report)) for report in reports):
+                return self.stop()
+        if self._pullers:
+            self._wait()
 
     def _call(self, request: Request) -> Any:
+        return self._call_until(self._should_stop, request)
+
+    def _call_until(self, should_stop: Callable[[], bool], request: Request) -> Any:
         """Repeats a request while the cluster is away. Returns `None` after a stop."""
         # A node releases the events of a pull whose connection is closed.
         grace_end = time.monotonic() + PULL_GRACE
-        request.is_unwanted = lambda: self._should_stop() and time.monotonic() > grace_end
+        request.is_unwanted = lambda: should_stop() and time.monotonic() > grace_end
         request.is_urgent = True
         request.attempt_timeout = PULL_TIMEOUT
         try:
-            while not self._should_stop():
+            while not should_stop():
                 try:
                     return complete(self._session.call(request))
                 except AqueductError as error:

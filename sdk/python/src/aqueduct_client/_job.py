@@ -1,0 +1,129 @@
+"""One attempt at an event: its context, its log records and its verdict."""
+
+import asyncio
+import contextvars
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from logging import ERROR
+from typing import Any, Protocol
+
+from ._errors import GiveUp, Retry, Snooze
+from ._events import IN_HANDLER, Delivery, Outbox
+from ._handlers import Handler
+from ._leases import Leases, Verdict
+from ._nodes import log
+from ._telemetry import JobSpan, error_scope, report
+
+BACKOFF_MAX = 60
+# The API's limits.
+DELAY_MS_MAX = 604_800_000
+REASON_MAX = 1024
+ACK = Verdict("ack")
+
+
+def _reason(text: str) -> str:
+    """Cuts a text to the API's limit, and replaces what UTF-8 cannot encode."""
+    return text[:REASON_MAX].encode(errors="replace").decode()
+
+
+def _describe(error: BaseException) -> str:
+    """The type and the text of an exception."""
+    with suppress(Exception):  # its `__str__` may fail
+        if text := str(error):
+            return _reason(f"{type(error).__name__}: {text}")
+    return type(error).__name__
+
+
+def _delay_ms(after: float, seq: int) -> int:
+    if 1000 * after > DELAY_MS_MAX:
+        log.warning("event %d comes again in seven days, the longest delay", seq)
+    return round(min(max(1000 * after, 1), DELAY_MS_MAX))
+
+
+class Origin(Protocol):
+    """The proxy that a job comes from."""
+
+    channel: str
+    proxy: str
+    results: str | None
+    has_delays: bool
+    leases: Leases
+
+    def settle(self, job: "Job", verdict: Verdict | None) -> None:
+        """Is called once for each job, with `None` if it never ran."""
+
+
+@dataclass(eq=False)
+class Job:
+    """One delivery, from its pull to the end of its handler."""
+
+    origin: Origin
+    token: str
+    delivery: Delivery
+    outbox: Outbox
+    handler: Handler
+    is_suspect: bool
+    pulled: float = field(default_factory=time.monotonic)
+    began: float | None = None
+    is_on_loop: bool = False
+    is_cancelled: bool = False
+    tasks: "list[asyncio.Task[Any]]" = field(default_factory=list)
+    context: contextvars.Context = field(default_factory=contextvars.Context)
+    span: JobSpan = field(default_factory=JobSpan)
+
+    def fields(self) -> dict[str, Any]:
+        """What names the job in a log record."""
+        return {
+            "channel": self.origin.channel,
+            "proxy": self.origin.proxy,
+            "event_type": self.delivery.type,
+            "event_id": self.delivery.id,
+            "attempt": self.delivery.delivery,
+            "seq": self.delivery.seq,
+        }
+
+    def enter(self) -> None:
+        """Makes the job's context from the current one, which it changes."""
+        IN_HANDLER.set(True)
+        fields = self.fields()
+        with error_scope(fields):
+            self.span.start(fields, self.delivery.attributes)
+            self.context = contextvars.copy_context()
+
+    def log(self, level: int, error: BaseException | None, message: str, *values: object) -> None:
+        """Logs in the job's context, from any thread. An error is reported too."""
+        message += " (type %r, id %r, proxy %s/%s)"
+        values += (self.delivery.type, self.delivery.id, self.origin.channel, self.origin.proxy)
+        write = partial(log.log, level, message, *values, exc_info=error)
+        context = self.context.copy()
+        try:
+            context.run(write, extra=self.fields())
+        except KeyError:  # the program's record factory has set one of these fields
+            context.run(write)
+        if level == ERROR and error is not None:
+            context.run(report, error)
+
+    def verdict(self, error: BaseException) -> Verdict:
+        """Reports the job's error, and returns what is to become of its event."""
+        seq = self.delivery.seq
+        if isinstance(error, Snooze):
+            return Verdict("snooze", _delay_ms(error.after, seq))
+        self.span.fail(error, _describe(error))
+        if isinstance(error, GiveUp):
+            self.log(ERROR, error, "event %d is given up: %r", seq, str(error))
+            return Verdict("give_up", reason=_reason(str(error)) or None)
+        if isinstance(error, Retry):
+            cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+            reason = "the handler asked for a retry" if cause is None else _describe(cause)
+            return Verdict("nack", _delay_ms(error.after, seq), reason)
+        self.log(ERROR, error, "delivery %d of event %d has failed", self.delivery.delivery, seq)
+        return self.failed(_describe(error))
+
+    def failed(self, reason: str) -> Verdict:
+        # Without a delay of ours, an older leader applies the proxy's `redelivery_delay`.
+        backoff = min(2 ** min(self.delivery.delivery - 1, 16), BACKOFF_MAX)
+        return Verdict(
+            "nack", 0 if self.origin.has_delays else 1000 * backoff, reason, back_off=True
+        )

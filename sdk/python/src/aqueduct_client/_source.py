@@ -1,0 +1,158 @@
+"""One proxy of a worker: makes its pulls, and settles its jobs."""
+
+import os
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from logging import WARNING
+from typing import Any
+
+from . import _json, _results
+from ._events import Outbox, read_delivery
+from ._handlers import Routes
+from ._job import ACK, Job
+from ._leases import Leases, Verdict
+from ._nodes import Cause, Failure
+from ._runtime import complete
+from ._session import JSON, Pin, Request, Session, proxy_route
+from ._transactions import Step, Steps
+
+LEAVE_TIMEOUT = 2
+# The limit of the API.
+LEASE_MS_MAX = 43_200_000
+
+
+@dataclass
+class Shared:
+    """What the sources of a worker have in common."""
+
+    session: Session
+    name: str
+    json_default: _json.Default | None
+    results: str | None
+    wake: Callable[[], None]
+    is_stopped: Callable[[], bool]
+    on_error: Callable[[BaseException], None]
+
+
+class Source:
+    """A proxy with its handlers and its properties."""
+
+    def __init__(
+        self, worker: Shared, channel: str, proxy: str, routes: Routes, qos: Mapping[str, Any]
+    ) -> None:
+        self.path = proxy_route(channel, proxy)
+        self.channel = os.fsdecode(_json.plain(channel))  # or bytes
+        self.proxy = os.fsdecode(_json.plain(proxy))
+        self.results = worker.results
+        self.has_delays: bool = qos["redelivery_delay"] != "0"
+        self.held: deque[Job] = deque()
+        """The jobs that are pulled, and have no place yet."""
+        self.is_waiting = False
+        """Whether a pull waits for an event in the background."""
+        self._worker = worker
+        self._routes = routes
+        self._attempts = qos["max_deliveries"]
+        self._lease_ms = min(qos["ack_wait"], LEASE_MS_MAX)
+        self._pin = Pin()
+        # The tokens of jobs that never ran. They are released after the last pull, which would
+        # otherwise take them again.
+        self._unprocessed: list[str] = []
+        self.leases = Leases(
+            worker.session,
+            self.path,
+            worker.name,
+            self._lease_ms,
+            self._pin,
+            worker.wake,
+            worker.on_error,
+        )
+        self._steps = Steps(worker.session, worker.is_stopped, worker.on_error)
+
+    def close(self) -> None:
+        self._steps.close()
+        self.leases.close()
+
+    def pull(self, count: int, wait: float, call: Callable[[Request], Any]) -> None:
+        """Adds up to `count` jobs to `held`."""
+        options = {
+            "id": os.urandom(16).hex(),
+            "max": count,
+            "wait_ms": round(wait * 1000),
+            "lease_ms": self._lease_ms,
+            "commit_lease": True,
+            "consumer": self._worker.name,
+            "body_base64": True,
+        }
+        body = _json.dumps(options).encode()
+        request = Request("POST", f"{self.path}/pull", "deliveries", body, wait=wait, pin=self._pin)
+        request.headers = f"{JSON}Prefer: body-once\r\n"
+        request.newer_fields = ("id",)
+        answer = call(request)
+        for pulled in answer["deliveries"] if answer else ():
+            outbox = Outbox(self._worker.json_default)
+            delivery = read_delivery(pulled, outbox)
+            handler = self._routes.get(delivery.type)
+            job = Job(self, pulled["token"], delivery, outbox, handler, bool(pulled.get("suspect")))
+            self.leases.add(job.token, delivery.seq)
+            self.held.append(job)
+
+    def settle(self, job: Job, verdict: Verdict | None) -> None:
+        """Sends a job's verdict, which is `None` if it never ran."""
+        events = job.outbox.close()
+        if events and verdict == ACK:
+            self.leases.expect_end(job.token)
+            ack = (self.channel, self.proxy, job.token)
+            self._steps.commit(Step(job.delivery.seq, ack, events, partial(self._end_step, job)))
+        else:
+            job.span.end()
+            if verdict is None:
+                self._unprocessed.append(job.token)
+            elif self.results is not None and self._may_be_final(job, verdict):
+                self.leases.settle(
+                    job.token, verdict, partial(self._record_failure, job, self.results)
+                )
+            else:
+                self.leases.settle(job.token, verdict)
+        self._worker.wake()
+
+    def release_unprocessed(self) -> None:
+        """Gives back the jobs that will not run, once the last pull has ended."""
+        if self.is_waiting:
+            return
+        while self.held:
+            self.settle(self.held.pop(), None)
+        while self._unprocessed:
+            self.leases.settle(self._unprocessed.pop(), Verdict("release"))
+
+    def leave(self) -> None:
+        """Gives up an exclusive proxy, which a node would keep for a lease's time."""
+        if self._pin.instance is not None:
+            body = _json.dumps({"consumer": self._worker.name, "leave": True}).encode()
+            request = Request("POST", f"{self.path}/pull", "deliveries", body, pin=self._pin)
+            with suppress(Failure):
+                complete(self._worker.session.attempt(request, time.monotonic() + LEAVE_TIMEOUT))
+
+    def _end_step(self, job: Job, refusal: Failure | None) -> None:
+        if refusal is None:
+            job.span.end()
+            self.leases.end([job.token])
+        elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
+            self.settle(job, None)
+        else:
+            self.settle(job, job.verdict(refusal.error))
+
+    def _may_be_final(self, job: Job, verdict: Verdict) -> bool:
+        may_be_last = 0 < self._attempts <= job.delivery.delivery
+        return verdict.action == "give_up" or (verdict.action != "ack" and may_be_last)
+
+    def _record_failure(self, job: Job, results: str) -> None:
+        session = self._worker.session
+        record = _results.record_failure(session, results, self.channel, self.proxy, job.delivery)
+        try:
+            job.context.copy().run(complete, record)
+        except Exception as error:  # noqa: BLE001 (it is logged)
+            job.log(WARNING, None, "the failure could not be stored in %r: %s", results, error)
