@@ -46,6 +46,12 @@ class Cluster:
         url = f"{self.leader_first()[0]}/v1/channels/{path}"
         return self._http.request(method, url, **request).raise_for_status().json()
 
+    def user(self, **rights: list[str]) -> Client:
+        """A client of a new user."""
+        url = f"{self.leader_first()[0]}/v1/users"
+        made = self._http.post(url, json={"name": uuid.uuid4().hex, **rights}).raise_for_status()
+        return Client(self.leader_first(), made.json()["token"], ca=self.access["ca"])
+
     def has(self, path: str) -> bool:
         return self._http.get(f"{self.leader_first()[0]}/v1/channels/{path}").is_success
 

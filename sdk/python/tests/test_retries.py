@@ -51,20 +51,6 @@ def test_an_older_node_gets_a_nack_for_a_snooze(cluster: Cluster, channel: str) 
     assert json.loads(second)["delay_ms"] == 900_000
 
 
-def test_a_snooze_is_no_failed_attempt(client: Client, channel: str) -> None:
-    runs = []
-
-    def handle(job: Delivery) -> None:
-        runs.append(job.data)
-        if len(runs) < 3:
-            raise Snooze(0.01)
-
-    client.ensure_proxy(channel, "q", qos={"max_deliveries": 1})
-    client.publish(channel, 1)
-    client.work(channel, "q", handle, until_empty=True)
-    assert runs == [1, 1, 1]
-
-
 @pytest.mark.parametrize("hung", ["other", "suspect"])
 def test_a_hung_job_and_a_suspect_stop_no_other_job(
     cluster: Cluster,

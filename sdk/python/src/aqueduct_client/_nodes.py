@@ -10,7 +10,7 @@ import os
 import random
 import ssl
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ._address import Address
@@ -97,6 +97,8 @@ class Nodes:
         """The node that gets requests, until it fails."""
         self.has_answered = False
         self.is_closed = False
+        self.in_memory: Callable[[str, str, bytes], Any] | None = None
+        """Answers a method, a path and a body in place of the nodes."""
         self._ca_file = None if ca is None else os.path.abspath(ca)
         self._tls: ssl.SSLContext | None = None
         # The silence that recent attempts have shown to be possible in a working cluster.

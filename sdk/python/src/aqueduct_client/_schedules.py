@@ -74,6 +74,7 @@ def _differences(given: dict[str, Any], found: dict[str, Any]) -> list[str]:
     if prefix := re.match(r"\s*(?:CRON_)?TZ=(\S+)\s+", wanted["schedule"]):
         wanted["zone"] = given.get("zone", prefix[1].strip("'\""))
         wanted["schedule"] = wanted["schedule"][prefix.end() :]
+    wanted["schedule"] = " ".join(wanted["schedule"].split())
     if wanted["zone"].lower() == found["zone"].lower():
         del wanted["zone"]
     if "event" in found and event["source"] == SOURCE:  # a node puts the channel's in its place
@@ -93,7 +94,7 @@ def _content(event: Mapping[str, Any]) -> dict[str, Any]:
             data = _json.loads(data) if "json" in event.get("datacontenttype", "") else data
     ignored = ("id", "time", "data", "data_base64")
     attributes = {name: str(value) for name, value in event.items() if name not in ignored}
-    return attributes | {"data": None if data == "" else data}
+    return {"aqpriority": "0"} | attributes | {"data": None if data == "" else data}
 
 
 async def remove_schedule(session: Session, path: str) -> None:

@@ -24,6 +24,7 @@ EVENT_STREAM = "text/event-stream"
 # How often a waiting request checks whether its client is closed, and whether it is still wanted.
 CLOSE_CHECK = 1.0
 STOP_CHECK = 0.1
+MEMORY_PAUSE = 0.01
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
 # A node that has refused a field is sent none of the newer fields for this long.
@@ -139,6 +140,11 @@ class Session:
 
     async def attempt(self, request: Request, deadline: float) -> Any:
         """Sends a request to one node. Raises `Failure`."""
+        if self.nodes.in_memory:
+            self.check()
+            if request.wait:  # it answers at once, and a caller that waits asks again
+                await self.runtime.sleep(MEMORY_PAUSE)
+            return self.nodes.in_memory(request.method, request.path, request.body)
         if request.is_urgent:
             return await self._attempt(request, math.inf if request.wait else deadline)
         if not await self.pool.take_place(deadline - time.monotonic()):

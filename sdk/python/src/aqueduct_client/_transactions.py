@@ -13,6 +13,7 @@ from typing import Any
 from . import _json, _telemetry
 from ._errors import AqueductError, OutcomeUnknown
 from ._events import EVENTS_MAX, Accepted, NewEvent, accepted_by, encode_for, identifier
+from ._memory_qos import lacking
 from ._nodes import Cause, Failure, log
 from ._publisher import BYTES_MAX
 from ._runtime import complete
@@ -61,6 +62,8 @@ async def transact(
         raise TypeError("a transaction has (channel, NewEvent(data, ...)) for each event")
     if not events and not acks:
         return []
+    if session.nodes.in_memory and (acks or id is not None):
+        raise lacking("`id` and `ack` in a transaction")
     if id is not None:
         id = identifier("id", id)
         if any(hasattr(event, "_has_random_id") for _, event in events):
@@ -125,6 +128,7 @@ class Steps:
     ) -> None:
         self._session = session
         self._is_stopped = is_stopped
+        self._on_error = on_error
         self._lock = threading.Lock()
         self._queue: deque[Step] = deque()
         self._is_sending = False
@@ -210,6 +214,9 @@ class Steps:
 
         try:
             return complete(self._session.repeat(attempt))
+        except NotImplementedError as error:  # from `MemoryClient`
+            self._on_error(error)
+            return Failure(Cause.REFUSED, AqueductError("bad_request", str(error)))
         except AqueductError as error:
             for step in steps:
                 log.warning("event %d could not be settled: %s", step.seq, error)

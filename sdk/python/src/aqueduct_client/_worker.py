@@ -307,12 +307,15 @@ class Worker:
         self._changed.set()
 
     def _idle(self) -> None:
+        if not self._stop_if_empty() and self._pullers:
+            self._wait()
+
+    def _stop_if_empty(self) -> bool:
         if self._options.until_empty and not any(source.leases for source in self._sources):
             reports = (self._call(describe(source.path)) for source in self._sources)
             if not any(report and any(read_backlog(report)) for report in reports):
-                return self.stop()
-        if self._pullers:
-            self._wait()
+                self.stop()
+        return self._is_stopped
 
     def _call(self, request: Request) -> Any:
         return self._call_until(self._should_stop, request)

@@ -1,0 +1,171 @@
+"""Answers the requests of `MemoryClient` as a node would."""
+
+import re
+import threading
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any
+from urllib.parse import parse_qsl, unquote
+
+from . import _json
+from ._events import EVENTS_MAX
+from ._memory_channel import Channel, Proxy, Stored
+from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, lacking, parse, refusal
+
+# A job that has run so many times more than `max_deliveries` would keep a test from ending.
+RUNS_MAX = 100
+
+
+def _report(qos: Mapping[str, Any]) -> dict[str, Any]:
+    return {"properties": [{"property": name, "effective": of} for name, of in qos.items()]}
+
+
+def _check_name(name: str) -> None:
+    if name.endswith(".dead") or not re.fullmatch("[A-Za-z0-9_][A-Za-z0-9._-]{0,63}", name):
+        raise lacking(f"the name {name!r}")
+
+
+def _types(types: list[str]) -> list[str]:
+    if any(re.search("[*%/]", name) for name in types):
+        raise lacking("patterns and domains in `types`")
+    return types
+
+
+class Memory:
+    """The channels of one client, and a clock that can be put forward."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self._channels = {"default": Channel({})}
+        self._skipped = 0.0
+
+    def _now(self) -> float:
+        return 1000 * time.time() + self._skipped
+
+    def advance(self, milliseconds: float) -> None:
+        with self.lock:
+            self._skipped += milliseconds
+
+    def skip_wait(self, sources: Iterable[tuple[str, str]]) -> None:
+        """Moves the clock to the next time at which an event is due, if these proxies are idle."""
+        with self.lock:
+            now = self._now()
+            times = []
+            for proxy in [self._proxy(*source) for source in sources]:
+                if proxy.deliverable(now) or proxy.backlog(now)["leased"]:
+                    return
+                for seq, entry in proxy.pending.items():
+                    if entry.deliveries >= RUNS_MAX + proxy.qos["max_deliveries"]:
+                        raise RuntimeError(
+                            f"event {seq} has run {entry.deliveries} times ({entry.reason}): "
+                            "give its proxy max_deliveries, and do not snooze it for ever"
+                        )
+                    if entry.due > now:
+                        times.append(min(entry.due, entry.stored.stop))
+            if times:
+                self.advance(min(times) - now)
+
+    def channel(self, name: str) -> Channel:
+        if name not in self._channels:
+            _check_name(name)
+            raise refusal(404, "unknown_channel", f"channel {name!r} does not exist")
+        return self._channels[name]
+
+    def _proxy(self, channel: str, name: str) -> Proxy:
+        proxy = self.channel(channel).proxies.get(name)
+        if proxy is None:
+            raise refusal(404, "unknown_proxy", f"channel {channel!r} has no proxy {name!r}")
+        proxy.expire(self._now())
+        return proxy
+
+    def __call__(self, method: str, target: str, content: bytes) -> Any:
+        path, _, query = target.partition("?")
+        request = [method, *map(unquote, path.split("/")[2:])]
+        body = _json.loads(content.decode() or "{}")
+        with self.lock:
+            return self._answer(request, dict(parse_qsl(query)), body)
+
+    def _answer(self, request: list[str], query: dict[str, str], body: Any) -> Any:
+        match request:
+            case ["PUT", "channels", name]:
+                self._ensure_channel(name, parse(body["qos"], DEFAULTS))
+            case ["GET", "channels", name, "qos"]:
+                return _report(self.channel(name).qos)
+            case ["PATCH", "channels", name, "qos"]:
+                self.channel(name).qos.update(parse(body, DEFAULTS))
+            case ["POST", "channels", name, "events"]:
+                events = body if isinstance(body, list) else [body]
+                return self._commit([{"channel": name, "event": of} for of in events], [])
+            case ["POST", "transactions"]:
+                return self._commit(body["publish"], body["ack"])
+            case ["GET", "channels", name, "events", seq]:
+                return self.channel(name).events[int(seq) - 1].listed()
+            case ["GET", "channels", name, "subjects", subject]:
+                return self.channel(name).last(subject, int(query["after"]), self._now())
+            case ["GET", "channels", name, "explain"]:
+                for each in self.channel(name).proxies.values():
+                    each.expire(self._now())
+                return self.channel(name).explain(query)
+            case ["PUT", "channels", name, "proxies", proxy]:
+                self._ensure_proxy(self.channel(name), proxy, body)
+            case [_, "channels", name, "proxies", proxy, *rest]:
+                return self._answer_proxy(self._proxy(name, proxy), "/".join(rest), body)
+            case _:
+                raise lacking(f"the request {request[0]} /v1/{'/'.join(request[1:])}")
+        return {}
+
+    def _answer_proxy(self, proxy: Proxy, route: str, body: Any) -> Any:
+        match route:
+            case "":
+                backlog = proxy.backlog(self._now())
+                return _report(proxy.qos) | {
+                    "backlog": backlog,
+                    "types": proxy.types,
+                    "filter": None,
+                }
+            case "pull":
+                return {"deliveries": proxy.pull(body["max"], self._now())}
+            case "settle":
+                for action in ("ack", "nack", "give_up", "release", "snooze"):
+                    for token in body.get(action, ()):
+                        proxy.settle(action, token, body, self._now())
+                return {"results": []}
+            case "qos":
+                proxy.qos.update(parse(body, PROXY_DEFAULTS))
+            case "types" if not proxy.pending:
+                proxy.types = _types(body["add"])
+            case _:
+                raise lacking(f"this change of a proxy's {route}")
+        return {}
+
+    def _ensure_channel(self, name: str, qos: dict[str, Any]) -> None:
+        _check_name(name)
+        if not qos.items() <= self._channels.setdefault(name, Channel(qos)).qos.items():
+            raise refusal(409, "channel_exists", f"channel {name!r} exists with other properties")
+
+    def _ensure_proxy(self, channel: Channel, name: str, body: Any) -> None:
+        _check_name(name)
+        if body["filter"]:
+            raise lacking("filters")
+        qos = parse(body["qos"], PROXY_DEFAULTS)
+        types = _types(body["types"])
+        if proxy := channel.proxies.get(name):
+            if not qos.items() <= proxy.qos.items() or (types and set(types) != set(proxy.types)):
+                raise refusal(409, "proxy_exists", f"proxy {name!r} exists with other settings")
+            return
+        start = body["from"] or "new"
+        first = {"new": len(channel.events) + 1, "all": 1}.get(start) or int(start)
+        channel.proxies[name] = Proxy(channel.qos.new_child(qos), types)
+        for stored in channel.events[first - 1 :]:
+            channel.proxies[name].offer(stored)
+
+    def _commit(self, events: list[Any], acks: list[Any]) -> Any:
+        if len(events) > EVENTS_MAX:
+            raise refusal(413, "too_large", f"a request may have {EVENTS_MAX} events")
+        now = self._now()
+        checked = [
+            (self.channel(of["channel"]), Stored(of["event"], now, self._skipped)) for of in events
+        ]
+        for ack in acks:
+            self._proxy(ack["channel"], ack["proxy"]).settle("ack", ack["token"], {}, now)
+        return {"accepted": [channel.accept(stored) for channel, stored in checked]}

@@ -1,0 +1,193 @@
+"""A channel of `MemoryClient`, with its proxies. Times are in milliseconds."""
+
+import base64
+import math
+import re
+from collections import ChainMap
+from dataclasses import dataclass, field
+from typing import Any
+
+from . import _json
+from ._events import JSON_TYPES
+from ._memory_qos import DEFAULTS, backoff_ms, lacking, refusal
+
+EVENT_BYTES_MAX = 1 << 20
+
+
+class Stored:
+    """An event, which is checked as a node does."""
+
+    def __init__(self, event: dict[str, Any], now: float, skipped: float) -> None:
+        self.seq = 0
+        self.accepted = now
+        self.start = int(event["aqstartms"]) + skipped if "aqstartms" in event else -math.inf
+        self.stop = now + event.get("aqtimeoutms", math.inf)
+        self.attributes = {
+            name: of for name, of in event.items() if name not in ("data", "data_base64")
+        }
+        self._check_attributes()
+        media = event.get("datacontenttype", "").lower()
+        is_json = media.partition(";")[0].strip().endswith(JSON_TYPES)
+        if "data_base64" in event:
+            self.body = base64.b64decode(event["data_base64"])
+        elif isinstance(event["data"], str) and not is_json:
+            self.body = event["data"].encode()
+        else:
+            self.body = _json.dumps(event["data"]).encode()
+        if len(self.body) > EVENT_BYTES_MAX:
+            raise refusal(413, "event_too_large", f"an event may have {EVENT_BYTES_MAX} bytes")
+        self._text = _json.dumps(event)
+
+    def _check_attributes(self) -> None:
+        if "aqstopms" in self.attributes:
+            raise lacking("the attribute aqstopms")
+        for name, value in self.attributes.items():
+            if name in ("id", "source", "type", "subject"):
+                is_valid = isinstance(value, str) and value != ""
+            elif name == "aqpriority":
+                is_valid = isinstance(value, int) and abs(value) <= 32767
+            else:
+                is_valid = isinstance(value, (str, int))
+            if not is_valid or not re.fullmatch("[a-z0-9]+", name):
+                raise refusal(400, "bad_request", f"the attribute {name}={value!r} is not valid")
+
+    def listed(self) -> dict[str, Any]:
+        """A copy, as the API lists it."""
+        return {"seq": self.seq, "event": _json.loads(self._text)}
+
+
+@dataclass
+class Entry:
+    """An event at a proxy."""
+
+    stored: Stored
+    due: float
+    state: str = "waiting"
+    deliveries: int = 0
+    failures: int = 0
+    reason: str = ""
+
+
+@dataclass
+class Proxy:
+    """Its leases never end, because their worker cannot die without it."""
+
+    qos: "ChainMap[str, Any]"
+    types: list[str]
+    entries: dict[int, Entry] = field(default_factory=dict)
+    pending: dict[int, Entry] = field(default_factory=dict)
+
+    def offer(self, stored: Stored) -> None:
+        if not self.types or stored.attributes["type"] in self.types:
+            self.entries[stored.seq] = Entry(stored, stored.start)
+            self.pending[stored.seq] = self.entries[stored.seq]
+
+    def expire(self, now: float) -> None:
+        for seq, entry in list(self.pending.items()):
+            if entry.state == "waiting" and entry.stored.stop <= now:
+                self.end(seq, "expired", "The event has expired.")
+
+    def end(self, seq: int, state: str, reason: str = "") -> None:
+        entry = self.pending.pop(seq)
+        entry.state = state
+        entry.reason = reason
+
+    def backlog(self, now: float) -> dict[str, int]:
+        due = [entry.due <= now for entry in self.pending.values() if entry.state == "waiting"]
+        return {
+            "ready": sum(due),
+            "leased": len(self.pending) - len(due),
+            "delayed": due.count(False),
+        }
+
+    def deliverable(self, now: float) -> list[Entry]:
+        """The events that a pull could get, in their order."""
+        ready = [of for of in self.pending.values() if of.state == "waiting" and of.due <= now]
+        if self.qos["order_policy"] == "priority":
+            ready.sort(key=lambda entry: -entry.stored.attributes.get("aqpriority", 0))
+        if not self.qos["order_by_key"]:
+            return ready
+        holders = {_key(entry): entry for entry in self.pending.values() if entry.deliveries}
+        return [entry for entry in ready if holders.setdefault(_key(entry), entry) is entry]
+
+    def pull(self, count: int, now: float) -> list[dict[str, Any]]:
+        pulled = []
+        for entry in self.deliverable(now)[:count]:
+            entry.state = "in_flight"
+            entry.deliveries += 1
+            lease = {
+                "token": f"{entry.stored.seq}-{entry.deliveries}",
+                "delivery": entry.deliveries,
+                "maybe_redelivered": entry.deliveries > 1,
+                "body_base64": base64.b64encode(entry.stored.body),
+            }
+            pulled.append(entry.stored.listed() | lease)
+        return pulled
+
+    def settle(self, action: str, token: str, options: dict[str, Any], now: float) -> None:
+        seq = int(token.partition("-")[0])
+        entry = self.pending[seq]
+        entry.reason = options.get("reason", "no reason given")
+        entry.failures += action == "nack"
+        limit = self.qos["max_deliveries"]
+        if action == "ack":
+            self.end(seq, "acked")
+        elif action == "give_up":
+            self.end(seq, "dead_lettered", f"terminated by consumer: {entry.reason}")
+        elif 0 < limit <= entry.failures:
+            self.end(seq, "dead_lettered", f"max deliveries ({limit}) reached: {entry.reason}")
+        else:
+            entry.state = "waiting"
+            entry.due = now + options.get("delay_ms", 0)
+            if options.get("back_off"):
+                entry.due = now + backoff_ms(self.qos, entry.failures)
+
+
+def _key(entry: Entry) -> object:
+    return entry.stored.attributes.get("partitionkey") or entry.stored.seq
+
+
+class Channel:
+    """It retains all of its events."""
+
+    def __init__(self, qos: dict[str, Any]) -> None:
+        self.qos = ChainMap(qos, DEFAULTS)
+        self.events: list[Stored] = []
+        self.proxies: dict[str, Proxy] = {}
+        self._last: dict[str, Stored] = {}
+        self._ids: dict[tuple[str, str], Stored] = {}
+
+    def accept(self, stored: Stored) -> dict[str, Any]:
+        id = (stored.attributes["source"], stored.attributes["id"])
+        first = self._ids.get(id)
+        if first and stored.accepted < first.accepted + self.qos["dedup_window"]:
+            return {"seq": first.seq, "duplicate": True}
+        self._ids[id] = stored
+        self.events.append(stored)
+        stored.seq = len(self.events)
+        if self.qos["keep_last"] and "subject" in stored.attributes:
+            self._last[stored.attributes["subject"]] = stored
+        for proxy in self.proxies.values():
+            proxy.offer(stored)
+        return {"seq": stored.seq, "duplicate": False}
+
+    def last(self, subject: str, after: int, now: float) -> dict[str, Any]:
+        if not self.qos["keep_last"]:
+            raise refusal(400, "bad_request", "the channel does not have keep_last=true")
+        stored = self._last.get(subject)
+        age_max = self.qos["keep_last_age"] or math.inf
+        if stored is None or stored.seq <= after or now - stored.accepted > age_max:
+            raise refusal(404, "not_found", f"the subject {subject!r} has no last event")
+        return stored.listed()
+
+    def explain(self, query: dict[str, str]) -> dict[str, Any]:
+        with_id = (of.seq for of in self.events if of.attributes["id"] == query["id"])
+        seq = int(query["seq"]) if "seq" in query else next(with_id, 0)
+        if not seq:
+            raise refusal(400, "bad_request", "the channel has no event with this id")
+        proxies = [of for name, of in self.proxies.items() if query.get("proxy", name) == name]
+        entries = [proxy.entries[seq] for proxy in proxies if seq in proxy.entries]
+        states = [
+            {"state": of.state, "reason": of.reason or f"It is {of.state}."} for of in entries
+        ]
+        return {"seq": seq, "proxies": states}

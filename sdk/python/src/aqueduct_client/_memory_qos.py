@@ -1,0 +1,69 @@
+"""The properties that `MemoryClient` has, and its two ways to refuse a request."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from ._errors import AqueductError
+from ._nodes import Cause, Failure
+
+PROXY_DEFAULTS: dict[str, Any] = {
+    "ack_wait": 30_000,
+    "max_deliveries": 0,
+    "order_by_key": False,
+    "order_policy": "fifo",
+    "redelivery_delay": "0",
+    "redelivery_delay_max": 0,
+}
+DEFAULTS = PROXY_DEFAULTS | {"dedup_window": 120_000, "keep_last": False, "keep_last_age": 0}
+UNITS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+DURATION = r"(\d+(?:\.\d+)?) ?(ms|s|min|m|h|d|$) ?"
+BACKOFF_MS_MAX = 60_000
+
+
+def refusal(status: int, code: str, message: str) -> Failure:
+    """For what a node refuses too."""
+    return Failure(Cause.REFUSED, AqueductError(code, message, "", status))
+
+
+def lacking(what: str) -> NotImplementedError:
+    """For what only a node can do or judge."""
+    return NotImplementedError(f"MemoryClient does not support {what}: test this against a node")
+
+
+def parse(qos: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
+    """The values as a node reports them."""
+    if unknown := qos.keys() - known.keys():
+        raise lacking(f"the property {min(unknown)} here")
+    return {name: _value(name, str(value).lower()) for name, value in qos.items()}
+
+
+def _value(name: str, text: str) -> object:
+    match name:
+        case "keep_last" | "order_by_key" if text in ("true", "false"):
+            return text == "true"
+        case "order_policy" if text in ("fifo", "priority"):
+            return text
+        case "max_deliveries" if text.isdecimal():
+            return int(text)
+        case "redelivery_delay":
+            return "/".join(str(_milliseconds(step)) for step in text.split("/"))
+        case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max":
+            return _milliseconds(text)
+    raise lacking(f"{name}={text}")
+
+
+def _milliseconds(text: str) -> int:
+    if not re.fullmatch(f"(?:{DURATION})+", text):
+        raise lacking(f"the duration {text!r}")
+    return round(sum(float(count) * UNITS[unit] for count, unit in re.findall(DURATION, text)))
+
+
+def backoff_ms(qos: Mapping[str, Any], failures: int) -> int:
+    """The delay after so many failed attempts, without a node's jitter."""
+    steps = [] if qos["redelivery_delay"] == "0" else qos["redelivery_delay"].split("/")
+    if failures <= len(steps):
+        return int(steps[failures - 1])
+    last = int(steps[-1]) if steps else 0
+    limit: int = qos["redelivery_delay_max"] or (last if steps else BACKOFF_MS_MAX)
+    return max(min((last or 500) << min(failures - len(steps), 32), limit), last)
