@@ -192,7 +192,7 @@ def test_refusals_have_the_same_codes(client: Client) -> None:
         ("bad_request", lambda: client.last(jobs, "s")),
         ("bad_request", lambda: client.publish(jobs, 1, attributes={"a-b": 1})),
         ("bad_request", lambda: client.publish(jobs, 1, priority=40_000)),
-        ("too_large", lambda: client.publish_batch(jobs, map(NewEvent, range(1001)))),
+        ("bad_request", lambda: client.publish_batch(jobs, map(NewEvent, range(1001)))),
         ("event_too_large", lambda: client.publish(jobs, "x" * 1_100_000)),
         ("channel_exists", lambda: client.ensure_channel(jobs, qos={"keep_last": True})),
         ("proxy_exists", lambda: client.ensure_proxy(jobs, "p", qos={"ack_wait": "1m"})),

@@ -21,7 +21,7 @@ def _report(qos: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _check_name(name: str) -> None:
-    if name.endswith(".dead") or not re.fullmatch("[A-Za-z0-9_][A-Za-z0-9._-]{0,63}", name):
+    if name.endswith(".dead") or not re.fullmatch("[A-Za-z0-9_][A-Za-z0-9._-]{0,127}", name):
         raise lacking(f"the name {name!r}")
 
 
@@ -161,7 +161,7 @@ class Memory:
 
     def _commit(self, events: list[Any], acks: list[Any]) -> Any:
         if len(events) > EVENTS_MAX:
-            raise refusal(413, "too_large", f"a request may have {EVENTS_MAX} events")
+            raise refusal(413, "bad_request", f"a request may have {EVENTS_MAX} events")
         now = self._now()
         checked = [
             (self.channel(of["channel"]), Stored(of["event"], now, self._skipped)) for of in events
