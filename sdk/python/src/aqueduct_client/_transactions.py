@@ -10,9 +10,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from . import _json
+from . import _json, _telemetry
 from ._errors import AqueductError, OutcomeUnknown
-from ._events import EVENTS_MAX, Accepted, NewEvent, encode_for, identifier
+from ._events import EVENTS_MAX, Accepted, NewEvent, accepted_by, encode_for, identifier
+from ._memory_qos import lacking
 from ._nodes import Cause, Failure, log
 from ._publisher import BYTES_MAX
 from ._runtime import complete
@@ -61,6 +62,8 @@ async def transact(
         raise TypeError("a transaction has (channel, NewEvent(data, ...)) for each event")
     if not events and not acks:
         return []
+    if session.nodes.in_memory and (acks or id is not None):
+        raise lacking("`id` and `ack` in a transaction")
     if id is not None:
         id = identifier("id", id)
         if any(hasattr(event, "_has_random_id") for _, event in events):
@@ -68,11 +71,11 @@ async def transact(
             caller = await session.call(Request("GET", "/v1/whoami", "name"))
             scope = f"{caller['name']}/{id}"
             events = [(to, _with_id(event, scope, i)) for i, (to, event) in enumerate(events)]
-    encoded = [encode_for(channel, event, json_default) for channel, event in events]
-    request = _request(_new_id() if id is None else id, acks, encoded)
     ids = [event.id for _, event in events]
     try:
-        answer = await session.call(request)
+        with _telemetry.sending(None, _telemetry.of_batch(len(events))):
+            encoded = [encode_for(channel, event, json_default) for channel, event in events]
+            answer = await session.call(_request(_new_id() if id is None else id, acks, encoded))
     except OutcomeUnknown as error:
         error.ids = ids
         raise
@@ -80,11 +83,10 @@ async def transact(
         ids = [
             entry.get("id", sent) or "" for sent, entry in zip(ids, answer["accepted"], strict=True)
         ]
-    pairs = zip(ids, answer["accepted"], strict=True)
     is_repeat = "repeated" in answer
     return [
-        Accepted(event_id, entry["seq"], is_repeat or entry["duplicate"])
-        for event_id, entry in pairs
+        accepted_by(channel, event_id, entry["seq"], is_repeat or entry["duplicate"])
+        for (channel, _), event_id, entry in zip(events, ids, answer["accepted"], strict=True)
     ]
 
 
@@ -126,6 +128,7 @@ class Steps:
     ) -> None:
         self._session = session
         self._is_stopped = is_stopped
+        self._on_error = on_error
         self._lock = threading.Lock()
         self._queue: deque[Step] = deque()
         self._is_sending = False
@@ -211,6 +214,9 @@ class Steps:
 
         try:
             return complete(self._session.repeat(attempt))
+        except NotImplementedError as error:  # from `MemoryClient`
+            self._on_error(error)
+            return Failure(Cause.REFUSED, AqueductError("bad_request", str(error)))
         except AqueductError as error:
             for step in steps:
                 log.warning("event %d could not be settled: %s", step.seq, error)
