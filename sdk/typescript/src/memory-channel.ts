@@ -22,8 +22,6 @@ interface Entry extends Stored {
   reason: string;
 }
 
-const DEDUP_WINDOW_MS = 120_000;
-
 /** Keeps all events that it has accepted. */
 export class MemoryChannel {
   qos: Partial<Properties> = {};
@@ -47,7 +45,7 @@ export class MemoryChannel {
     const time = this.clock();
     const id = JSON.stringify([sent.source, sent.id]);
     const first = this.#byId.get(id);
-    if (first && time - first.acceptedAt < DEDUP_WINDOW_MS) return { seq: first.seq, duplicate: true };
+    if (first && time - first.acceptedAt < this.properties.dedup_window) return { seq: first.seq, duplicate: true };
     const event = sent.aqtimeoutms ? { ...sent, aqtimeoutms: String(sent.aqtimeoutms) } : sent;
     // The start time is on the real clock, which `advance` does not move.
     const dueAt = time + Math.max(Number(event.aqstartms ?? 0) - wallClock(), 0);

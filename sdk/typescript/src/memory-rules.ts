@@ -10,6 +10,7 @@ export type Sent = Listed["event"] & { datacontenttype?: string; aqpriority?: nu
 
 /** The properties that exist here, with their defaults. */
 export const DEFAULTS = {
+  dedup_window: 120_000,
   keep_last: false,
   keep_last_age: 0,
   ack_wait: 30_000,
@@ -25,10 +26,12 @@ export type Properties = typeof DEFAULTS;
 const DAY_MS = 86_400_000;
 const UNITS_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const EVENT_BYTES_MAX = 1 << 20;
+const ONLY_OF_CHANNELS = ["dedup_window", "keep_last", "keep_last_age"];
 const TEXTS = ["id", "source", "type", "subject", "datacontenttype"];
 
 /** Each gives `undefined` for a text that it does not take. */
 const READERS: { [Name in keyof Properties]: (text: string) => Properties[Name] | undefined } = {
+  dedup_window: (text) => readTime(text, UNITS_MS.h),
   keep_last: readBoolean,
   keep_last_age: (text) => readTime(text, 3_650 * DAY_MS),
   ack_wait: (text) => readTime(text, DAY_MS) || undefined,
@@ -66,7 +69,7 @@ function readTime(text: string, maxMs: number): number | undefined {
 export function readQos(qos: Qos, level: "channel" | "proxy"): Partial<Properties> {
   const entries = Object.entries(qos).map(([name, value]) => {
     if (!Object.hasOwn(READERS, name)) lack(`the property '${name}'`);
-    if (level === "proxy" && name.startsWith("keep_last")) refuse(400, "invalid_qos", `${name} is not set on a proxy; set it on a channel`);
+    if (level === "proxy" && ONLY_OF_CHANNELS.includes(name)) refuse(400, "invalid_qos", `${name} is not set on a proxy; set it on a channel`);
     return [name, READERS[name as keyof Properties](String(value)) ?? refuse(400, "invalid_qos", `${name} cannot be '${value}'`)];
   });
   return Object.fromEntries(entries);

@@ -39,10 +39,18 @@ export interface Backlog {
 export interface ProxyReport {
   properties: { property: string; effective: unknown }[];
   types: string[];
-  filter?: unknown;
+  filter?: string | null;
   pending: number;
   in_flight: number;
   backlog?: Backlog;
+}
+
+/** The settings of a channel or a proxy, as they are sent and as a node reports them. */
+interface Described {
+  qos: Qos;
+  from?: ProxyOptions["start"];
+  types?: string[];
+  filter?: string | null;
 }
 
 /** Creates the channel at `path`, or updates it if asked to. */
@@ -72,18 +80,25 @@ export async function ensureProxy(send: Send, path: string, options?: ProxyOptio
 }
 
 /** Creates what is missing. Returns whether it exists with other settings, which without `update` is an error. */
-async function differs(send: Send, path: string, settings: object, update?: boolean): Promise<boolean> {
+async function differs(send: Send, path: string, settings: Described, update?: boolean): Promise<boolean> {
   checkType("update", update, "boolean");
   try {
     await send(change("PUT", path, settings));
     return false;
   } catch (error) {
     if (update && error instanceof AqueductError && error.code.endsWith("_exists")) return true;
-    // An older node compares only for a user who may create. Without settings there is nothing to compare.
-    const isBare = Object.entries(settings).every(([name, value]) => name === "from" || Object.keys(value ?? {}).length === 0);
-    if (isBare && (await readIfRefused(send, path, error))) return false;
+    // An older node compares only for a user who may create.
+    const found = await readIfRefused<Described>(send, path, error);
+    if (found && isAsDescribed(found, settings)) return false;
     throw error;
   }
+}
+
+/** Compares texts, because only a node can tell that `30s` is 30000. */
+function isAsDescribed(found: Described, { qos, types = [], filter }: Described): boolean {
+  const textOf = (patterns: string[] = []) => String(patterns.map((pattern) => pattern.replace(/^\*::/, "")).sort());
+  const hasQos = Object.entries(qos).every(([name, value]) => String(found.qos[name]) === String(value));
+  return hasQos && (types.length === 0 || textOf(types) === textOf(found.types)) && (!filter || filter === found.filter);
 }
 
 /** What exists at `path`, if `error` says that the caller may not change it, and the caller may read it. */

@@ -41,8 +41,11 @@ const PULL_WAIT_MS = 2_000;
 const EMPTY_WAIT_MS = 250;
 /** A worker that waits looks at this interval whether the time has changed what it has to do. */
 const TICK_MS = 250;
-/** An event that cannot start is released after this time. A suspect would come back at once if it were released at once. */
-const HELD_MS = 5_000;
+/** An event that has found no slot is released after this time. */
+const HELD_MS = 1_000;
+/** A suspect that cannot start is kept for so long, because after its release the next pull may bring it again. */
+const SUSPECT_HELD_MS = 5_000;
+const SOURCES_MAX = 100;
 /** Handlers that take this long to start are blocking the event loop. */
 const BLOCKING_MS = 10;
 /** With so many handlers running beyond their time limit, the worker pulls no more. */
@@ -92,7 +95,9 @@ export class Worker {
     const { concurrency, jobTimeoutMs, untilEmpty, middleware, results } = this.#options;
     const name = newName();
     const listed = [...sources];
-    if (listed.length === 0 || !listed.every(Array.isArray)) throw new TypeError("give at least one source, each as [channel, proxy, handler]");
+    if (listed.length === 0 || listed.length > SOURCES_MAX || !listed.every(Array.isArray)) {
+      throw new TypeError(`give 1 to ${SOURCES_MAX} sources, each as [channel, proxy, handler]`);
+    }
     this.#sources = listed.map(([channel, proxy, handler]) => new Source(nodes, channel, proxy, compose(handler, middleware), name, this.#stop.signal));
     if (new Set(this.#sources.map((source) => source.path)).size < listed.length) {
       throw new TypeError("a proxy is listed twice; list it once, with a handler for each type");
@@ -148,7 +153,7 @@ export class Worker {
     let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
     while (!this.#stop.signal.aborted) {
       const next = this.#suspects.decide(this.#held, [...this.#jobs]);
-      const stale = this.#take((task) => now() - task.since >= HELD_MS && (next === "go on" || !task.pulled.suspect));
+      const stale = this.#take(({ pulled, since }) => (pulled.suspect ? next === "go on" && now() - since >= SUSPECT_HELD_MS : now() - since >= HELD_MS));
       if (stale.length > 0) {
         await release(stale);
       } else if (next === "wait" || this.#freeSlots() <= 0) {

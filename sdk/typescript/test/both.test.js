@@ -157,7 +157,7 @@ testBoth("priorities and keys decide the order", async ({ client, queue }) => {
 });
 
 testBoth("a proxy gets the types from its start on, without duplicates and refused transactions", async ({ client, queue }) => {
-  const channel = await queue();
+  const channel = await queue({ dedup_window: "1h" });
   await client.publishBatch(channel, ["mail.a", "mail.b", "mailer", "shop::mail.c"].map((type) => ({ data: 1, type, id: type })));
   assert.deepEqual(await client.publish(channel, 2, { id: "mail.b" }), { id: "mail.b", seq: 2, duplicate: true });
   await assert.rejects(client.transact([{ channel, data: 1, type: "mail.d" }, { channel: "no-such-channel", data: 1 }]), { code: "unknown_channel" });

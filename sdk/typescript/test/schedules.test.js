@@ -31,6 +31,7 @@ for (const right of ["consume", "publish"]) {
     const { token } = await api("POST", "../users", JSON.stringify({ name: channel, [right]: [channel, `${channel}x`] }), 201);
     const user = new Client(process.env.NODE_URLS, { ...access, token });
     await user.ensureChannel(channel);
+    for (const caller of [client, user]) await caller.ensureProxy(channel, "q", { qos: { max_deliveries: 3 }, types: "a.*", filter: "data.n > 1" });
     await user.ensureProxy(channel, "p", { types: [], filter: "", update: true });
     await user.ensureSchedule(channel, "s", schedule, { n: 1 }, options);
     const refused = { code: "not_allowed" };
