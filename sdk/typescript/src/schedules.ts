@@ -65,6 +65,9 @@ export async function ensureSchedule(send: Send, path: string, schedule: string,
   try {
     await send({ ...change("PUT", path, { ...settings, event: new JsonText(json) }), feature });
   } catch (error) {
+    if (error instanceof AqueductError && error.message.includes("unknown field `deadline_ms`")) {
+      throw new AqueductError({ code: "version_mismatch", message: "a schedule's deadline needs release 0.4.0", hint: "upgrade all nodes" }, error.status);
+    }
     const found = await readIfRefused<Definition>(send, path, error);
     if (!found || !isDeepStrictEqual(comparable(found), comparable({ ...settings, event: found.event && parse(json) }))) throw error;
   }

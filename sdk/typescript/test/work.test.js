@@ -108,3 +108,23 @@ for (const [count, concurrency] of [[5, 2], [2, 4]]) {
     assert.deepEqual(deliveries.map((pulled) => pulled.delivery), Array(count - 1).fill(1));
   });
 }
+
+for (const fault of ["kill", "pause"]) {
+  test(`a worker of two proxies and a caller that waits for results outlast the leader: ${fault}`, async () => {
+    const [{ client, channel }, { channel: other }] = [await setUp(), await setUp()];
+    const results = `${channel}-results`;
+    await client.ensureChannel(results, { qos: { keep_last: true } });
+    const stop = new AbortController();
+    const working = client.workMany([channel, other].map((name) => [name, "p", ({ data }) => 2 * data]), { results, signal: stop.signal });
+    const double = async (name, n) => client.result(results, await client.publish(name, n), { waitMs: 60_000 });
+    try {
+      assert.equal(await double(other, 1), 2);
+      assert.equal(await order(fault), "done");
+      assert.deepEqual(await Promise.all([double(channel, 2), double(other, 3)]), [4, 6]);
+    } finally {
+      stop.abort();
+      await order("resume");
+    }
+    await working;
+  });
+}
