@@ -39,6 +39,9 @@ export interface ClientOptions {
   toJson?: (value: object) => unknown;
 }
 
+/** `Handlers` in a call of `work`. A mock that takes its types from `work` leaves `Use` open, and so can still call its handler. */
+type HandlersInCall<T, Use> = Use extends unknown ? (string extends Use ? JobHandler<T> : Handlers) : never;
+
 /** The connections for publishes and other short calls. Workers and streams have their own. */
 const CONNECTIONS_MAX = 64;
 
@@ -164,13 +167,17 @@ export class Client {
     return subjects<T>(this.#nodes, this.#send, channelPath(channel), options);
   }
 
-  /** Calls a handler for each event of a proxy: the one given, or that of the event's type. An event of any other type fails. */
-  work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T> | Handlers, options?: WorkOptions): Promise<void>;
-  /** Calls `handler` for each event of a proxy. It must not block for long, because the same event loop renews the leases. */
-  // A mock of `work` takes its type from the last signature, and may call the handler.
-  work<T = unknown>(channel: string, proxy: string, handler: JobHandler<T>, options?: WorkOptions): Promise<void>;
-  async work(channel: string, proxy: string, handler: JobHandler | Handlers, options: WorkOptions = {}): Promise<void> {
-    await new Worker(this.#nodes, this.#publisher, [[channel, proxy, handler]], options, this.#toJson).run();
+  /**
+   * Calls `handler` for each event of a proxy. With an object of handlers by type, an event of any other type fails.
+   * A handler must not block for long, because the same event loop renews the leases.
+   */
+  async work<T = unknown, Use extends string = "call">(
+    channel: string,
+    proxy: string,
+    handler: JobHandler<T> | HandlersInCall<T, Use>,
+    options: WorkOptions = {},
+  ): Promise<void> {
+    await new Worker(this.#nodes, this.#publisher, [[channel, proxy, handler as WorkSource[2]]], options, this.#toJson).run();
   }
 
   /** Works on several proxies, which share `concurrency`. A free slot goes to the first that has an event. */

@@ -94,3 +94,9 @@ export function deliveries(data: Date, signal: AbortSignal): current.Job<Date>[]
     makeDelivery<Date>(data, { delivery: 2, maybeRedelivered: true, fencing: 1, signal }),
   ];
 }
+
+export function mocks(job: current.Job<never>): Client["work"][] {
+  const call = (...[, , handler]: Parameters<Client["work"]>) => handler(job);
+  call("c", "p", () => {});
+  return [async (_channel, _proxy, handler) => void handler(job)];
+}
