@@ -109,7 +109,7 @@ def test_a_caller_learns_of_a_failure_that_nobody_has_stored(client: Client, res
     dead = client.publish(jobs, 0)
     client.work(jobs, "p", lambda job: 1 / job.data, until_empty=True)
     with pytest.raises(JobFailed, match="ZeroDivisionError"):
-        client.result(results, pickle.loads(pickle.dumps(dead)))
+        client.result(results, pickle.loads(pickle.dumps(dead)), wait=SOON)
     with pytest.raises(JobFailed, match="ZeroDivisionError"):
         client.result(results, dead.id, channel=jobs, proxy="p")
     with pytest.raises(JobFailed, match="expired"):

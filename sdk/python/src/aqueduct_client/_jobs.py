@@ -124,11 +124,12 @@ class Jobs:
         )
 
     def _cancel(self, job: Job) -> None:
-        if job.is_on_loop and not job.is_cancelled:  # a second time would end its cleanup
-            job.is_cancelled = True
+        if job.is_cancelled:  # a second time would end its cleanup
+            return
+        job.is_cancelled = True
+        if job.is_on_loop:
             with suppress(RuntimeError):  # the loop is closed
-                for task in job.tasks.copy():
-                    self._loop().call_soon_threadsafe(task.cancel)
+                self._loop().call_soon_threadsafe(lambda: [task.cancel() for task in job.tasks])
 
     def _call(self, job: Job) -> object:
         job.began = time.monotonic()
@@ -160,13 +161,13 @@ class Jobs:
 
     def _hand_to_loop(self, jobs: Sequence[tuple[Job, Callable[[], object]]]) -> None:
         try:
-            self._loop().call_soon_threadsafe(self._start_tasks, jobs)
+            loop = self._loop()
+            for job, _ in jobs:
+                job.is_on_loop = True
+            loop.call_soon_threadsafe(self._start_tasks, jobs)
         except RuntimeError as error:
             for job, _ in jobs:
                 self._abandon(job, error)
-        else:
-            for job, _ in jobs:
-                job.is_on_loop = True
 
     def _start_tasks(self, jobs: Sequence[tuple[Job, Callable[[], object]]]) -> None:
         for job, function in jobs:
@@ -176,11 +177,12 @@ class Jobs:
     async def _run_on_loop(self, job: Job, function: Callable[[], object]) -> Outcome:
         task = asyncio.current_task()
         assert task
-        job.tasks.append(task)
-        # The task's own context shows a time limit what the handler has set, from Python 3.12 on.
+        # From Python 3.12 on, the log record of a time limit also has what the handler has set.
         job.context = getattr(task, "get_context", contextvars.copy_context)()
         if job.is_cancelled:
             task.cancel()
+        else:
+            job.tasks.append(task)
         return await call_async(function)
 
     def _end_task(self, job: Job, task: "asyncio.Task[Outcome]") -> None:

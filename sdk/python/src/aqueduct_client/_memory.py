@@ -52,16 +52,17 @@ class Memory:
             now = self._now()
             times = []
             for proxy in [self._proxy(*source) for source in sources]:
-                if proxy.deliverable(now) or proxy.backlog(now)["leased"]:
-                    return
                 for seq, entry in proxy.pending.items():
-                    if entry.deliveries >= RUNS_MAX + proxy.qos["max_deliveries"]:
+                    runs_max = RUNS_MAX + proxy.qos["max_deliveries"]
+                    if entry.state == "waiting" and entry.deliveries >= runs_max:
                         raise RuntimeError(
                             f"event {seq} has run {entry.deliveries} times ({entry.reason}): "
                             "give its proxy max_deliveries, and do not snooze it for ever"
                         )
                     if entry.due > now:
                         times.append(min(entry.due, entry.stored.stop))
+                if proxy.deliverable(now) or proxy.backlog(now)["leased"]:
+                    return
             if times:
                 self.advance(min(times) - now)
 
