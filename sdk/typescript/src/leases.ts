@@ -13,7 +13,8 @@ import { every, now } from "./timers.js";
 /** What is to become of an event. */
 export type Verdict =
   | { action: "ack" | "release" }
-  | { action: "nack"; delay_ms: number; reason: string }
+  | { action: "nack"; delay_ms: number; reason: string; back_off?: true }
+  | { action: "snooze"; delay_ms: number }
   | { action: "give_up"; reason?: string };
 
 interface Settled {
@@ -27,8 +28,14 @@ const TOKENS_MAX = 10_000;
 const SETTLEMENTS_MAX = 16;
 /** The most lease times for which a renewal asks while handlers block the event loop. */
 const BLOCKED_LEASES_MAX = 10;
+/** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
+const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
+const OLDER_DELAY_MS_MAX = 3_600_000;
 
-/** The leases that one worker holds. */
+/** The leases of all workers in this process, whose handlers share one event loop. */
+const allLeases = new Set<Leases>();
+
+/** The leases that a worker holds at one proxy. */
 export class Leases {
   /** The sequence of each event whose lease is renewed, by its token. */
   readonly #held = new Map<string, number>();
@@ -49,6 +56,7 @@ export class Leases {
     private readonly pin: Pin,
     readonly leaseMs: number,
   ) {
+    allLeases.add(this);
     this.#periodMs = leaseMs / 4;
     this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
   }
@@ -58,22 +66,25 @@ export class Leases {
     this.#held.set(token, seq);
   }
 
-  /** Tries for the client's timeout to settle an event, and logs a failure. */
-  async settle(pulled: Pulled, verdict: Verdict): Promise<void> {
+  /** Tries for the client's timeout to settle an event, and logs a failure. Resolves with whether it is settled. */
+  async settle(pulled: Pulled, verdict: Verdict): Promise<boolean> {
     const key = JSON.stringify(verdict);
     this.expectEnd(pulled);
     try {
       await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
+      return true;
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
+      return false;
+    } finally {
+      this.end(pulled);
     }
-    this.end(pulled);
   }
 
   /** Notes that the event is being settled, after which a renewal is refused. */
   expectEnd({ token }: Pulled): void {
     this.#settling.add(token);
-    this.#renewIfBlocked();
+    for (const leases of allLeases) leases.#renewIfBlocked();
   }
 
   /** Renews an event's lease no more. */
@@ -95,6 +106,7 @@ export class Leases {
 
   /** Ends the renewals. */
   close(): void {
+    allLeases.delete(this);
     this.#endRenewals();
     this.#closed.abort();
   }
@@ -109,8 +121,9 @@ export class Leases {
    * can still leave on an idle connection, so it asks for the time that they may all need. The next renewal shortens it.
    */
   #renewIfBlocked(): void {
-    const running = this.#held.size - this.#settling.size;
-    if (running <= 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
+    if (this.#held.size === 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
+    const running = [...allLeases].reduce((sum, leases) => sum + leases.#held.size - leases.#settling.size, 0);
+    if (running <= 0) return;
     this.#checkedAt = now();
     // It is not pinned, because the pin may have no idle connection.
     void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX));
@@ -144,15 +157,27 @@ export class Leases {
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
-    const { action, ...options } = JSON.parse(key) as Verdict;
-    const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
-    const outcome = await this.nodes.attempt<Settled>(request, cancellation);
+    const attempt = ({ action, ...options }: Verdict) => {
+      const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
+      return this.nodes.attempt<Settled>(request, cancellation);
+    };
+    const verdict = JSON.parse(key) as Verdict;
+    let outcome = await attempt(verdict);
+    if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message)) outcome = await attempt(this.#forOlderNode(verdict));
     if (!("value" in outcome)) return parts.forEach((part) => part.finish(outcome));
     for (const [index, part] of parts.entries()) {
       const { error } = outcome.value.results[index];
       if (!error || error.code === "already_settled") part.finish({ value: undefined });
       else part.finish({ problem: error, isFinal: !error.retryable, mayHaveEffect: error.retryable });
     }
+  }
+
+  #forOlderNode(verdict: Extract<Verdict, { delay_ms: number }>): Verdict {
+    const hint = "upgrade all nodes to release 0.4.0";
+    if (verdict.action === "snooze") this.nodes.log.warn({ message: "a snooze counts as a failed attempt at this node", hint });
+    if (verdict.delay_ms > OLDER_DELAY_MS_MAX) this.nodes.log.warn({ message: "a job comes again in an hour, the longest delay at this node", hint });
+    const reason = verdict.action === "snooze" ? "the handler asked for a snooze" : verdict.reason;
+    return { action: "nack", delay_ms: Math.min(verdict.delay_ms, OLDER_DELAY_MS_MAX), reason };
   }
 
   #request(body: object, newerFields: string[]): Request {
