@@ -1,0 +1,177 @@
+"""Enqueues tasks, and reads their results."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import timedelta, timezone
+from functools import cache, cached_property
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from asgiref.sync import sync_to_async
+from django.apps import apps
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
+
+from .._admin import Qos
+from .._client import Client
+from .._errors import AqueductError, JobFailed
+from .._events import EventOptions, NewEvent
+from . import _declared
+from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
+from ._options import PROXY, Options
+from ._record import Record, subject
+
+APP = "aqueduct_client.django"
+ID_MAX = 512
+
+# Django makes a backend for each thread and each async request, so they share these two.
+_shared_client = cache(Client)
+_ensured: WeakKeyDictionary[Client, set[tuple[str, str | None]]] = WeakKeyDictionary()
+
+
+@contextmanager
+def _allowing(code: str) -> Iterator[None]:
+    try:
+        yield
+    except AqueductError as error:
+        if error.code != code:
+            raise
+
+
+class AqueductBackend(BaseTaskBackend):
+    """Keeps each queue of tasks in a channel. `manage.py aqueduct_worker` runs them."""
+
+    supports_defer = True
+    supports_async_task = True
+    supports_priority = True
+    supports_get_result = True
+
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._queue_order: list[str] = list(params.get("QUEUES", self.queues))
+        self.supports_get_result = bool(self.options.get("KEEP_RESULTS", True))
+
+    @cached_property
+    def _options(self) -> Options:
+        return Options(self.alias, self._queue_order, self.options)
+
+    @property
+    def client(self) -> Client:
+        """The backend's client, for schedules and for events of your own."""
+        options = self._options
+        urls = options["URLS"] if isinstance(options["URLS"], str) else tuple(options["URLS"])
+        return options["CLIENT"] or _shared_client(
+            urls, options["TOKEN"], ca=options["CA"], timeout=options["TIMEOUT"]
+        )
+
+    def validate_task(self, task: base.Task[..., Any]) -> None:
+        """Django calls this for each task that is declared."""
+        super().validate_task(task)
+        _declared.add(task)
+
+    def enqueue(self, task: base.Task[..., Any], args: Any, kwargs: Any) -> base.TaskResult[Any]:
+        """Returns when a majority of the nodes has the task."""
+        self.validate_task(task)
+        at = task.run_after.astimezone(timezone.utc) if task.run_after else None
+        call = {
+            "args": to_json(args),
+            "kwargs": to_json(kwargs),
+            "enqueued_at": time.time(),
+            "run_after": at.timestamp() if at else None,
+        }
+        id = str(uuid.uuid4())
+        record = Record(id, task.module_path, task.queue_name, int(task.priority), call)
+        self._publish(record, {"id": id, "type": record.path, "priority": record.priority, "at": at})
+        result = record.result(self.alias)
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(
+        self, result_id: str, *, wait: float | timedelta | None = None
+    ) -> base.TaskResult[Any]:
+        """The state of a task, after waiting up to `wait` seconds for it to finish."""
+        results = self._options.results
+        if results is None:
+            raise NotImplementedError("This backend keeps no results: set its KEEP_RESULTS.")
+        record = self._read(str(result_id))
+        if record is None:
+            raise exceptions.TaskResultDoesNotExist(result_id)
+        # The record does not decide the outcome, because its worker may have died or been replaced.
+        channel = self._options.channel(record.queue)
+        value = None
+        failure = None
+        try:
+            value = self.client.result(results, record.id, wait=wait, channel=channel, proxy=PROXY)
+        except TimeoutError:
+            if wait:
+                return self.get_result(result_id)
+            if record.status == "SUCCESSFUL":  # its value has just expired
+                raise exceptions.TaskResultDoesNotExist(result_id) from None
+            return record.result(self.alias)
+        except JobFailed as error:
+            failure = error.with_traceback(None)
+        status = "FAILED" if failure else "SUCCESSFUL"
+        if record.status != status:
+            record = self._read(record.id) or record
+        if failure and record.status != status:
+            record.add_error(failure)
+        record.status = status
+        return record.result(self.alias, value)
+
+    async def aget_result(
+        self, result_id: str, *, wait: float | timedelta | None = None
+    ) -> base.TaskResult[Any]:
+        """Like `get_result`. It does not block the thread that runs the caller's queries."""
+        return await sync_to_async(self.get_result, thread_sensitive=False)(result_id, wait=wait)
+
+    def check(self, **kwargs: Any) -> Iterator[checks.CheckMessage]:
+        """Checks the settings, without a request to the cluster."""
+        try:
+            _ = self.client
+            self._middleware()
+        except (ImproperlyConfigured, ImportError, OSError, TypeError, ValueError) as error:
+            yield checks.Error(str(error), obj=APP, id="aqueduct.E001")
+        if not apps.is_installed(APP):
+            message = "The command aqueduct_worker is not available."
+            yield checks.Warning(message, f"Add {APP!r} to INSTALLED_APPS.", id="aqueduct.W001")
+
+    def _middleware(self) -> list[Any]:
+        listed = self._options["MIDDLEWARE"]
+        return [import_string(entry) if isinstance(entry, str) else entry for entry in listed]
+
+    def _ensure(self, queue: str, update: bool) -> None:
+        """Creates what a queue needs. Without `update`, it accepts other properties than ours."""
+        if self._options.results:
+            qos: Qos = {"keep_last": True, "keep_last_age": self._options["KEEP_RESULTS"]}
+            with _allowing("channel_exists"):
+                self.client.ensure_channel(self._options.results, qos=qos, update=update)
+        channel = self._options.channel(queue)
+        self.client.ensure_channel(channel)
+        with _allowing("proxy_exists"):
+            self.client.ensure_proxy(channel, PROXY, qos=self._options.qos(queue), update=update)
+
+    def _publish(self, record: Record, options: EventOptions) -> None:
+        channel = self._options.channel(record.queue)
+        results = self._options.results
+        # A channel without a proxy would not keep the task for the first worker.
+        ensured = _ensured.setdefault(self.client, set())
+        if (channel, results) not in ensured:
+            self._ensure(record.queue, update=False)
+            ensured.add((channel, results))
+        if results:
+            stored = NewEvent(vars(record), **record.event_options())
+            self.client.transact([(results, stored), (channel, NewEvent(record.call, **options))])
+        else:
+            self.client.publish(channel, record.call, **options)
+
+    def _read(self, id: str) -> Record | None:
+        if self._options.results and len(id) <= ID_MAX:
+            with _allowing("unknown_channel"):
+                if event := self.client.last(self._options.results, subject(id)):
+                    return Record.of_event(event)
+        return None

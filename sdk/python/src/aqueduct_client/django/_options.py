@@ -1,0 +1,72 @@
+"""Reads and checks a backend's entry in the setting `TASKS`."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+
+from .._admin import Qos
+from .._client import Client
+
+PROXY = "workers"
+# A channel's name has at most 128 bytes, and `.dead` ends those of dead letters.
+CHANNEL = re.compile(r"\w[\w.-]{0,127}(?<!\.dead)", re.ASCII)
+# The default of each option, its types, and their description.
+OPTIONS: dict[str, tuple[Any, tuple[type, ...], str]] = {
+    "URLS": ("http://127.0.0.1:7403", (str, list, tuple), "the nodes' URLs"),
+    "TOKEN": (None, (str, type(None)), "text"),
+    "CA": (None, (str, os.PathLike, type(None)), "a file's path"),
+    "TIMEOUT": (20, (int, float), "a number of seconds"),
+    "CLIENT": (None, (Client, type(None)), "a Client"),
+    "PREFIX": ("tasks", (str,), "text"),
+    "MAX_ATTEMPTS": (3, (int,), "a whole number"),
+    "QOS": ({}, (Mapping,), "a dict with the properties of each queue"),
+    "KEEP_RESULTS": ("1d", (str, type(None)), "a duration such as '7d', or None"),
+    "MIDDLEWARE": ((), (list, tuple), "a list of dotted paths"),
+}
+
+
+class Options:
+    """A backend's options, and the channels and properties that follow from them."""
+
+    def __init__(self, alias: str, queues: Sequence[str], given: Mapping[str, Any]) -> None:
+        self._alias = alias
+        for name, value in given.items():
+            if name not in OPTIONS:
+                raise self._error(f"{name!r} is no option; there are {', '.join(OPTIONS)}")
+            _, types, description = OPTIONS[name]
+            if not isinstance(value, types):
+                raise self._error(f"{name} must be {description}, not {type(value).__name__}")
+        self._values = {name: given.get(name, option[0]) for name, option in OPTIONS.items()}
+        if alias != "default" and "PREFIX" not in given:
+            self._values["PREFIX"] = f"tasks-{alias}"
+        self.results = f"{self['PREFIX']}._results" if self["KEEP_RESULTS"] else None
+        for queue in queues:
+            self.channel(queue)
+        for queue, qos in self["QOS"].items():
+            if not isinstance(qos, Mapping) or (queues and queue not in queues):
+                example = "{'default': {'rate_limit': 10}}"
+                raise self._error(f"QOS has {queue!r}, but takes names from QUEUES: {example}")
+
+    def __getitem__(self, name: str) -> Any:
+        return self._values[name]
+
+    def channel(self, queue: str) -> str:
+        """The name of a queue's channel."""
+        name = f"{self['PREFIX']}.{queue}"
+        if not CHANNEL.fullmatch(name) or name == self.results:
+            raise self._error(
+                f"{name!r} cannot be a queue's channel. Use up to 128 letters, digits, '.', '_' "
+                "and '-', and call no queue 'dead' or '_results'"
+            )
+        return name
+
+    def qos(self, queue: str) -> Qos:
+        """The properties of a queue's proxy."""
+        own = self["QOS"].get(queue, {})
+        return {"order_policy": "priority", "max_deliveries": self["MAX_ATTEMPTS"], **own}
+
+    def _error(self, message: str) -> ImproperlyConfigured:
+        return ImproperlyConfigured(f"TASKS[{self._alias!r}]: {message}")
