@@ -7,7 +7,9 @@ import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
+import django
 import httpx
 from conftest import SOON, Cluster, python
 
@@ -17,24 +19,33 @@ DJANGO_PROJECT = {
 SECRET_KEY = "test"
 ALLOWED_HOSTS = ["*"]
 ROOT_URLCONF = "urls"
-INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "shop"]
+INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "accounts", "shop"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db", "OPTIONS": {"timeout": 60}}}
 """,
     "urls.py": """
 from django.urls import path
-from shop.views import sign_up
-urlpatterns = [path("signups", sign_up)]
+import accounts.views, itertools, shop.views
+views = itertools.cycle([accounts.views.sign_up, shop.views.sign_up])
+urlpatterns = [path("signups", lambda request: next(views)(request)), path("report", accounts.views.report)]
 """,
 }
+WELCOME_ONE = """
+from aqueduct_client import Delivery
+from django.db import connection
+from shop.management.commands.mailer import welcome
+welcome(Delivery(data={"user": 1}))
+print("connection:", connection.connection)
+"""
 COUNT = 40
 
 
 def write_recipe(guide: str, folder: Path) -> None:
-    """Writes each block of a guide to the file that its first line names."""
+    """Appends each block of a guide to the file that its first line names."""
     page = (GUIDES / guide).read_text("utf-8")
     for name, code in re.findall(r"```python\n# (\S+)\n(.*?)```", page, re.DOTALL):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(code)
+        with (folder / name).open("a") as file:
+            file.write(code)
 
 
 def sign_up_through_a_kill(cluster: Cluster, port: int, body: str) -> None:
@@ -47,9 +58,9 @@ def sign_up_through_a_kill(cluster: Cluster, port: int, body: str) -> None:
         assert set(pool.map(sign_up, range(COUNT))) == {202}
 
 
-def expect_all_welcomed(worker: "subprocess.Popen[str]") -> None:
+def expect_all_welcomed(worker: "subprocess.Popen[str]", count: int = COUNT) -> None:
     welcomed: set[str] = set()
-    while len(welcomed) < COUNT:
+    while len(welcomed) < count:
         line = worker.stdout.readline()
         assert line, "the worker has ended"
         welcomed.update(re.findall(r"\d+@example.com", line))
@@ -68,27 +79,51 @@ def test_the_recipe_for_fastapi_works(cluster: Cluster, tmp_path: Path) -> None:
     cluster.api("DELETE", "signups")
 
 
-def test_the_recipe_for_django_works_under_gevent(cluster: Cluster, tmp_path: Path) -> None:
-    write_recipe("django.md", tmp_path)
+def django_project(cluster: Cluster, folder: Path) -> dict[str, Any]:
+    """Writes the project of the guide, and returns the options that run Python in it."""
     for name, code in DJANGO_PROJECT.items():
-        (tmp_path / name).write_text(code)
+        (folder / name).write_text(code)
+    write_recipe("django.md", folder)
+    if django.VERSION < (6, 0):
+        for file in folder.glob("accounts/*.py"):
+            file.write_text(file.read_text().replace("django.tasks", "django_tasks"))
     urls = ",".join(cluster.leader_first())
     variables = os.environ | {"NODE_URLS": urls, "DJANGO_SETTINGS_MODULE": "settings"}
-    place = {"cwd": tmp_path, "env": variables}
-    with python("-m", "django", "migrate", **place) as migration:
-        migration.communicate(timeout=SOON)
+    return {"cwd": folder, "env": variables}
+
+
+def manage(*arguments: str, **place: Any) -> str:
+    with python("-m", "django", *arguments, **place) as process:
+        output, _ = process.communicate(timeout=SOON)
+    assert process.returncode == 0
+    return output
+
+
+def test_the_recipes_for_django_work_under_gevent(cluster: Cluster, tmp_path: Path) -> None:
+    place = django_project(cluster, tmp_path)
+    manage("migrate", **place)
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
-        python("-m", "django", "mailer", **place) as worker,
+        python("-m", "django", "mailer", **place) as mailer,
+        python("-m", "django", "aqueduct_worker", "--concurrency=8", **place) as worker,
     ):
         cluster.until(lambda: cluster.has("signups/proxies/mailer"))
+        port = listener.getsockname()[1]
         command = f"-m gunicorn --worker-class gevent --bind fd://{listener.fileno()}".split()
         application = "django.core.wsgi:get_wsgi_application()"
         with python(*command, application, **place, pass_fds=[listener.fileno()]) as server:
             try:
-                sign_up_through_a_kill(cluster, listener.getsockname()[1], "data")
+                sign_up_through_a_kill(cluster, port, "data")
+                report = httpx.get(f"http://127.0.0.1:{port}/report", timeout=SOON)
             finally:
                 server.terminate()
             assert server.wait(SOON) == 0
-        expect_all_welcomed(worker)
+        assert report.json() == {"users": COUNT}
+        expect_all_welcomed(mailer, COUNT // 2)
+        expect_all_welcomed(worker, COUNT // 2)
     cluster.api("DELETE", "signups")
+    assert "connection: None" in manage("shell", "-c", WELCOME_ONE, **place)
+
+
+def test_the_unit_test_of_the_django_guide_passes(cluster: Cluster, tmp_path: Path) -> None:
+    assert "Found 1 test" in manage("test", "accounts.tests", **django_project(cluster, tmp_path))
