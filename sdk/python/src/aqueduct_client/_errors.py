@@ -50,12 +50,32 @@ class Closed(RuntimeError, CancelledError):
         return "the client is closed"
 
 
+class JobFailed(Exception):
+    """A job has ended without a result, and will not be tried again."""
+
+    def __init__(self, id: str, reason: str) -> None:
+        super().__init__(id, reason)
+        self.id = id
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"job {self.id!r} has failed: {self.reason}"
+
+
 class GiveUp(Exception):
     """Raised by a handler: the event becomes a dead letter, with this exception's text."""
 
 
 class Retry(Exception):
     """Raised by a handler: the attempt has failed, and the next follows `after` seconds later."""
+
+    def __init__(self, after: float | timedelta) -> None:
+        super().__init__(after)
+        self.after = seconds(after)
+
+
+class Snooze(Exception):
+    """Raised by a handler: the job comes again `after` seconds later, and no attempt has failed."""
 
     def __init__(self, after: float | timedelta) -> None:
         super().__init__(after)

@@ -1,6 +1,7 @@
 """The leases of a worker: renews them until their events are settled, and joins the settlements."""
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -16,6 +17,8 @@ from ._threads import Threads
 TOKENS_MAX = 10_000
 # Settlements with different verdicts that are under way at a time.
 REQUESTS_MAX = 16
+# The longest delay that a node of release 0.3.0 takes.
+OLDER_DELAY_MS_MAX = 3_600_000
 NEWER_FIELDS = {"nack": ("reason",), "touch": ("consumer",)}
 
 
@@ -25,6 +28,8 @@ class Verdict(NamedTuple):
     action: str
     delay_ms: int | None = None
     reason: str | None = None
+    back_off: bool | None = None
+    """Whether the leader chooses the delay. One of release 0.3.0 takes `delay_ms`."""
 
 
 class Leases:
@@ -49,11 +54,14 @@ class Leases:
         self._lock = threading.Lock()
         # The sequence of each event, by its token.
         self._seqs: dict[str, int] = {}
+        # When each job was started.
+        self._began: dict[str, float] = {}
         # The tokens that have no verdict yet, and those whose lease has ended.
         self._undecided: set[str] = set()
         self._lost: set[str] = set()
         # The tokens that wait for the next request of each verdict that has one under way.
         self._decided: dict[Verdict, list[str]] = {}
+        self._then: dict[str, Callable[[], None]] = {}
         self._closed = threading.Event()
         self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
         self._renewer = Threads("aqueduct-leases", 1, on_error)
@@ -62,14 +70,33 @@ class Leases:
     def __len__(self) -> int:
         return len(self._seqs)
 
+    def __contains__(self, token: str) -> bool:
+        return token in self._seqs
+
     def add(self, token: str, seq: int) -> None:
         with self._lock:
             self._seqs[token] = seq
             self._undecided.add(token)
 
-    def settle(self, token: str, verdict: Verdict) -> None:
-        """Sends the verdict in the background."""
+    def begin(self, token: str) -> None:
+        """Notes that the event's job starts."""
         with self._lock:
+            self._began[token] = time.monotonic()
+
+    def begun(self) -> int:
+        """How many jobs have started and are not settled."""
+        return len(self._began)
+
+    def start_times(self) -> list[float]:
+        """When those have started."""
+        with self._lock:
+            return list(self._began.values())
+
+    def settle(self, token: str, verdict: Verdict, then: Callable[[], None] | None = None) -> None:
+        """Sends the verdict in the background, and calls `then` after the answer."""
+        with self._lock:
+            if then:
+                self._then[token] = then
             self._undecided.discard(token)
             is_first = verdict not in self._decided
             self._decided.setdefault(verdict, []).append(token)
@@ -86,6 +113,7 @@ class Leases:
         with self._lock:
             for token in tokens:
                 del self._seqs[token]
+                self._began.pop(token, None)
             self._lost.difference_update(tokens)
         self._on_settled()
 
@@ -106,6 +134,9 @@ class Leases:
                     return
             for token, error in self._send(verdict.action, tokens, options).items():
                 log.warning("event %d could not be settled: %s", self._seqs[token], error)
+            for token in tokens:
+                if then := self._then.pop(token, None):
+                    then()
             self.end(tokens)
 
     def _renew(self) -> None:
@@ -126,6 +157,10 @@ class Leases:
             seq = self._seqs[token]
         log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
 
+    def _warn_of_older(self, effect: str) -> None:
+        message = f"{effect}, because the node is of an older release"
+        self._session.nodes.warn({"message": message, "hint": "upgrade all nodes"})
+
     def _send(
         self, action: str, tokens: Sequence[str], options: dict[str, Any]
     ) -> dict[str, AqueductError]:
@@ -144,6 +179,15 @@ class Leases:
         except Unwanted:
             return {}
         except AqueductError as error:
+            if "back_off" in options and "unknown field `back_off`" in error.message:
+                older = {name: value for name, value in options.items() if name != "back_off"}
+                return self._send(action, tokens, older)
+            if action == "snooze" and "unknown field `snooze`" in error.message:
+                self._warn_of_older("a snooze counts as a failed attempt")
+                return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})
+            if "delay_ms" in error.message and options.get("delay_ms", 0) > OLDER_DELAY_MS_MAX:
+                self._warn_of_older("a delay is cut to an hour")
+                return self._send(action, tokens, options | {"delay_ms": OLDER_DELAY_MS_MAX})
             return dict.fromkeys(tokens, error)
         errors = {result["token"]: result.get("error") for result in answer["results"]}
         return {
