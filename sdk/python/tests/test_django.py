@@ -100,7 +100,7 @@ def finished(result: Any) -> Any:
 def in_another_process(call: str) -> tuple[int, str]:
     """Makes a call in this module with the present options, and returns status and output."""
     code = f"from test_django import *\nwith options(**{backend.options!r}): {call}"
-    with python("-B", "-c", code, cwd=Path(__file__).parent) as process:
+    with python("-c", code, cwd=Path(__file__).parent) as process:
         output, _ = process.communicate(timeout=SOON)
     return process.returncode, output
 

@@ -108,6 +108,7 @@ def test_the_recipes_for_django_work_under_gevent(cluster: Cluster, tmp_path: Pa
         python("-m", "django", "aqueduct_worker", "--concurrency=8", **place) as worker,
     ):
         cluster.until(lambda: cluster.has("signups/proxies/mailer"))
+        cluster.until(lambda: cluster.has("tasks.reports/proxies/workers"))
         port = listener.getsockname()[1]
         command = f"-m gunicorn --worker-class gevent --bind fd://{listener.fileno()}".split()
         application = "django.core.wsgi:get_wsgi_application()"

@@ -40,7 +40,8 @@ pub fn python() -> Option<&'static Path> {
             "$PIP" install --no-compile --target alone aqueduct_client-*.whl
             PYTHONPATH=alone "${PIP%pip}python" -S -B -c 'import aqueduct_client, certifi'
             "$PIP" install --no-compile --target installed aqueduct_client-*.whl \
-                pytest httpx fastapi uvicorn django gunicorn gevent opentelemetry-sdk sentry-sdk
+                pytest httpx fastapi uvicorn django gunicorn gevent opentelemetry-sdk sentry-sdk \
+                django-tasks
             test -e installed/aqueduct_client/py.typed"#;
         shell(&dir, &[("PIP", &pip), ("WHEELS", &wheels)], script);
         dir.join("installed")

@@ -86,7 +86,9 @@ class AqueductBackend(BaseTaskBackend):
         }
         id = str(uuid.uuid4())
         record = Record(id, task.module_path, task.queue_name, int(task.priority), call)
-        self._publish(record, {"id": id, "type": record.path, "priority": record.priority, "at": at})
+        self._publish(
+            record, {"id": id, "type": record.path, "priority": record.priority, "at": at}
+        )
         result = record.result(self.alias)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
