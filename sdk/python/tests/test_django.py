@@ -24,7 +24,7 @@ from django.db import connections
 from django.test import override_settings
 from django.utils import timezone
 
-from aqueduct_client import Delivery, GiveUp, JobFailed, Snooze
+from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, Snooze
 from aqueduct_client.django._interface import InvalidTask, exceptions, signals, tasks
 from aqueduct_client.django.testing import in_memory
 
@@ -253,6 +253,18 @@ def test_middleware_wraps_a_task_and_a_rate_limit_needs_no_cluster(nodes: None) 
     qos = {"default": {"rate_limit": 5}}
     with options(MIDDLEWARE=["test_django.doubled"], QOS=qos), in_memory():
         assert finished(echo.enqueue(21)).return_value == 42
+
+
+def test_existing_queues_need_no_right_to_manage(nodes: None, cluster: Cluster) -> None:
+    work("default")
+    channels = [f"{backend.options['PREFIX']}.*"]
+    with cluster.user(publish=channels, consume=channels) as user, options(CLIENT=user):
+        with options(MAX_ATTEMPTS=9, KEEP_RESULTS="2d"):  # as in the middle of a deployment
+            result = echo.enqueue(1)
+        work("default")
+        assert echo.get_result(result.id).return_value == 1
+        with pytest.raises(AqueductError, match="manage"):
+            echo.using(queue_name="bulk").enqueue()
 
 
 def test_threads_share_one_client(nodes: None) -> None:

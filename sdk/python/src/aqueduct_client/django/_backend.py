@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import timedelta, timezone
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -21,6 +20,7 @@ from .._admin import Qos
 from .._client import Client
 from .._errors import AqueductError, JobFailed
 from .._events import EventOptions, NewEvent
+from .._nodes import log
 from . import _declared
 from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
 from ._options import PROXY, Options
@@ -28,19 +28,11 @@ from ._record import Record, subject
 
 APP = "aqueduct_client.django"
 ID_MAX = 512
+UNCHANGED = ("channel_exists", "proxy_exists", "not_allowed")
 
 # Django makes a backend for each thread and each async request, so they share these two.
 _shared_client = cache(Client)
 _ensured: WeakKeyDictionary[Client, set[tuple[str, str | None]]] = WeakKeyDictionary()
-
-
-@contextmanager
-def _allowing(code: str) -> Iterator[None]:
-    try:
-        yield
-    except AqueductError as error:
-        if error.code != code:
-            raise
 
 
 class AqueductBackend(BaseTaskBackend):
@@ -147,15 +139,31 @@ class AqueductBackend(BaseTaskBackend):
         return [import_string(entry) if isinstance(entry, str) else entry for entry in listed]
 
     def _ensure(self, queue: str, update: bool) -> None:
-        """Creates what a queue needs. Without `update`, it accepts other properties than ours."""
+        """Creates what a queue needs. It uses a queue that differs, if it cannot change that."""
+        client = self.client
+        channel = self._options.channel(queue)
+        steps = [
+            partial(client.ensure_channel, channel),
+            partial(client.ensure_proxy, channel, PROXY, qos=self._options.qos(queue)),
+        ]
         if self._options.results:
             qos: Qos = {"keep_last": True, "keep_last_age": self._options["KEEP_RESULTS"]}
-            with _allowing("channel_exists"):
-                self.client.ensure_channel(self._options.results, qos=qos, update=update)
-        channel = self._options.channel(queue)
-        self.client.ensure_channel(channel)
-        with _allowing("proxy_exists"):
-            self.client.ensure_proxy(channel, PROXY, qos=self._options.qos(queue), update=update)
+            steps.append(partial(client.ensure_channel, self._options.results, qos=qos))
+        for step in steps:
+            try:
+                step(update=update)
+            except AqueductError as error:
+                if error.code not in UNCHANGED or not self._has_proxy(channel):
+                    raise
+                if update:
+                    log.warning("the queue %r is used as it is: %s", queue, error)
+
+    def _has_proxy(self, channel: str) -> bool:
+        try:
+            self.client.backlog(channel, PROXY)
+        except AqueductError:
+            return False
+        return True
 
     def _publish(self, record: Record, options: EventOptions) -> None:
         channel = self._options.channel(record.queue)
@@ -172,8 +180,12 @@ class AqueductBackend(BaseTaskBackend):
             self.client.publish(channel, record.call, **options)
 
     def _read(self, id: str) -> Record | None:
-        if self._options.results and len(id) <= ID_MAX:
-            with _allowing("unknown_channel"):
-                if event := self.client.last(self._options.results, subject(id)):
-                    return Record.of_event(event)
-        return None
+        if not self._options.results or len(id) > ID_MAX:
+            return None
+        try:
+            event = self.client.last(self._options.results, subject(id))
+        except AqueductError as error:
+            if error.code != "unknown_channel":
+                raise
+            return None
+        return Record.of_event(event) if event else None
