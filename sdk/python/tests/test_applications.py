@@ -8,7 +8,7 @@ import threading
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from decimal import Decimal
+from decimal import Decimal, getcontext
 from typing import Any
 
 import pytest
@@ -217,6 +217,7 @@ async def awaiting(_: Delivery, call_next: Callable[..., Any]) -> str:
 def greet(job: Delivery) -> str:
     before = TENANT.get()
     TENANT.set(job.id)
+    getcontext().prec -= 1
     return before + job.data
 
 
@@ -242,6 +243,7 @@ def test_each_job_runs_and_is_logged_in_its_own_context(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     logged = []
+    precision = getcontext().prec
 
     def emit(of: Any) -> None:
         if of.exc_info:
@@ -257,7 +259,7 @@ def test_each_job_runs_and_is_logged_in_its_own_context(
     client.work(jobs, "p", handlers, middleware=middleware, results=results, until_empty=True)
     assert [client.result(results, job) for job in sound] == [expected] * 2
     assert sorted(logged) == [(name, name, name, jobs, "p", 1) for name in "ab"]
-    assert TENANT.get() == "nobody"
+    assert (TENANT.get(), getcontext().prec) == ("nobody", precision)
 
 
 def test_a_time_limit_cancels_a_handler_within_middleware(cluster: Cluster, client: Client) -> None:

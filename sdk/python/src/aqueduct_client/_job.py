@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import decimal
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -87,6 +88,7 @@ class Job:
     def enter(self) -> None:
         """Makes the job's context from the current one, which it changes."""
         IN_HANDLER.set(True)
+        decimal.setcontext(decimal.getcontext().copy())  # programs change it in place
         fields = self.fields()
         with error_scope(fields):
             self.span.start(fields, self.delivery.attributes)
