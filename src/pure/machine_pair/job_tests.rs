@@ -179,6 +179,24 @@ fn suspects_come_alone_from_the_next_leader() {
 }
 
 #[test]
+fn a_snooze_that_ends_before_the_next_leader_delivers_is_no_failure() {
+    for delay_ms in [0, 1_000] {
+        let mut leader = Leader::new(1, 1, false);
+        // This leader counts the first attempt ahead.
+        leader.fail_over();
+        for _ in 0..3 {
+            assert_eq!(leader.pull(1), [1]);
+            leader.dispatcher.snooze(PROXY, None, &SeqRanges::from_iter([1]), delay_ms, leader.now);
+            assert_eq!(leader.fail_over().jobs[0].failed_attempts, 0);
+            leader.after(delay_ms);
+        }
+        assert_eq!(leader.pull(1), [1]);
+        leader.fail(&[1], 0);
+        assert!(!leader.world.machine.is_pending(PROXY, 1));
+    }
+}
+
+#[test]
 fn a_dead_letter_keeps_a_proxy_failing_until_a_success() {
     let mut leader = Leader::new(2, 1, false);
     leader.pull(2);

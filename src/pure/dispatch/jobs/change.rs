@@ -92,7 +92,7 @@ impl Dispatcher {
             queue.terminate(view, range, &reason);
         } else {
             let failures = recorded_failures(view, proxy, seq);
-            queue.record_attempts(seq, failures - view.attempts(proxy, seq));
+            queue.record_attempts(seq, failures.saturating_sub(view.attempts(proxy, seq)));
             queue.dead_letter(range, &reason);
         }
         self.recent_work.note(proxy, true, now);

@@ -1,5 +1,6 @@
 //! Lists a proxy's jobs. The work is bounded by its `max_in_flight`, whatever its backlog.
 
+use super::records::has_unused_attempt;
 use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::{Dispatcher, StateView};
 use crate::types::{JobPage, JobQuery, JobReport, JobState, ProxyId, Seq, Timestamp, limits};
@@ -137,6 +138,7 @@ fn state_of(entry: &WindowEntry) -> JobState {
 pub(super) fn recorded_failures(view: &impl StateView, proxy: ProxyId, seq: Seq) -> u32 {
     let record = view.leases(proxy).and_then(|records| records.get(seq));
     view.attempts(proxy, seq)
+        .saturating_sub(has_unused_attempt(view, proxy, seq).into())
         .max(view.delay(proxy, seq).map_or(0, |delay| delay.failed))
         .max(record.map_or(0, |record| record.failed))
 }

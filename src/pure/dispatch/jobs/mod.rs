@@ -4,4 +4,4 @@ pub mod activity;
 mod change;
 mod list;
 pub mod outputs;
-mod records;
+pub mod records;

@@ -66,6 +66,17 @@ fn attempt_of(entry: &WindowEntry) -> Option<(Lease, Option<Timestamp>, WorkerKe
     }
 }
 
+/// Whether the log has an attempt that was counted ahead, for a delivery that then ended without a failure.
+/// It stands for the event's next delivery.
+pub fn has_unused_attempt(view: &impl StateView, proxy: ProxyId, seq: Seq) -> bool {
+    let Some(record) = view.leases(proxy).and_then(|records| records.get(seq)) else {
+        return false;
+    };
+    let attempt = view.job_records(proxy).and_then(|jobs| jobs.attempts.get(seq));
+    attempt.is_some_and(|attempt| attempt.lease == record.lease && attempt.since.is_none())
+        && view.attempts(proxy, seq) > record.failed
+}
+
 impl Dispatcher {
     /// Starts or stops writing job records with those of leases.
     pub fn set_job_recording(&mut self, view: &impl StateView, is_on: bool) {

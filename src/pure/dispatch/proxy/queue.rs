@@ -591,7 +591,9 @@ impl Queue {
             self.delayed.remove(&(until, seq));
         }
         let before = slot.state;
-        let ends_record = slot.has_record && matches!(slot.state, State::InFlight { .. });
+        // Without a record, the next leader takes an attempt that was counted ahead for a failed one.
+        let needs_record = slot.has_record || (slot.counted && self.records.has_jobs());
+        let ends_record = needs_record && matches!(slot.state, State::InFlight { .. });
         match until {
             Some(until) => {
                 slot.state = State::Delayed { until };

@@ -12,6 +12,7 @@ use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::dispatch::flow::consumers::Consumers;
 use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
+use crate::dispatch::jobs::records::has_unused_attempt;
 use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey};
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
@@ -335,6 +336,7 @@ impl Queue {
             // Nothing was delivered since a running delay began. So a further attempt on record was counted
             // ahead, for a delivery that ended in a snooze, and stands for the next one.
             next.counted |= delay.until > context.now && view.attempts(self.id, seq) > delay.failed;
+            next.counted |= record.is_some() && has_unused_attempt(view, self.id, seq);
             let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
             next.failed = next.failed.max(recorded);
             if next.failed >= max {
