@@ -129,7 +129,7 @@ async fn a_rust_worker_with_a_hung_job_and_a_suspect_goes_on_and_gives_jobs_span
     let first = pull(&cluster, json!({"max": 1})).await;
     pull(&cluster, json!({"max": 1, "lease_ms": 1})).await;
     let suspect = pull(&cluster, json!({})).await;
-    assert_eq!(suspect[0]["may_snooze"], true);
+    assert_eq!(suspect[0]["suspect"], true);
     post(&cluster, "settle", json!({"release": [first[0]["token"], suspect[0]["token"]]})).await;
     cluster.lines(&["pub", "default", "job", "--type", "mail", "--id", "m-3"]).await;
     let third_has_run = Arc::new(tokio::sync::Notify::new());

@@ -28,7 +28,7 @@ use crate::core::access::Need;
 use crate::core::filter::Origin;
 use crate::types::Name;
 use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
-use crate::wire::{DeadLetter, LeaseRule, Nack};
+use crate::wire::{DeadLetter, LeaseRule};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(pull))
@@ -88,9 +88,6 @@ struct PulledEvent {
     /// It comes alone, and should run beside no other job.
     #[serde(skip_serializing_if = "Option::is_none")]
     suspect: Option<bool>,
-    /// Present with `suspect` if a `snooze` gives it back without a failed attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    may_snooze: Option<bool>,
     /// The fencing token of an exclusive proxy. It rises with each new holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     fencing: Option<u64>,
@@ -165,17 +162,9 @@ async fn pull(
     let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
     let mut warnings = Warnings::default();
     known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));
-    let may_snooze = leased.iter().any(|(.., is_suspect)| *is_suspect)
-        && Box::pin(leader_takes_snoozes(&caller)).await;
-    let deliveries =
-        leased.into_iter().map(|one| pulled(one, &known.origin, bodies, may_snooze)).collect();
+    let deliveries = leased.into_iter().map(|one| pulled(one, &known.origin, bodies)).collect();
     let instance = known.exclusive.then(|| instance::name(caller.api()));
     Ok(Json(Pulled { deliveries, instance, warnings }))
-}
-
-async fn leader_takes_snoozes(caller: &Caller) -> bool {
-    let leader = caller.account().client().await.ok().and_then(|client| client.server());
-    leader.is_some_and(|leader| leader.version >= Nack::SNOOZE_SINCE)
 }
 
 fn checked_id(text: &str) -> Result<u64, ApiError> {
@@ -206,7 +195,6 @@ fn pulled(
     (token, delivery, is_suspect): (String, Delivery, bool),
     origin: &Origin,
     bodies: Bodies,
-    may_snooze: bool,
 ) -> PulledEvent {
     let source = origin.source(delivery.seq);
     let bare = match bodies {
@@ -221,7 +209,6 @@ fn pulled(
         delivery: delivery.delivery,
         maybe_redelivered: delivery.maybe_redelivered,
         suspect: is_suspect.then_some(true),
-        may_snooze: (is_suspect && may_snooze).then_some(true),
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
         event,
         body_base64: (bodies != Bodies::Data).then(|| body_base64(&delivery.event)),
