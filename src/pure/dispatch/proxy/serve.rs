@@ -316,8 +316,10 @@ impl Queue {
             self.wait_for_key((next.rank, seq), slot.order_key, next.delivered > 0);
             return None;
         }
-        let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
-        let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
+        let is_outside = !self.window.holds(seq);
+        let is_inherited = is_outside && slot.key.index < self.tenure.0;
+        // A delay of this tenure counts too: its event may have been filtered, and be wanted again.
+        let delay = is_outside.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
         let records =
             (is_inherited && self.records.has_earlier).then(|| view.leases(self.id)).flatten();
         let record = records.and_then(|records| records.get(seq));

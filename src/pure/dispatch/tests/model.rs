@@ -115,8 +115,6 @@ impl Event {
 #[derive(Debug, Default)]
 pub struct ProxyModel {
     pub events: BTreeMap<Seq, Event>,
-    /// Events of entries before this one are of earlier tenures.
-    pub tenure: u64,
     /// What the dispatcher says is delayed: when it comes upon an inherited delay is its own business.
     pub kept: Vec<Seq>,
     /// Settled by a settlement that waits to be proposed.
@@ -450,11 +448,10 @@ impl ProxyModel {
         }
     }
 
-    /// The delay on record of an event of an earlier tenure that is not in the window.
+    /// The delay on record of an event that is not in the window.
     fn inherited(&self, facts: &FakeFacts, id: ProxyId, seq: Seq) -> Delay {
         let is_outside = self.events.get(&seq).is_none_or(|event| event.place == Place::Returned);
-        let is_old = facts.slot(CHANNEL, seq).unwrap().key.index < self.tenure;
-        facts.delay(id, seq).filter(|_| is_outside && is_old).unwrap_or_default()
+        facts.delay(id, seq).filter(|_| is_outside).unwrap_or_default()
     }
 
     /// What waits without having been delivered in this tenure does so by the record.
@@ -553,7 +550,7 @@ impl ProxyModel {
         }
         let (before, failed) = old.map_or((0, 0), |e| (e.delivery, e.failed));
         let delay = self.inherited(facts, id, d.seq);
-        assert!(delay.until <= now, "{} goes before the delay of an earlier tenure is over", d.seq);
+        assert!(delay.until <= now, "{} goes before its recorded delay is over", d.seq);
         let failed = failed.max(delay.failed);
         // Without a limit nobody asks what is on record.
         let recorded = recorded - u32::from(old.is_some_and(|event| event.ahead) && recorded > 0);

@@ -83,7 +83,6 @@ impl World {
         self.untold = false;
         self.model = Model::default();
         self.model.proxies = PROXIES.map(|id| (id, Default::default())).into();
-        self.model.proxies.values_mut().for_each(|proxy| proxy.tenure = self.tenure.0);
         for (id, proxy) in &mut self.model.proxies {
             proxy.go_by_key(self.facts.proxies[id].facts.service.by_key);
         }
