@@ -12,6 +12,7 @@ use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::dispatch::flow::consumers::Consumers;
 use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
+use crate::dispatch::jobs::records::has_unused_attempt;
 use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey};
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
@@ -315,8 +316,10 @@ impl Queue {
             self.wait_for_key((next.rank, seq), slot.order_key, next.delivered > 0);
             return None;
         }
-        let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
-        let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
+        let is_outside = !self.window.holds(seq);
+        let is_inherited = is_outside && slot.key.index < self.tenure.0;
+        // A delay of this tenure counts too: its event may have been filtered, and be wanted again.
+        let delay = is_outside.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
         let records =
             (is_inherited && self.records.has_earlier).then(|| view.leases(self.id)).flatten();
         let record = records.and_then(|records| records.get(seq));
@@ -335,6 +338,7 @@ impl Queue {
             // Nothing was delivered since a running delay began. So a further attempt on record was counted
             // ahead, for a delivery that ended in a snooze, and stands for the next one.
             next.counted |= delay.until > context.now && view.attempts(self.id, seq) > delay.failed;
+            next.counted |= record.is_some() && has_unused_attempt(view, self.id, seq);
             let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
             next.failed = next.failed.max(recorded);
             if next.failed >= max {
