@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminOptions};
 use futures::future::try_join_all;
@@ -156,11 +157,15 @@ async fn nodes_with_different_states_are_reported_and_one_of_the_majority_leads(
     let handovers = || cluster.logs().matches("from that of the majority; handing over").count();
     for _ in 0..2 {
         let before = handovers();
-        // The command may find that the node has handed over already.
-        cluster.run(&["cluster", "transfer", &differing.to_string()]).await;
-        let has_given_way = |status: &Value| {
-            handovers() > before && status["leader"].is_u64() && status["leader"] != *differing
-        };
+        let deadline = Instant::now() + SOON;
+        // Another node may win the election, or the command may find that this one has handed over already.
+        while handovers() == before {
+            assert!(Instant::now() < deadline, "it does not hand over:\n{}", cluster.logs());
+            cluster.run(&["cluster", "transfer", &differing.to_string()]).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        let has_given_way =
+            |status: &Value| status["leader"].is_u64() && status["leader"] != *differing;
         cluster.until("the node that differs hands over", has_given_way).await;
     }
 }
