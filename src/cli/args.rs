@@ -55,7 +55,7 @@ use super::support::values::{history_age, property_value, seconds};
 use crate::node::ByteSize;
 use crate::types::{Name, QosSetting};
 
-/// A fault-tolerant event channel service.
+/// A replicated message broker for events and jobs.
 ///
 /// Start here:  aqueduct demo
 #[derive(Debug, Parser)]
@@ -72,13 +72,19 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// The commands, in the order of `--help`: events, channels, federation, access, operations, tools.
+/// The commands. Each one needs a group in `help.rs`.
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant, reason = "a process has one, and programs match its variants")]
 pub enum Command {
     /// Publish events from an argument, a file or stdin
+    #[command(after_help = "Examples:
+  aqueduct pub orders 'first order'
+  aqueduct pub orders --file order.json")]
     Pub(Publish),
     /// Subscribe to a channel and print events as they arrive
+    #[command(after_help = "Examples:
+  aqueduct sub orders --from all
+  aqueduct sub orders --name billing --exec ./bill.sh")]
     Sub(Subscribe),
     /// Fetch one batch of events for a durable consumer
     Pull(Pull),
@@ -122,13 +128,13 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     #[command(subcommand)]
     Dead(Dead),
     /// Publish events on a schedule: a cron expression or an interval
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "schedule", alias = "schedules")]
     Cron(Cron),
     /// Create, list, show and remove channels
-    #[command(subcommand)]
+    #[command(subcommand, visible_aliases = ["queue", "topic"], aliases = ["queues", "topics"])]
     Channel(Channel),
     /// Manage proxies: the durable consumers of a channel, and its suppliers' lanes
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "consumer", alias = "consumers")]
     Proxy(Proxy),
     /// Manage admins: groups of proxies or lanes that share QoS settings
     #[command(subcommand)]
@@ -167,6 +173,10 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     #[command(subcommand)]
     Cert(Cert),
     /// Run a node
+    #[command(visible_alias = "server")]
+    #[command(after_help = "Examples:
+  aqueduct node --bootstrap
+  aqueduct node --config /etc/aqueduct/node.toml")]
     Node(Node),
     /// Run a host's agent: a local address for the cluster, and reports of load and health
     Agent(Agent),
@@ -183,6 +193,8 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Show nodes, channels, consumers and bridges
     Status(Status),
     /// List or remove the nodes of this cluster, or transfer leadership
+    // Who types a plural wants a list, and must not start a node.
+    #[command(aliases = ["servers", "nodes"])]
     Cluster(Cluster),
     /// Compare all nodes' state hashes and ledgers at one log index; exits with 1 unless all agree
     Audit,

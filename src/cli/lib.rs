@@ -12,6 +12,7 @@ mod bench;
 mod commands;
 mod demo;
 pub mod forwarder;
+mod help;
 pub mod local;
 mod support;
 pub mod unstable;
@@ -22,7 +23,7 @@ use std::process::ExitCode;
 
 use aqueduct_client::{client, transport, types, wire};
 use aqueduct_server::{node, unstable as server};
-use clap::Parser;
+use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use futures::FutureExt;
 use tokio::runtime::Runtime;
@@ -46,7 +47,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Not generic, or each caller of [`run`] would compile all commands again.
 fn run_args(args: Vec<OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(&args) {
+    let cli = match parse(&args) {
         Ok(cli) => cli,
         Err(error) => return report_usage(&error, &args).into(),
     };
@@ -68,6 +69,11 @@ fn run_args(args: Vec<OsString>) -> ExitCode {
             failure.exit.into()
         }
     }
+}
+
+fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    let mut matches = help::command().try_get_matches_from(args)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut help::command()))
 }
 
 /// Prints why the arguments do not parse. clap also reports `--help` and `--version` as errors.
@@ -219,13 +225,14 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{CommandFactory, Parser};
 
     use super::*;
 
     /// The help text that these arguments print.
     fn help(args: &[&str]) -> String {
-        let error = Cli::try_parse_from(["aqueduct"].iter().chain(args)).unwrap_err();
+        let line: Vec<_> = ["aqueduct"].iter().chain(args).map(OsString::from).collect();
+        let error = parse(&line).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{args:?}");
         error.to_string()
     }
@@ -262,9 +269,20 @@ mod tests {
             for args in [[&["help"], path].concat(), [path, &["--help"]].concat()] {
                 let text = help(&args);
                 let (own, rest) = text.split_once("\nGlobal options:\n").expect("the heading");
-                let rest = rest.split("\nExample").next().unwrap();
+                let (_, own) = own.split_once("\nOptions:\n").expect("the own options");
                 assert_eq!(options(rest), global, "{args:?}");
                 assert!(!options(own).iter().any(|own| global.contains(&own.as_str())), "{args:?}");
+            }
+        });
+    }
+
+    #[test]
+    fn examples_come_before_the_global_options() {
+        visit(&Cli::command(), &[], &|command, path| {
+            if command.get_after_help().is_some_and(|text| text.to_string().contains("Example")) {
+                let text = help(&[path, &["--help"]].concat());
+                let (own, _) = text.split_once("\nGlobal options:\n").expect("the heading");
+                assert!(own.contains("Example"), "{text}");
             }
         });
     }
