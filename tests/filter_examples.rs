@@ -1,7 +1,7 @@
-//! Runs the examples of `docs/reference/filters.md`, and compares its limits with the code.
+//! Runs the examples of `docs/reference/filters.md`.
 
 use aqueduct::types::Event;
-use aqueduct::unstable::filter::{Filter, Origin, Subject, limits};
+use aqueduct::unstable::filter::{Filter, Origin, Subject};
 
 const MANUAL: &str = include_str!("../docs/reference/filters.md");
 
@@ -44,18 +44,4 @@ fn mistakes_are_refused_and_their_corrections_are_not() {
 fn the_parse_error_is_as_shown() {
     let error = block("text").lines().next().unwrap().parse::<Filter>().unwrap_err();
     assert_eq!(format!("{}\n{}", error.pointer(), error.hint()), block("text"));
-}
-
-#[test]
-fn the_limits_are_those_of_the_code() {
-    let stated: Vec<usize> = table("limit").iter().map(|row| row[1].parse().unwrap()).collect();
-    let real = [
-        limits::FILTER_BYTES_MAX,
-        limits::DEPTH_MAX,
-        limits::TEXT_SCANS_MAX,
-        limits::WILDCARD_RUN_MAX,
-        limits::DIGITS_MAX as usize,
-        limits::EVALUATION_STEPS_MAX,
-    ];
-    assert_eq!(stated, real);
 }

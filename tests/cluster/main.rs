@@ -55,6 +55,7 @@ mod permissions;
 mod qos;
 mod qos_warnings;
 mod real_clients;
+mod reference;
 mod removal;
 mod renewal;
 mod rust_worker;

@@ -24,6 +24,13 @@ fn http(cluster: &Cluster, node: usize) -> Http {
 
 /// Scrapes a node until `lack` finds nothing wrong.
 async fn scrape_until(http: &Http, lack: impl Fn(&Series) -> Option<String>) -> Series {
+    scrape_with_text_until(http, lack).await.0
+}
+
+async fn scrape_with_text_until(
+    http: &Http,
+    lack: impl Fn(&Series) -> Option<String>,
+) -> (Series, String) {
     let deadline = Instant::now() + SOON;
     loop {
         let text = String::from_utf8(http.get("/metrics").await.body.to_vec()).unwrap();
@@ -31,7 +38,7 @@ async fn scrape_until(http: &Http, lack: impl Fn(&Series) -> Option<String>) -> 
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let pairs = lines.map(|line| line.rsplit_once(' ').unwrap());
         let series = pairs.map(|(name, value)| (name.into(), value.parse().unwrap())).collect();
-        let Some(lack) = lack(&series) else { return series };
+        let Some(lack) = lack(&series) else { return (series, text) };
         assert!(Instant::now() < deadline, "{lack}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -181,26 +181,7 @@ pub fn brief(qos: &types::Qos) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::reports::PropertyDefinition;
     use crate::types::{OnFilterError, Property};
-
-    const DOCUMENT: &str = include_str!("../../../docs/reference/properties.md");
-
-    /// Every row of the document's table, in the order of the table of properties.
-    #[test]
-    fn the_document_has_the_table_of_properties() {
-        let row = |line: PropertyDefinition| {
-            let levels: Vec<String> = line.levels.iter().map(ToString::to_string).collect();
-            let PropertyDefinition { property, omg, allowed, default, meaning, .. } = line;
-            let levels = levels.join(", ");
-            format!("| `{property}` | {omg} | {levels} | {allowed} | {default} | {meaning} |")
-        };
-        let expected: Vec<String> = PropertyList::all().properties.into_iter().map(row).collect();
-        let (_, after) = DOCUMENT.split_once("## All properties").expect("the section");
-        let (section, _) = after.split_once("\n## ").expect("the next section");
-        let rows: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
-        assert_eq!(rows, expected, "docs/reference/properties.md differs from types/qos/");
-    }
 
     #[test]
     fn what_is_set_is_told_in_a_line() {

@@ -7,9 +7,10 @@ use std::process::Command;
 use aqueduct::client::{AdminClient, AdminOptions};
 use serde_json::{Value, json};
 
-use super::{http, scrape_until};
+use super::{http, scrape_with_text_until};
 use crate::agent::process::{AGENT, Agent};
 use crate::real_clients::tools;
+use crate::reference::{metrics_table, page};
 use crate::support::{both, tls_cluster};
 
 const ALERTS: &str = include_str!("../../../deploy/monitoring/alerts.yml");
@@ -66,7 +67,7 @@ fn each_alert_has_a_case_and_a_runbook() {
 }
 
 #[tokio::test]
-async fn a_node_has_every_metric_that_is_named() {
+async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
     let settings = "tls_mode = 'optional'\nwebhook_allow = ['127.0.0.1']\n\
                     udp = '127.0.0.1:0'\nudp_allow = '127.0.0.1'\n";
     let cluster = tls_cluster(1, settings).await;
@@ -100,18 +101,29 @@ async fn a_node_has_every_metric_that_is_named() {
     let _host = Agent::start(cluster.command(&AGENT), "--name web1 --pool web").await;
     let _balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
 
-    let mut named: BTreeSet<_> =
-        [ALERTS, DASHBOARD, MANUAL].iter().flat_map(|text| words(text, "aqueduct_")).collect();
+    // Some metrics appear late, so the test waits for all that the page lists.
+    let file = "docs/reference/metrics.md";
+    let is_complete = cfg!(target_os = "linux");
+    let listed = if is_complete && !page::is_renewing() { page::read(file) } else { String::new() };
+    let mut named: BTreeSet<_> = [ALERTS, DASHBOARD, MANUAL, listed.as_str()]
+        .into_iter()
+        .flat_map(|text| words(text, "aqueduct_"))
+        .collect();
     assert!(named.len() > 50);
-    if !cfg!(target_os = "linux") {
+    if !is_complete {
         named.remove("aqueduct_datagrams_kernel_dropped_total");
     }
-    scrape_until(&http, |series| {
+    let (_, scrape) = scrape_with_text_until(&http, |series| {
         let names = series.keys().map(|name| name.split('{').next().unwrap());
         // The manual names a histogram without the suffixes of its series.
         let found = names.flat_map(|name| [name, name.trim_end_matches("_bucket")]).collect();
         let missing: Vec<_> = named.difference(&found).collect();
-        (!missing.is_empty()).then(|| format!("the node has no {missing:?}"))
+        (!missing.is_empty()).then(|| {
+            format!("the node has no {missing:?}; if that is intended, {}", page::HOW_TO_RENEW)
+        })
     })
     .await;
+    if is_complete {
+        page::check(file, &metrics_table(&scrape));
+    }
 }
