@@ -162,7 +162,7 @@ export class Attempt {
   #report(thrown: unknown): void {
     try {
       failSpan(thrown);
-      reportToSentry(thrown);
+      reportToSentry(thrown, this.#fields, this.shared.log);
     } catch (error) {
       this.#log(`the failure of ${this.#name} could not be reported`, error);
     }

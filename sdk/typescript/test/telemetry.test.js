@@ -106,3 +106,25 @@ test("Sentry gets each failed job once, with its own user, tags and breadcrumbs"
   assert.deepEqual(summary.sort(), ["1 ann for ann", "2 bob for bob", "5 cy for cy", "6 undefined for null"]);
   assert.ok(reports.every(({ tags, fingerprint }) => tags["aqueduct.channel"] === channel && fingerprint === undefined));
 });
+
+test("if Sentry cannot make scopes, no report has another job's user, and the log says what to do", async (context) => {
+  const collector = await serve(context, (_, response) => response.end());
+  const Sentry = load("@sentry/node");
+  Sentry.init({ dsn: `${collector.url.replace("//", "//key@")}/1` });
+  // Version 10 behaves like this with OpenTelemetry's default context manager.
+  const { acs } = globalThis.__SENTRY__[Sentry.SDK_VERSION];
+  context.mock.method(acs, "withIsolationScope", (action) => action(acs.getIsolationScope()));
+  const log = [];
+  const client = new MemoryClient({ log: (message) => log.push(message) });
+  await client.ensureProxy("default", "q", { qos: { max_deliveries: 1 } });
+  await client.publishBatch("default", events(["ann", null]));
+  await client.work("default", "q", ({ data }) => {
+    if (data) Sentry.setUser({ id: data });
+    throw new Error("no card");
+  }, { untilEmpty: true });
+  assert.ok(await Sentry.close(60_000));
+  const reports = collector.requests.flatMap(({ body }) => body.split("\n").map((line) => JSON.parse(line))).filter((item) => item.exception);
+  assert.deepEqual(reports.map(({ tags, user }) => `${tags["aqueduct.seq"]} ${user?.id}`).sort(), ["1 undefined", "2 undefined"]);
+  assert.deepEqual(Sentry.getIsolationScope().getScopeData().tags, {});
+  assert.match(log.join(), /SentryContextManager/);
+});
