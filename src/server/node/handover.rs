@@ -26,9 +26,9 @@ pub fn metrics(handle: &Handle, timings: &Timings, sample: &mut Sample) {
     let Timings { syncs, scheduling, .. } = timings;
     for (name, help, value) in [
         ("log_syncs", "Syncs of appended entries.", syncs.count as f64),
-        ("log_sync_seconds", "Time that these syncs took.", syncs.total.as_secs_f64()),
+        ("log_sync_seconds", "Time that log syncs took.", syncs.total.as_secs_f64()),
         ("scheduling_probes", "Measurements of the wait for a processor.", scheduling.count as f64),
-        ("scheduling_delay_seconds", "The sum of these waits.", scheduling.total.as_secs_f64()),
+        ("scheduling_delay_seconds", "Measured processor waits.", scheduling.total.as_secs_f64()),
     ] {
         sample.counter(name, help, value);
     }

@@ -15,7 +15,7 @@ pub(super) fn metrics(list: &BridgeList, details: &BridgeDetailList, sample: &mu
                 matches!(bridge.state.as_str(), "running" | "standby").into(),
             ),
             ("bridge_lag_events", "Due events that wait to be carried.", bridge.lag_events as f64),
-            ("bridge_lag_seconds", "How long the oldest of them has waited.", bridge.lag_s),
+            ("bridge_lag_seconds", "How long the oldest due event has waited.", bridge.lag_s),
             (
                 "bridge_lag_known",
                 "Whether the lag is reported by the sources, and no estimate.",
@@ -27,7 +27,7 @@ pub(super) fn metrics(list: &BridgeList, details: &BridgeDetailList, sample: &mu
         for (name, help, value) in [
             ("bridge_sent", "Events given to the destination.", bridge.sent),
             ("bridge_settled", "Events that the destination has.", bridge.settled),
-            ("bridge_deduplicated", "Of these, those it had before.", bridge.deduplicated),
+            ("bridge_deduplicated", "Events the destination had.", bridge.deduplicated),
             ("bridge_echo_refused", "Events not sent where they had been.", bridge.echo_refused),
             ("bridge_dead_lettered", "Events refused for good.", bridge.dead_lettered),
             ("bridge_hops_refused", "Events that may not be passed on.", bridge.hops_refused),

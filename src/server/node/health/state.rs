@@ -114,7 +114,7 @@ fn channel_counters(channel: &Channel, sample: &mut Sample) {
     let pending = channel.pending().bytes as f64;
     let help = "Bytes of events that some durable consumer has not settled.";
     sample.gauge_of("pending_bytes", help, &labels, pending);
-    let help = "The limit on those bytes.";
+    let help = "The limit on pending bytes.";
     sample.gauge_of("max_queue_bytes", help, &labels, channel.admission().max_queue_bytes as f64);
     let help = "Pending bytes of replayed history, which do not count towards the limit.";
     sample.gauge_of("replay_allowance_bytes", help, &labels, channel.allowance().bytes as f64);
