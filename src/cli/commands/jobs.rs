@@ -114,7 +114,9 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
             job.worker.as_deref().unwrap_or("-").into(),
             seconds(job.age_ms),
             job.running_ms.map_or("-".into(), seconds),
-            job.attempts.to_string(),
+            // `job.attempts` also counts snoozes and releases, which use up no attempt.
+            (u64::from(job.failed_attempts) + u64::from(job.state == JobState::Running))
+                .to_string(),
             job.next_try_us.map_or(no_wait.into(), |us| output::time(us / 1000)),
             job.last_error.as_deref().unwrap_or("-").into(),
         ]);

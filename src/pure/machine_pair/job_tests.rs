@@ -9,7 +9,7 @@ use crate::machine::tests::filters::{PROXY, World};
 use crate::machine::tests::subjects::{
     CHANNEL, KEEP_LATEST, cancel_pending, event, publish, world_with,
 };
-use crate::machine::{Command, Machine, Settle, SettlePart};
+use crate::machine::{Command, Machine, ReplayTo, Settle, SettlePart};
 use crate::machine_pair::MachinePair;
 use crate::types::{
     ConsumerIdentity, JobPage, JobQuery, JobState, Property, ProxyCondition, QosKey, Seq,
@@ -146,6 +146,20 @@ impl Leader {
         self.after(1);
     }
 
+    /// Pulls a job, snoozes it for three days, and replaces the leader.
+    fn snooze_and_fail_over(&mut self, seq: Seq, records_jobs: bool) -> JobPage {
+        let view = MachinePair::new(&self.world.machine, None);
+        self.dispatcher.set_job_recording(&view, records_jobs);
+        assert_eq!(self.pull(1), [seq]);
+        self.dispatcher.snooze(PROXY, None, &SeqRanges::from_iter([seq]), 259_200_000, self.now);
+        if records_jobs {
+            return self.fail_over();
+        }
+        self.after(RECORDED_MS);
+        self.begin(Dispatcher::new);
+        self.jobs()
+    }
+
     fn jobs(&mut self) -> JobPage {
         let view = MachinePair::new(&self.world.machine, None);
         self.dispatcher.jobs(&view, PROXY, JobQuery::default(), self.now).unwrap()
@@ -193,6 +207,40 @@ fn a_snooze_that_ends_before_the_next_leader_delivers_is_no_failure() {
         assert_eq!(leader.pull(1), [1]);
         leader.fail(&[1], 0);
         assert!(!leader.world.machine.is_pending(PROXY, 1));
+    }
+}
+
+#[test]
+fn the_next_leader_lists_and_retries_a_snoozed_job_before_any_pull() {
+    for records_jobs in [true, false] {
+        let mut leader = Leader::new(1, 2, false);
+        let page = leader.snooze_and_fail_over(1, records_jobs);
+        assert_eq!((page.activity.retrying, page.jobs.len()), (1, 1));
+        assert_eq!((page.jobs[0].attempts, page.jobs[0].failed_attempts), (1, 0));
+        let sequences = SeqRanges::from_iter([1]);
+        leader.world.apply(Command::EndDelays { proxy: PROXY, sequences }).unwrap();
+        let view = MachinePair::new(&leader.world.machine, None);
+        leader.dispatcher.retry_job(&view, PROXY, 1, leader.now).unwrap();
+        assert_eq!(leader.pull(1), [1]);
+    }
+}
+
+#[test]
+fn a_replayed_job_that_is_snoozed_does_not_make_its_proxy_failing() {
+    for records_jobs in [true, false] {
+        let mut leader = Leader::new(1, 1, false);
+        leader.pull(1);
+        leader.fail(&[1], 0);
+        let channel = leader.world.machine.channels().find(|of| of.is_dead_letters()).unwrap().id();
+        let sequences = SeqRanges::from_iter([1]);
+        let replay = Command::ReplayLettersWithIds { channel, sequences, to: ReplayTo::Proxy };
+        leader.world.apply(replay).unwrap();
+        leader.after(200_000);
+        // This leader counts the first attempt ahead.
+        leader.fail_over();
+        let page = leader.snooze_and_fail_over(2, records_jobs);
+        assert_eq!(page.jobs[0].failed_attempts, 0);
+        assert_eq!(page.activity.condition, ProxyCondition::Ok);
     }
 }
 

@@ -155,7 +155,7 @@ impl Dispatcher {
             }
         }
         for seq in self.inherited_retries(view, proxy) {
-            facts.count_failures(recorded_failures(view, proxy, seq));
+            facts.count_failures(recorded_failures(view, proxy, seq, now));
             facts.activity.retrying += 1;
         }
         facts.activity.longest_running_ms = now.millis_since(earliest);

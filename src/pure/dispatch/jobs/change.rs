@@ -91,7 +91,7 @@ impl Dispatcher {
         if is_delivered {
             queue.terminate(view, range, &reason);
         } else {
-            let failures = recorded_failures(view, proxy, seq);
+            let failures = recorded_failures(view, proxy, seq, now);
             queue.record_attempts(seq, failures.saturating_sub(view.attempts(proxy, seq)));
             queue.dead_letter(range, &reason);
         }

@@ -97,9 +97,12 @@ impl Dispatcher {
         } else {
             let record = view.leases(proxy).and_then(|records| records.get(seq));
             job.state = JobState::Retrying;
-            job.failed_attempts = recorded_failures(view, proxy, seq);
-            job.attempts = job.failed_attempts.max(record.map_or(0, |of| of.lease.delivery));
-            job.next_try_us = view.delay(proxy, seq).map(|delay| delay.until.0);
+            job.failed_attempts = recorded_failures(view, proxy, seq, now);
+            // A delay follows a delivery, even if its lease has no record.
+            let delay = view.delay(proxy, seq);
+            let deliveries = record.map_or(u32::from(delay.is_some()), |of| of.lease.delivery);
+            job.attempts = job.failed_attempts.max(deliveries);
+            job.next_try_us = delay.map(|delay| delay.until.0);
         }
         let recorded = view.job_records(proxy);
         let failures = self.queues.get(&proxy).and_then(|queue| queue.failures.get(seq));
@@ -135,10 +138,18 @@ fn state_of(entry: &WindowEntry) -> JobState {
 }
 
 /// The failed attempts of an event, as far as the replicated state knows them.
-pub(super) fn recorded_failures(view: &impl StateView, proxy: ProxyId, seq: Seq) -> u32 {
+pub(super) fn recorded_failures(
+    view: &impl StateView,
+    proxy: ProxyId,
+    seq: Seq,
+    now: Timestamp,
+) -> u32 {
     let record = view.leases(proxy).and_then(|records| records.get(seq));
+    let delay = view.delay(proxy, seq).unwrap_or_default();
+    // Nothing was delivered since a running delay began, so a further attempt was counted ahead.
+    let may_be_ahead = delay.until > now || has_unused_attempt(view, proxy, seq);
     view.attempts(proxy, seq)
-        .saturating_sub(has_unused_attempt(view, proxy, seq).into())
-        .max(view.delay(proxy, seq).map_or(0, |delay| delay.failed))
+        .saturating_sub(may_be_ahead.into())
+        .max(delay.failed)
         .max(record.map_or(0, |record| record.failed))
 }

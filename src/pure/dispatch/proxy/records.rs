@@ -1,7 +1,7 @@
 //! Chooses the leases of a proxy that enter the log, and keeps their records up to date.
 //!
 //! Most deliveries are settled within milliseconds, and never get a record. One gets its first when it
-//! has lasted [`AGE_MS`], when it fails, when a client waits for it, or before a handover. From then on
+//! has lasted [`AGE_MS`], when it fails or is snoozed, when a client waits for it, or before a handover. From then on
 //! every change of its state is recorded, until it is settled.
 //!
 //! Changes are proposed in numbered batches, one batch at a time, so they are applied in order.

@@ -179,7 +179,7 @@ impl Case<'_> {
                 format!("failed events of its key: they fill the key's share of max_in_flight, which is {max}."),
             ),
             Wait::Delay(at) => {
-                ("delay", format!("the end of a delay after a failed delivery, at {}.", when(at)))
+                ("delay", format!("the end of a delay before its next delivery, at {}.", when(at)))
             }
             Wait::Resume if self.proxy.suspended => (
                 "suspended",

@@ -116,7 +116,8 @@ export function jobsCard(proxy, { activity, jobs, next }, query) {
         ["State", jobState, "tight"],
         mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
         ["Age", ({ age_ms }) => duration(age_ms), "number"],
-        ["Attempts", ({ attempts }) => count(attempts), "number"],
+        // `attempts` also counts snoozes and releases, which use up no attempt.
+        ["Attempts", (job) => count(job.failed_attempts + (job.state === "running" ? 1 : 0)), "number"],
         mayRead && ["Last error", lastError, "wrapped"],
         may("manage", channel) && ["Actions", (job) => jobActions(proxy, job), "buttons"],
       ],
