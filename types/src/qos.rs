@@ -82,9 +82,9 @@ impl fmt::Display for Level {
 impl fmt::Display for Domain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            &table::RATES => {
-                f.write_str("0 to 1000000000 events per second, or per period as in 30/m")
-            }
+            &table::RATES => f.write_str(
+                "0 to 1000000000 events per second, or per period of up to 7 days as in 30/m",
+            ),
             Domain::Number { min, max, unit } => {
                 write!(f, "{min} to {max}")?;
                 if unit.is_empty() { Ok(()) } else { write!(f, " {unit}") }
@@ -228,6 +228,14 @@ impl Qos {
     /// The protocol version that a node must speak to read these properties; 0 if any will do.
     pub fn since(&self) -> u16 {
         self.all().map(|entry| entry.key().since_with(entry.setting().1)).max().unwrap_or(0)
+    }
+
+    /// [`Qos::since`], with the name of a property that needs this version.
+    #[doc(hidden)]
+    pub fn newest_property(&self) -> Option<(u16, &'static str)> {
+        let settings = self.all().map(|entry| entry.setting());
+        let needs = settings.map(|(key, value)| (key.since_with(value), key.definition().name));
+        needs.filter(|(since, _)| *since > 0).max_by_key(|(since, _)| *since)
     }
 
     /// Removes the properties that a build of protocol `version` does not know.

@@ -143,14 +143,18 @@ pub fn values(properties: &[PropertyValues]) -> String {
 
 fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
     let mut shown = answer.value.clone();
-    let settings: Vec<_> = changes.iter().flat_map(QosEntry::settings).collect();
-    shown.properties.retain(|line| settings.iter().any(|(key, _)| *key == line.property));
+    shown.properties.retain(|line| changes.iter().any(|change| affects(change, line.property)));
     format!(
         "{}\n\napplies from log index {}; the first event accepted after the change has sequence {}",
         report(&shown),
         cut.index,
         cut.next_seq
     )
+}
+
+/// Whether `change` decides the value of `key`. Every change of a rate decides its period too.
+fn affects(change: &QosEntry, key: QosKey) -> bool {
+    change.key() == key || (change.key() == QosKey::RATE_LIMIT && key == QosKey::RATE_LIMIT_PERIOD)
 }
 
 fn validation_text(validation: &Validation) -> String {
@@ -182,6 +186,13 @@ pub fn brief(qos: &types::Qos) -> String {
 mod tests {
     use super::*;
     use crate::types::{OnFilterError, Property};
+
+    #[test]
+    fn an_inherited_rate_is_shown_with_its_period() {
+        let change = QosEntry::parse(QosKey::RATE_LIMIT, "inherit").unwrap();
+        let shown: Vec<_> = QosKey::all().filter(|key| affects(&change, *key)).collect();
+        assert_eq!(shown, [QosKey::RATE_LIMIT, QosKey::RATE_LIMIT_PERIOD]);
+    }
 
     #[test]
     fn what_is_set_is_told_in_a_line() {

@@ -117,7 +117,7 @@ mod tests {
         assert_eq!([rate("30/s").since(), rate("1/d").since()], [0, 16]);
         for wrong in ["30/", "/m", "30/60", "30/0s", "1/8d", "-1/m", "inherit/m", "1/m/s"] {
             let error = QosEntry::parse(QosKey::RATE_LIMIT, wrong).unwrap_err();
-            assert!(error.to_string().contains("30/m"), "{error}");
+            assert!(error.to_string().contains("up to 7 days as in 30/m"), "{error}");
         }
     }
 

@@ -10,11 +10,10 @@ use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
-    Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
-    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish,
-    PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
-    ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip,
-    TouchDelivery,
+    Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, Failed, Gap,
+    LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish, PublishAck,
+    PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
+    ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip, TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -122,12 +121,8 @@ impl Conversation {
         let request = self.last_request.wrapping_add(1);
         let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         for (&key, consumer) in &mut self.consumers {
-            if version < FILTERS_SINCE && consumer.needs_protocol_13() {
-                consumer.fail(too_old(
-                    version,
-                    "it has filters and on_filter_error",
-                    FILTERS_SINCE,
-                ));
+            if let Some((since, feature)) = consumer.too_new_for(version) {
+                consumer.fail(too_old(version, &format!("it takes this {feature}"), since));
                 self.openings.remove(&key);
                 self.news.insert(key);
             }

@@ -42,7 +42,8 @@ impl<C: Cluster> SourceProxy<C> {
         loop {
             let options = SubscribeOptions { from, qos: qos.clone(), ..self.options.clone() };
             let subscriber = client.subscribe(self.leg.source().clone(), options).await;
-            let subscriber = subscriber.map_err(|rejection| self.explain(rejection))?;
+            let subscriber =
+                subscriber.map_err(|rejection| explain(rejection, self.leg.way, &self.options))?;
             self.bind(subscriber.proxy().ok_or_else(|| self.gone())?).await?;
             // A reconnecting client repeats its subscription and may thereby create the next proxy,
             // so the subscription must have the start position for that one.
@@ -80,18 +81,6 @@ impl<C: Cluster> SourceProxy<C> {
             }
         };
         Ok(id.map(|id| Origin::new(cluster, name, id)))
-    }
-
-    /// Says which cluster is too old for an import's filter. The leg does not run without it.
-    fn explain(&self, mut rejection: Rejection) -> Rejection {
-        if rejection.code == Code::VersionMismatch && self.leg.way == Direction::Import {
-            rejection.message = format!(
-                "the other cluster cannot apply this import's filter: {}; upgrade its nodes, or \
-                 define the bridge without the filter",
-                rejection.message
-            );
-        }
-        rejection
     }
 
     /// Removes and returns the deliveries that were already imported through an earlier proxy.
@@ -159,5 +148,38 @@ impl<C: Cluster> SourceProxy<C> {
 
     fn binding<'f>(&self, machine: &'f Machine) -> Option<&'f ImportBinding> {
         machine.bridges().find(|bridge| bridge.id() == self.bridge)?.import_binding(&self.leg)
+    }
+}
+
+/// Says which cluster is too old for an import's property or filter. The leg does not run without it.
+fn explain(mut rejection: Rejection, way: Direction, options: &SubscribeOptions) -> Rejection {
+    let property = options.qos.newest_property().map(|(_, name)| name);
+    let property = property.filter(|name| rejection.message.contains(*name));
+    if rejection.code == Code::VersionMismatch
+        && way == Direction::Import
+        && let Some(what) = property.or_else(|| options.types.filter().map(|_| "filter"))
+    {
+        rejection.message = format!(
+            "the other cluster cannot apply this import's {what}: {}; upgrade its nodes, or \
+             define the bridge without the {what}",
+            rejection.message
+        );
+    }
+    rejection
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_property_of_an_import_is_not_blamed_on_a_filter() {
+        for mut options in [SubscribeOptions::default(), SubscribeOptions::default().filter("a")] {
+            options.qos.apply(&[(QosKey::RATE_LIMIT_PERIOD, Some(60_000))]);
+            let refusal = Rejection::new(Code::VersionMismatch, "rate_limit_period needs 16");
+            let text = explain(refusal, Direction::Import, &options).message;
+            assert!(text.contains("import's rate_limit_period"), "{text}");
+            assert!(text.contains("upgrade") && !text.contains("filter"), "{text}");
+        }
     }
 }

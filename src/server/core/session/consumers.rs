@@ -9,8 +9,7 @@ use crate::core::dispatch::{Attachment, Mode};
 use crate::core::filter;
 use crate::core::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, QosKey, Rejection, Start,
-    limits,
+    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, Rejection, Start, limits,
 };
 use crate::wire::{
     Attach, AttachTarget, Attached, Closed, Credit, FILTERS_SINCE, FlowMode, Moved, Nack, Pull,
@@ -138,14 +137,7 @@ impl Session {
     fn check_filter(&self, target: &AttachTarget, view: &impl View) -> Result<(), Rejection> {
         let (types, newest) = match target {
             AttachTarget::Volatile { types, .. } => (types, None),
-            AttachTarget::Durable { types, qos, .. } => (
-                types,
-                qos.entries()
-                    .map(|(key, value)| (key, Some(value)))
-                    .chain(qos.dead_letter_channel().map(|_| (QosKey::DEAD_LETTER_CHANNEL, None)))
-                    .map(|(key, value)| (key.since_with(value), key.definition().name))
-                    .max_by_key(|(since, _)| *since),
-            ),
+            AttachTarget::Durable { types, qos, .. } => (types, qos.newest_property()),
         };
         let property = newest.unwrap_or((0, ""));
         let filter_since = types.filter().map_or(0, |_| FILTERS_SINCE);

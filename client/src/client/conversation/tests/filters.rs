@@ -2,7 +2,7 @@
 
 use super::consumers::{attached, delivery};
 use super::*;
-use crate::types::{FilterError, FilterErrors, OnFilterError, ProxyId, Rejection};
+use crate::types::{FilterError, FilterErrors, OnFilterError, ProxyId, QosKey, Rejection};
 use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, Closed, Deliver, FILTERS_SINCE, Failed, FilterFailed,
     LaneOpened, Moved, PublishAck, PullDone, SettleConfirmed,
@@ -294,4 +294,14 @@ fn many_refusals_are_attributed_exactly_and_cost_a_linear_number_of_resends() {
             assert!(sent <= 10 * COUNT, "{sent} events were sent with every {every}th refused");
         }
     }
+}
+
+#[test]
+fn a_property_that_the_server_cannot_decode_is_refused_by_name() {
+    let mut options = SubscribeOptions::durable(name("w"));
+    options.qos.apply(&[(QosKey::RATE_LIMIT_PERIOD, Some(60_000))]);
+    let mut scene = Scene::new(15, options, Mode::Push);
+    assert_eq!(scene.said(), []);
+    let error = scene.consumer().failed().unwrap().to_string();
+    assert!(error.contains("rate_limit_period from 16 on"), "{error}");
 }
