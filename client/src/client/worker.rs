@@ -120,6 +120,9 @@ impl Worker {
                     Step::Start => running.start_suspect(seq, job, now),
                     // An older leader would count an attempt.
                     Step::GiveBack if version >= Nack::SNOOZE_SINCE => {
+                        if let Some(waits_for) = running.newly_awaited_by(seq) {
+                            tracing::warn!(seq, waits_for, "a suspect waits for a running job");
+                        }
                         running.note_given_back(seq, now);
                         if let Err(rejection) = puller.snooze(seq, WAIT).await {
                             break Err(rejection);
@@ -164,7 +167,7 @@ impl Worker {
                     };
                     suspect = Some((seq, job.boxed()));
                 } else {
-                    running.start(job, Instant::now());
+                    running.start(seq, job, Instant::now());
                 }
             }
         };

@@ -2,6 +2,7 @@
 
 import json
 import threading
+from unittest.mock import MagicMock
 
 import pytest
 from conftest import Cluster, working
@@ -90,3 +91,24 @@ def test_a_hung_job_and_a_suspect_stop_no_other_job(
         finally:
             finish.set()
         cluster.until(lambda: cluster.api("GET", path)["acked"] == 3)
+
+
+def test_a_suspect_waits_five_minutes_for_a_hung_suspect_and_names_it_once(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = MagicMock()
+    monkeypatch.setattr(_suspects, "time", clock)
+    leases = MagicMock()
+    leases.__contains__.return_value = True
+    suspects = _suspects.Suspects()
+
+    def starts(seq: int, now: float) -> bool:
+        clock.monotonic.return_value = now
+        job = MagicMock(pulled=0, delivery=MagicMock(seq=seq))
+        suspects.held[job] = leases
+        return suspects.decide([leases])[0] is job
+
+    assert starts(1, 0)
+    leases.starts.return_value = [(0, 1)]
+    assert [starts(2, now) for now in (10, 299, 300)] == [False, False, True]
+    assert caplog.text.count("waits for the job of event 1") == 1

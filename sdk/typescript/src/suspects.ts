@@ -11,7 +11,7 @@ const ALONE_MS = 10_000;
 /** A suspect that no other worker has taken for so long runs beside jobs that are at least as old. */
 const HUNG_MS = 60_000;
 /** It does not run beside a suspect that is younger than this, whose last attempt it could take. */
-const HUNG_SUSPECT_MS = 3_600_000;
+const HUNG_SUSPECT_MS = 300_000;
 const REMEMBERED_MAX = 1_024;
 
 const keyOf = ({ source, pulled }: Task) => `${source.path}/${pulled.seq}`;
@@ -34,15 +34,20 @@ export class Suspects {
     const due = suspects.find((task) => time - (this.#passedOver.get(keyOf(task)) ?? time) >= HUNG_MS);
     if (due && !hasSuspectWithin(HUNG_SUSPECT_MS)) return started.every((task) => age(task) >= HUNG_MS) ? due : "wait";
     const hasLongJob = started.some((task) => age(task) >= LONG_MS);
-    if (hasLongJob || age(suspects[0]) >= suspects[0].source.leases.leaseMs) {
-      const message = `event ${suspects[0].pulled.seq} may have killed a worker, so it is put off while this worker's other jobs run`;
+    const awaited = started.filter((task) => task.pulled.suspect).pop() ?? started[0];
+    const warn = ({ pulled }: Task) => {
+      const message = `event ${pulled.seq} may have killed a worker, so it is put off while the job of event ${awaited.pulled.seq} runs`;
       this.log.warn({ message, hint: "jobTimeoutMs ends a job that hangs" });
+    };
+    if (!hasLongJob) {
+      if (age(suspects[0]) >= suspects[0].source.leases.leaseMs) warn(suspects[0]);
+      return "wait";
     }
-    if (!hasLongJob) return "wait";
-    for (const key of suspects.map(keyOf).filter((key) => !this.#passedOver.has(key))) {
+    for (const suspect of suspects.filter((task) => !this.#passedOver.has(keyOf(task)))) {
+      warn(suspect);
       const [oldest] = this.#passedOver.keys();
       if (this.#passedOver.size === REMEMBERED_MAX) this.#passedOver.delete(oldest);
-      this.#passedOver.set(key, time);
+      this.#passedOver.set(keyOf(suspect), time);
     }
     return "go on";
   }

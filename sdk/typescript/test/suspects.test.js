@@ -4,7 +4,7 @@ import { Client } from "aqueduct-client";
 import { access, api, gate, order, setUp, until } from "./cluster.js";
 import { forward, serve } from "./servers.js";
 
-// The rules take minutes, so one test gives them the time itself.
+// The rules take minutes, so some tests give them the time.
 const { Suspects } = await import(new URL("suspects.js", import.meta.resolve("aqueduct-client")));
 
 test("a hung job and a suspect stop no other job, and the suspect is given back without an attempt", async (context) => {
@@ -43,4 +43,12 @@ test("a suspect runs at last beside hung jobs, but not beside a young job or ano
   assert.equal(suspects.decide([suspect], [hung, task(60_000, false)], 65_000), "wait");
   assert.equal(suspects.decide([suspect], [task(0, true)], 65_000), "go on");
   assert.deepEqual([9_999, 10_000].map((time) => suspects.decide([], [suspect], time)), ["wait", "go on"]);
+});
+
+test("a suspect waits five minutes for a hung suspect, and names it once", () => {
+  const [hung, suspect] = [1, 2].map((seq) => ({ since: 0, pulled: { seq, suspect: true }, source: { path: "p" } }));
+  const logged = [];
+  const suspects = new Suspects({ warn: ({ message }) => logged.push(message) });
+  assert.deepEqual([10_000, 299_999, 300_000].map((time) => suspects.decide([suspect], [hung], time)), ["go on", "go on", suspect]);
+  assert.deepEqual(logged, ["event 2 may have killed a worker, so it is put off while the job of event 1 runs"]);
 });

@@ -19,7 +19,7 @@ const ALONE: Duration = Duration::from_secs(10);
 /// A suspect that was first given back this long ago is kept, and starts beside jobs that are this old.
 const OVERDUE: Duration = Duration::from_secs(60);
 /// No suspect starts while a running one is younger than this.
-const APART: Duration = Duration::from_secs(3600);
+const APART: Duration = Duration::from_secs(300);
 /// How many suspects are remembered as given back.
 const GIVEN_BACK_MAX: usize = 1024;
 
@@ -34,7 +34,7 @@ pub enum Step {
 #[derive(Default)]
 pub struct Running {
     tasks: JoinSet<()>,
-    started: HashMap<Id, Instant>,
+    started: HashMap<Id, (Instant, Seq)>,
     latest_suspect: Option<Id>,
     /// When each suspect was first given back.
     given_back: BTreeMap<Seq, Instant>,
@@ -45,9 +45,14 @@ impl Running {
         self.tasks.len() as u32
     }
 
-    pub fn start(&mut self, job: impl Future<Output = ()> + Send + 'static, now: Instant) -> Id {
+    pub fn start(
+        &mut self,
+        seq: Seq,
+        job: impl Future<Output = ()> + Send + 'static,
+        now: Instant,
+    ) -> Id {
         let id = self.tasks.spawn(job).id();
-        self.started.insert(id, now);
+        self.started.insert(id, (now, seq));
         id
     }
 
@@ -58,7 +63,7 @@ impl Running {
         now: Instant,
     ) {
         self.given_back.remove(&seq);
-        self.latest_suspect = Some(self.start(job, now));
+        self.latest_suspect = Some(self.start(seq, job, now));
     }
 
     /// Waits for the end of a job. `None` if none runs.
@@ -76,11 +81,11 @@ impl Running {
     }
 
     fn suspect_age(&self, now: Instant) -> Option<Duration> {
-        Some(now - *self.started.get(&self.latest_suspect?)?)
+        Some(now - self.started.get(&self.latest_suspect?)?.0)
     }
 
     pub fn step_for(&self, suspect: Seq, now: Instant) -> Step {
-        let mut ages = self.started.values().map(|started| now - *started);
+        let mut ages = self.started.values().map(|(started, _)| now - *started);
         let is_overdue = self.given_back.get(&suspect).is_some_and(|first| now - *first >= OVERDUE)
             && self.suspect_age(now).is_none_or(|age| age >= APART);
         if is_overdue || self.started.is_empty() {
@@ -90,6 +95,14 @@ impl Running {
         } else {
             Step::Wait
         }
+    }
+
+    /// The job that a suspect waits for: the latest suspect, or else the oldest job. `None` once the
+    /// suspect has been given back, so that it is logged once.
+    pub fn newly_awaited_by(&self, suspect: Seq) -> Option<Seq> {
+        let latest = self.latest_suspect.and_then(|id| self.started.get(&id));
+        let (_, seq) = latest.or_else(|| self.started.values().min())?;
+        (!self.given_back.contains_key(&suspect)).then_some(*seq)
     }
 
     pub fn note_given_back(&mut self, suspect: Seq, now: Instant) {
@@ -112,13 +125,14 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut running = Running::default();
         assert_eq!(running.step_for(7, start), Step::Start);
-        running.start(pending(), start);
+        running.start(1, pending(), start);
+        assert_eq!(running.newly_awaited_by(7), Some(1));
         assert_eq!(running.step_for(7, at(4)), Step::Wait);
         for second in [5, 10, 64] {
             assert_eq!(running.step_for(7, at(second)), Step::GiveBack);
             running.note_given_back(7, at(second));
         }
-        running.start(async {}, at(64));
+        running.start(2, async {}, at(64));
         assert_eq!(running.step_for(7, at(70)), Step::Wait);
         running.join_next().await;
         assert_eq!(running.step_for(7, at(70)), Step::Start);
@@ -131,8 +145,10 @@ mod tests {
         let mut running = Running::default();
         running.start_suspect(1, pending(), start);
         assert!(running.is_reserved(start) && !running.is_reserved(start + ALONE));
+        assert_eq!(running.newly_awaited_by(2), Some(1));
         running.note_given_back(2, start + ALONE);
-        assert_eq!(running.step_for(2, start + APART / 2), Step::GiveBack);
-        assert_eq!(running.step_for(2, start + APART), Step::Start);
+        assert_eq!(running.newly_awaited_by(2), None);
+        assert_eq!(running.step_for(2, start + Duration::from_secs(299)), Step::GiveBack);
+        assert_eq!(running.step_for(2, start + Duration::from_secs(300)), Step::Start);
     }
 }

@@ -87,10 +87,10 @@ class Leases:
         """How many jobs have started and are not settled."""
         return len(self._began)
 
-    def start_times(self) -> list[float]:
-        """When those have started."""
+    def starts(self) -> list[tuple[float, int]]:
+        """When each of those has started, and its sequence."""
         with self._lock:
-            return list(self._began.values())
+            return [(began, self._seqs[token]) for token, began in self._began.items()]
 
     def settle(self, token: str, verdict: Verdict, then: Callable[[], None] | None = None) -> None:
         """Sends the verdict in the background, and calls `then` after the answer."""

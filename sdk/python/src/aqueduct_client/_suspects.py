@@ -16,7 +16,7 @@ from ._nodes import log
 PATIENCE = 5.0
 # A running suspect stops other jobs for this long, and other suspects for that long.
 ALONE = 10.0
-APART = 3600.0
+APART = 300.0
 # A suspect that was first given back so long ago runs beside jobs that are so old.
 HUNG = 60.0
 REMEMBERED_MAX = 1024
@@ -27,17 +27,18 @@ class Suspects:
 
     def __init__(self) -> None:
         self.held: dict[Job, Leases] = {}
-        self._running: list[tuple[str, Leases, float]] = []
+        self._running: list[tuple[Job, Leases, float]] = []
         self._given_back: dict[tuple[Leases, int], float] = {}
 
     def decide(self, proxies: Sequence[Leases]) -> tuple[Job | None, bool]:
         """Returns the suspect that starts now, and whether all other jobs must wait."""
         now = time.monotonic()
-        self._running = [(token, of, at) for token, of, at in self._running if token in of]
+        self._running = [(job, of, at) for job, of, at in self._running if job.token in of]
         since_last = now - self._running[-1][2] if self._running else math.inf
         if not self.held:
             return None, since_last < ALONE
-        ages = [now - began for leases in proxies for began in leases.start_times()]
+        starts = [start for leases in proxies for start in leases.starts()]
+        ages = [now - began for began, _ in starts]
         is_patient = max(ages, default=0) < PATIENCE
         must_wait = is_patient or since_last < ALONE
         for job, leases in list(self.held.items()):
@@ -46,15 +47,16 @@ class Suspects:
             if not ages or (is_due and min(ages) >= HUNG):
                 del self.held[job]
                 self._given_back.pop(event, None)
-                self._running.append((job.token, leases, now))
+                self._running.append((job, leases, now))
                 return job, True
             if is_due:
                 must_wait = True
             elif not is_patient and now - job.pulled >= PATIENCE:
-                self._give_back(job)
+                awaited = self._running[-1][0].delivery.seq if self._running else min(starts)[1]
+                self._give_back(job, awaited)
         return None, must_wait
 
-    def _give_back(self, job: Job) -> None:
+    def _give_back(self, job: Job, awaited: int) -> None:
         leases = self.held.pop(job)
         leases.settle(job.token, Verdict("release"))
         seq = job.delivery.seq
@@ -62,4 +64,5 @@ class Suspects:
             if len(self._given_back) == REMEMBERED_MAX:
                 del self._given_back[next(iter(self._given_back))]
             self._given_back[leases, seq] = time.monotonic()
-            log.warning("event %d is given back: it is a suspect, and another job still runs", seq)
+            message = "event %d is given back: it is a suspect, and waits for the job of event %d"
+            log.warning(message, seq, awaited)
