@@ -73,14 +73,17 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "narrow-links",
-        guards: "an entry that takes seconds on the links between the nodes is committed all the same",
+        guards: "an entry that takes seconds on the links between the nodes is committed, and causes no election",
         load: now_and_then_large,
         plan: |_| {
             let shape = Shape { rate: 400_000, ..Shape::default() };
             let narrow = Fault::Link(Link { whom: Target::All, shape, clients: false });
             Plan::of(Span::ms(2_000, 3_000), [(narrow, Span::ms(25_000, 25_000))])
         },
-        rules: |rules| rules.failover_ms_max = Some(15_000),
+        rules: |rules| {
+            rules.failover_ms_max = Some(15_000);
+            rules.leader_stays = true;
+        },
         required: &[("fault:link(all, rate 400kB/s)", 1)],
         seconds: 20,
         ..DEFAULT
