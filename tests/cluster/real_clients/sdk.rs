@@ -54,7 +54,7 @@ async fn run_tests(tests: &mut Command) -> String {
     tests.env("ROOT", source(""));
     tests.env("TOKEN", CLIENT_TOKEN).env("CA_FILE", cluster.path("certs/ca.pem"));
     let output = tokio::select! {
-        output = tokio::time::timeout(SOON * 18, tests.kill_on_drop(true).output()) => output,
+        output = tokio::time::timeout(SOON * 10, tests.kill_on_drop(true).output()) => output,
         () = obey(&mut cluster, control) => unreachable!(),
     };
     let output = output.expect("the tests end").unwrap();
