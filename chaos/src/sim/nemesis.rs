@@ -1,5 +1,7 @@
 //! Executes the fault schedule of a simulation.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::cluster::{Cluster, Slot};
@@ -17,15 +19,24 @@ const CHANGE_MAX: Duration = Duration::from_secs(6);
 const REMOVAL_MAX_MS: u64 = 3_000;
 
 /// Spawns a task for each fault of the schedule. Each fault undoes itself.
-pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) {
+///
+/// Returns the number of power cuts at a removal that have not ended. They can come seconds after their
+/// time in the schedule.
+pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) -> Arc<AtomicUsize> {
+    let open_cuts = Arc::new(AtomicUsize::new(0));
     // An edit must not be recorded as a fault, which would excuse duplicates.
     for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
+        let open_cuts = open_cuts.clone();
+        let cuts = usize::from(matches!(timed.step, Step::CutPowerAtRemoval { .. }));
+        open_cuts.fetch_add(cuts, Ordering::Relaxed);
         executor::spawn(async move {
             executor::sleep(Duration::from_millis(timed.at_ms)).await;
             cluster.suffer(timed.step).await;
+            open_cuts.fetch_sub(cuts, Ordering::Relaxed);
         });
     }
+    open_cuts
 }
 
 fn ms(millis: u64) -> Duration {

@@ -54,7 +54,9 @@ pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
             GlobalFault::Within { place, step } => {
                 let step = [plan::Timed { at_ms, step }];
                 let hit = plan.at(place).into_iter().map(|number| &world.clusters[number]);
-                hit.for_each(|cluster| nemesis::schedule_faults(cluster, &step));
+                for cluster in hit {
+                    nemesis::schedule_faults(cluster, &step);
+                }
             }
             GlobalFault::Cut { place, way, for_ms, late_ms } => {
                 let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
