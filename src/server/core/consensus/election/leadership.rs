@@ -29,7 +29,7 @@ use crate::core::consensus::peer::addresses::Addresses;
 use crate::core::consensus::propose::clock_sync::ClockSync;
 use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter, Proposer};
 use crate::core::consensus::raft::config::{RaftRuntime, RaftVote};
-use crate::core::consensus::raft::instance::{Raft, RaftWriter};
+use crate::core::consensus::raft::instance::{Raft, RaftWriter, server_changed};
 use crate::core::consensus::raft::log_activity::LogActivity;
 
 /// Pause before a leader tries again to begin its tenure.
@@ -96,6 +96,7 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
         let mut dead_leader = self.detector.watch();
         let mut joint_until = Duration::ZERO;
         loop {
+            let seen = metrics.borrow_and_update().clone();
             let view = self.view(&mut member);
             if view.leading != held {
                 if held.is_some() {
@@ -123,9 +124,17 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
                     None => std::future::pending().await,
                 }
             };
+            // Without a leader, any contact may end the outage.
+            let changed = async {
+                if view.leader.is_some() {
+                    server_changed(&mut metrics, seen).await
+                } else {
+                    metrics.changed().await.ok()
+                }
+            };
             let pause = self.timeouts.current().heartbeat();
             tokio::select! { biased;
-                changed = metrics.changed() => if changed.is_err() { break },
+                changed = changed => if changed.is_none() { break },
                 tenure = begun => {
                     beginning = None;
                     // The majority may have gone while the entry was applied.

@@ -23,6 +23,7 @@ use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::{
     RaftLogId, RaftMembership, RaftRuntime, RaftVote, Types,
 };
+use crate::core::consensus::raft::instance::server_changed;
 use crate::core::consensus::replica::Replica;
 use crate::support::log::info;
 
@@ -85,7 +86,7 @@ impl<E: RaftRuntime> ElectionTimer<E> {
         }
         let wakes_at = self.now() + pause;
         tokio::select! { biased;
-            changed = metrics.changed() => changed.ok(),
+            changed = server_changed(&mut metrics, server) => changed,
             () = self.replica.env().sleep(pause) => {
                 self.replica.timeouts().woke_late(self.now().saturating_sub(wakes_at));
                 Some(())

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ClientWriteResult;
+use openraft::type_config::alias::WatchReceiverOf;
 
 use super::config::{Proposal, RaftRuntime, Types};
 use super::responder::Callback;
@@ -13,6 +16,23 @@ use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter};
 
 pub(crate) type Raft<E> = openraft::Raft<Types<E>, StateMachine<E>>;
+
+/// Waits until the vote, the role or the members differ from `seen`. `None` if openraft has stopped.
+///
+/// A follower's metrics also change with each append, which is no reason to look at the cluster again.
+pub(crate) async fn server_changed<E: RaftRuntime>(
+    metrics: &mut WatchReceiverOf<Types<E>, RaftServerMetrics<Types<E>>>,
+    mut seen: RaftServerMetrics<Types<E>>,
+) -> Option<()> {
+    loop {
+        metrics.changed().await.ok()?;
+        let now = metrics.borrow_and_update();
+        seen.last_leader_contact = now.last_leader_contact;
+        if *now != seen {
+            return Some(());
+        }
+    }
+}
 
 /// Writes entries through openraft.
 pub(crate) struct RaftWriter<E: RaftRuntime>(pub Raft<E>, pub Timeouts);
