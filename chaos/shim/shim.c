@@ -101,7 +101,9 @@ static size_t path_of(int fd, char path[static PATH_MAX]) {
 static uint64_t log_of(int fd) {
     char path[PATH_MAX];
     size_t length = path_of(fd, path);
-    if (length < 3 || memcmp(path + length - 3, "/db", 3) != 0) return 0;
+    int is_database = length >= 3 && memcmp(path + length - 3, "/db", 3) == 0;
+    int is_journal = length >= 8 && memcmp(path + length - 8, "/journal", 8) == 0;
+    if (!is_database && !is_journal) return 0;
     uint64_t hash = (uint64_t)getpid();
     for (size_t at = 0; at < length; at++) hash = hash * 1000003 + (unsigned char)path[at];
     return hash;

@@ -35,6 +35,7 @@ use crate::core::delivery::{self, BestEffort};
 use crate::core::session;
 use crate::core::storage::Storage;
 use crate::operations::admin::{self, AdminContext};
+use crate::support::env::disk::Disk;
 use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::log::{info, warn};
 use crate::support::tls::HttpProxy;
@@ -71,6 +72,7 @@ pub struct RunningNode {
     /// Set to let consensus dial the other members.
     open_network: WatchSender<bool>,
     bridges: bridge::Handle,
+    disk: Arc<dyn Disk>,
 }
 
 /// The network over which bridges dial their peers.
@@ -150,6 +152,7 @@ impl RunningNode {
         let version_max = config.protocol_version_max;
         let (open_network, is_open) = watch(false);
         let gated = GatedNetwork { net: net.clone(), is_open };
+        let disk = storage.disk.clone();
         let replica = consensus::start(options, storage, gated, env.clone(), version_max).await?;
         let fresh = !replica.is_initialized().await;
         if fresh
@@ -232,6 +235,7 @@ impl RunningNode {
             is_first_start,
             open_network,
             bridges,
+            disk,
         })
     }
 
@@ -373,6 +377,11 @@ impl RunningNode {
             self.services.admin_context.clone(),
             context.settings.config.data_dir.clone(),
         )
+    }
+
+    /// Gives the log its journal, once no node can return to an older release.
+    pub fn run_journal(&self) -> impl Future<Output = ()> + use<> {
+        super::journal::run(self.replica(), self.disk.clone())
     }
 
     /// Publishes this node's events in `@system`. Never completes.

@@ -329,7 +329,7 @@ async fn a_damaged_node_stays_up_to_say_so() {
 /// Corrupts an event in the log; returns whether it was found.
 fn corrupt(log: &Path, text: &str) -> bool {
     let databases = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path().join("db"));
-    databases.into_iter().any(|path| {
+    databases.filter(|path| path.exists()).any(|path| {
         let bytes = std::fs::read(&path).unwrap();
         let place = bytes.windows(text.len()).position(|found| found == text.as_bytes());
         let file = std::fs::File::options().write(true).open(path).unwrap();

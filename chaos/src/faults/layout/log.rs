@@ -1,4 +1,4 @@
-//! Finds log records in the raw bytes of sled's files, without using sled.
+//! Finds log records in the raw bytes of sled's files and of the journal, without using sled.
 //!
 //! sled writes each record contiguously, possibly several times, and leaves stale copies behind. A
 //! record is therefore known to be live only if all records found for its entries are identical.
@@ -48,8 +48,9 @@ impl Found {
 pub fn records(log: &Path) -> Result<Vec<Found>> {
     let mut found = Vec::new();
     let failed = || format!("look through {}", log.display());
-    for database in std::fs::read_dir(log).with_context(failed)? {
-        let path = database.with_context(failed)?.path().join("db");
+    for entry in std::fs::read_dir(log).with_context(failed)? {
+        let path = entry.with_context(failed)?.path();
+        let path = if path.is_dir() { path.join("db") } else { path };
         if let Ok(bytes) = std::fs::read(&path) {
             scan(&path, &bytes, &mut found);
         }

@@ -9,9 +9,10 @@ use super::register::Register;
 use crate::support::env::disk::Disk;
 use crate::types::{ClusterId, NodeId};
 
-/// Format version of the whole directory; a build reads only its own. Versions 1 to 4 were never
-/// released.
+/// The format version of a new directory. Versions 1 to 4 were never released.
 const FORMAT: u32 = 5;
+/// The format from the log's first journal on. An older build would overlook the entries in it.
+const FORMAT_WITH_JOURNAL: u32 = 6;
 const PATH: &str = "identity";
 
 /// The node that a directory is opened or created for.
@@ -61,9 +62,27 @@ impl IdentityRegister {
 
     /// Saves the identity. Durable on return.
     pub fn write(&mut self, identity: Identity) -> Result<(), StorageError> {
+        self.write_as(self.format(), identity)
+    }
+
+    /// Makes builds that know no journal refuse the directory. Durable on return.
+    pub fn allow_journal(&mut self) -> Result<(), StorageError> {
+        match self.read()? {
+            None => Err(StorageError::Empty { dir: self.dir.clone() }),
+            Some(_) if self.format() == FORMAT_WITH_JOURNAL => Ok(()),
+            Some(identity) => self.write_as(FORMAT_WITH_JOURNAL, identity),
+        }
+    }
+
+    fn format(&self) -> u32 {
+        let stored = self.register.value().and_then(|value| value.first_chunk());
+        stored.map_or(FORMAT, |format| u32::from_le_bytes(*format))
+    }
+
+    fn write_as(&mut self, format: u32, identity: Identity) -> Result<(), StorageError> {
         let Identity { cluster, node, incarnation } = identity;
         let stored = Stored { cluster: cluster.0, node: node.0, incarnation };
-        let mut bytes = FORMAT.to_le_bytes().to_vec();
+        let mut bytes = format.to_le_bytes().to_vec();
         let body = postcard::to_stdvec(&stored)
             .map_err(|error| StorageError::corrupt("an identity", error.to_string()))?;
         bytes.extend_from_slice(&body);
@@ -90,8 +109,12 @@ fn decode(value: &[u8], dir: &str) -> Result<Identity, StorageError> {
     let (format, rest) =
         value.split_first_chunk::<4>().ok_or_else(|| damaged("it is cut short".into()))?;
     let found = u32::from_le_bytes(*format);
-    if found > FORMAT {
-        return Err(StorageError::newer(format!("data directory {dir}"), found, FORMAT));
+    if found > FORMAT_WITH_JOURNAL {
+        return Err(StorageError::newer(
+            format!("data directory {dir}"),
+            found,
+            FORMAT_WITH_JOURNAL,
+        ));
     }
     if found < FORMAT {
         return Err(StorageError::OlderFormat { dir: dir.to_owned(), found, known: FORMAT });

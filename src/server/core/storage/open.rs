@@ -228,7 +228,8 @@ impl Opening {
         let floor = registers.read_floor()?;
         let events = EventStore::open(self.disk.clone(), identity.node, floor)?;
         let snapshot = events.current().map(|snapshot| snapshot.last);
-        match recover(backend()?, registers, snapshot, self.options.tail_bytes, self.mode)? {
+        let tail_bytes = self.options.tail_bytes;
+        match recover(backend()?, &*self.disk, registers, snapshot, tail_bytes, self.mode)? {
             Recovered::Healthy(log) => Ok((log, events)),
             Recovered::Damaged(detail) => Err(StorageError::corrupt("the log", detail)),
         }

@@ -14,6 +14,7 @@ use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKe
 
 mod crashes;
 mod damage;
+mod journal;
 mod place;
 mod reused;
 mod script;

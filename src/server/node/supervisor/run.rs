@@ -170,6 +170,7 @@ impl Run {
 
 fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinSet<()>) {
     tasks.spawn(node.run_system());
+    tasks.spawn(node.run_journal());
     tasks.spawn(node.run_bridges(context));
     tasks.spawn(node.run_webhooks(context));
     tasks.spawn(node.run_handover(context));

@@ -9,6 +9,7 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
@@ -54,6 +55,15 @@ pub trait Disk: Send + Sync + 'static {
     /// Advises the kernel to drop a synced file from the page cache.
     fn evict(&self, path: &str) {
         let _ = path;
+    }
+
+    /// Opens an existing file for many small writes, each of which is synced.
+    #[doc(hidden)]
+    fn synced_writer(self: Arc<Self>, path: &'static str) -> io::Result<SyncedWriter> {
+        Ok(Box::new(move |offset, bytes| {
+            self.write_at(path, offset, bytes)?;
+            self.sync(path)
+        }))
     }
 
     /// Reads exactly `len` bytes at `offset`; `UnexpectedEof` if the file ends before.
@@ -109,6 +119,9 @@ pub trait Disk: Send + Sync + 'static {
         self.sync_dir(directory_of(path))
     }
 }
+
+/// Writes bytes at an offset of its file. They are durable on return.
+pub(crate) type SyncedWriter = Box<dyn Fn(u64, &[u8]) -> io::Result<()> + Send>;
 
 /// A file that is open for reading. Drop it promptly: the space of a removed file is freed only
 /// when its last handle is closed.
@@ -229,6 +242,17 @@ impl Disk for RealDisk {
         let file = private::options().truncate(true).open(self.at(path))?;
         let taken = allocate_zeros(&file, len).and_then(|()| file.sync_all());
         taken.inspect_err(|_| drop(self.remove(path)))
+    }
+
+    fn synced_writer(self: Arc<Self>, path: &'static str) -> io::Result<SyncedWriter> {
+        let file = private::options().open(self.at(path))?;
+        Ok(Box::new(move |offset, bytes| {
+            file.write_all_at(bytes, offset)?;
+            if planted(Bug::FlushTrusted) {
+                return Ok(());
+            }
+            file.sync_data()
+        }))
     }
 
     // macOS has no `posix_fadvise`.

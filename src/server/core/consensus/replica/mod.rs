@@ -491,7 +491,7 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.shared
     }
 
-    pub(super) fn log(&self) -> &LogStore {
+    pub(crate) fn log(&self) -> &LogStore {
         &self.0.shared.payloads.log
     }
 

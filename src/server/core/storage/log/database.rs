@@ -307,6 +307,11 @@ impl ActiveTree {
         self.flushed + self.unflushed
     }
 
+    /// Whether a record was appended after the last sync.
+    pub fn has_unsynced(&self) -> bool {
+        self.unflushed > 0
+    }
+
     /// Appends a record.
     pub fn put(&mut self, record: &Record, contents: &mut Contents) -> Result<(), StorageError> {
         let full =

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use super::database::{self, Database};
 use super::entry::Entry;
 use super::files::{self, frames};
-use super::record::Assembler;
+use super::journal;
+use super::record::{self, Assembler};
 use crate::core::storage::error::{StorageError, is_unreadable};
 use crate::core::storage::format::FormatError;
 use crate::support::env::disk::{Disk, OpenFile};
@@ -84,9 +85,39 @@ impl LogInspector {
         spare: Option<&Path>,
         visit: &mut PieceVisitor<'_>,
     ) -> Result<(), StorageError> {
+        let mut last = 0;
+        let mut flow = ControlFlow::Continue(());
+        let mut visit_backend = |piece: Result<Bytes, String>| {
+            let header = piece.as_ref().ok().and_then(|bytes| record::check(bytes).ok());
+            last = header.map_or(last, |header| header.last());
+            flow = visit(piece);
+            flow
+        };
         match self {
-            LogInspector::Files(disk) => file_records(&**disk, visit),
-            LogInspector::Databases(dir) => database_records(dir, spare, visit),
+            LogInspector::Files(disk) => file_records(&**disk, &mut visit_backend)?,
+            LogInspector::Databases(dir) => database_records(dir, spare, &mut visit_backend)?,
+        }
+        if flow.is_continue() {
+            let content = match self.journal() {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+                read => Bytes::from(read.map_err(StorageError::io("reading the log's journal"))?),
+            };
+            let mut records = journal::records_after(&content, last);
+            let _ = records.try_for_each(|record| visit(Ok(record.bytes)));
+        }
+        Ok(())
+    }
+
+    /// The content of the journal, with zeros in place of unreadable sectors.
+    fn journal(&self) -> io::Result<Vec<u8>> {
+        match self {
+            LogInspector::Files(disk) => disk.read_all(journal::PATH),
+            LogInspector::Databases(dir) => {
+                let file = File::open(dir.with_file_name(journal::PATH))?;
+                let mut content = Vec::new();
+                salvage(&file, file.metadata()?.len(), &mut content)?;
+                Ok(content)
+            }
         }
     }
 }

@@ -9,6 +9,7 @@
 //! * All changes go through one queue and one writer, in order.
 //! * A callback with `Ok` means durable. After the first failure every operation fails. A failed
 //!   sync is never retried, because the kernel may have dropped the pages.
+//! * A small append is durable in the [journal] first, and in the backend later.
 //! * The high-water mark is raised only after a sync, and lowered durably before a truncation. A
 //!   log that is shorter than its mark has lost acknowledged entries, and the node is quarantined.
 //! * The purge floor (the id of the last purged entry) is durable before any entry is deleted.
@@ -21,6 +22,7 @@ mod database_set;
 mod entry;
 mod files;
 mod inspect;
+mod journal;
 mod mark;
 mod record;
 mod recovery;

@@ -5,13 +5,15 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::backend::Backend;
-use super::record::{self, Assembler};
+use super::journal;
+use super::record::{self, Assembler, Record};
 use super::shared::Shared;
 use super::store::{LogStore, WriterMode};
 use super::tail::Tail;
 use super::writer::{HighWaterMark, Registers, Writer};
 use crate::core::storage::error::StorageError;
 use crate::core::storage::format::FormatError;
+use crate::support::env::disk::Disk;
 use crate::support::log::warn;
 use crate::support::planted::{Bug, planted};
 use crate::types::EntryId;
@@ -32,6 +34,7 @@ pub enum Recovered {
 /// snapshot and purging the log.
 pub fn recover<B: Backend + 'static>(
     mut backend: B,
+    disk: &dyn Disk,
     mut registers: Registers,
     snapshot: Option<EntryId>,
     tail_bytes: usize,
@@ -52,6 +55,9 @@ pub fn recover<B: Backend + 'static>(
         return Err(newer.of("a record of the log"));
     }
     scan.finish();
+    let last_in_backend = scan.tail.last_index();
+    let journal = journal::read(disk)?;
+    let journaled = journal.as_ref().map(|content| scan.take_journal(content)).unwrap_or_default();
     let end = scan.tail.expected().unwrap_or(0);
     let mut damage = scan.damage(mark);
     if planted(Bug::MarkIgnored) {
@@ -64,7 +70,14 @@ pub fn recover<B: Backend + 'static>(
         warn!(end, %why, "truncating the unfinished end that a crash left in the log");
     }
     if scan.excess {
-        backend.truncate_after(scan.tail.last_index(), None)?;
+        backend.truncate_after(last_in_backend, None)?;
+    }
+    if !journaled.is_empty() {
+        backend.write(&journaled)?;
+        backend.sync()?;
+    }
+    if journal.is_some() {
+        journal::remove(disk)?;
     }
     if let Some(last) = snapshot.filter(|last| scan.tail.id(last.index) != Some(*last)) {
         warn!(end, snapshot = %last, "discarding the log: it lacks the snapshot's last entry");
@@ -142,6 +155,18 @@ impl Scan {
                 ControlFlow::Break(())
             }
         }
+    }
+
+    /// Adds the records of a journal that continue the backend's, and returns them.
+    fn take_journal(&mut self, content: &Bytes) -> Vec<Record> {
+        let Some(last) = self.tail.last_index() else { return Vec::new() };
+        // The assembler may have stopped inside an entry.
+        self.assembler = Assembler::default();
+        let continues = |record: &Record| {
+            record::check(&record.bytes).is_ok_and(|header| header.previous == self.chain)
+                && self.add(record.bytes.clone()).is_ok()
+        };
+        journal::records_after(content, last).take_while(continues).collect()
     }
 
     fn add(&mut self, bytes: Bytes) -> Result<(), FormatError> {

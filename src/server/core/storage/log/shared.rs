@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::backend::BackendReader;
 use super::entry::Entry;
+use super::journal::Journal;
 use super::sync_times::SyncTimer;
 use super::tail::Tail;
 use crate::core::storage::error::StorageError;
@@ -56,6 +57,8 @@ pub(super) enum Op {
     Condemned {
         error: StorageError,
     },
+    /// Small appends use this journal from now on.
+    UseJournal(Journal),
     /// An operation refused at submission, queued so that its callback runs in order.
     Refused {
         error: StorageError,
@@ -73,7 +76,7 @@ impl Op {
             | Op::Purge { done, .. }
             | Op::Lost { done, .. }
             | Op::Refused { done, .. } => done(Err(error)),
-            Op::Condemned { .. } => {}
+            Op::Condemned { .. } | Op::UseJournal(_) => {}
         }
     }
 }

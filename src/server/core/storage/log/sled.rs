@@ -258,11 +258,11 @@ impl Backend for SledBackend {
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
         let most = self.options.database_bytes;
         // The parts of an entry stay in one database.
-        for (nth, parts) in records.chunk_by(|a, b| a.first == b.first).enumerate() {
+        for parts in records.chunk_by(|a, b| a.first == b.first) {
             let more: u64 = parts.iter().map(|record| record.bytes.len() as u64).sum();
             let taken = self.active.as_ref().map(ActiveTree::bytes);
             if taken.is_none_or(|taken| taken > 0 && taken + more > most) {
-                if nth > 0 {
+                if self.active.as_ref().is_some_and(ActiveTree::has_unsynced) {
                     self.sync()?;
                 }
                 self.roll()?;

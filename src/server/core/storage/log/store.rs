@@ -8,19 +8,22 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, Once};
 
 use super::backend::Backend;
 use super::entry::{Entry, LogState};
+use super::journal::Journal;
 use super::mark::Mark;
 use super::record::Assembler;
 use super::shared::{Done, Inner, Op, Shared};
 use super::sync_times::SyncTimes;
 use super::writer::Writer;
 use crate::core::storage::error::StorageError;
+use crate::core::storage::identity::IdentityRegister;
 use crate::core::storage::lock::DirLock;
+use crate::support::env::disk::Disk;
 use crate::support::env::{BusyPoll, Watch};
-use crate::support::log::error;
+use crate::support::log::{error, warn};
 use crate::types::{EntryId, NodeId};
 
 /// Which thread runs the log writer.
@@ -65,6 +68,7 @@ pub struct LogStore(Arc<Handle>);
 struct Handle {
     shared: Arc<Shared>,
     runner: Runner,
+    journal_created: Once,
     /// Released after the log is closed.
     dir_lock: Mutex<Option<Arc<DirLock>>>,
 }
@@ -84,7 +88,12 @@ impl LogStore {
                 Runner::Thread(Mutex::new(Some(spawn_writer(writer, shared.clone())?)))
             }
         };
-        Ok(LogStore(Arc::new(Handle { shared, runner, dir_lock: Mutex::default() })))
+        Ok(LogStore(Arc::new(Handle {
+            shared,
+            runner,
+            journal_created: Once::new(),
+            dir_lock: Mutex::default(),
+        })))
     }
 
     /// Keeps the directory locked until the last handle is dropped, and makes the log fail if the
@@ -101,6 +110,23 @@ impl LogStore {
     /// call has an effect.
     pub fn poll_by(&self, poll: Arc<BusyPoll>) {
         let _ = self.0.shared.busy_poll.set(poll);
+    }
+
+    /// Gives the log its [journal](super::journal), unless it has one. Blocks. Afterwards no release
+    /// before 0.4.0 opens the directory. An error other than a full disk fails the log.
+    pub(crate) fn use_journal(&self, disk: &Arc<dyn Disk>) {
+        let create = || {
+            self.0.shared.check_dir()?;
+            IdentityRegister::open(disk.clone(), "of this node")?.allow_journal()?;
+            Journal::create(disk)
+        };
+        self.0.journal_created.call_once(|| match create() {
+            Ok(journal) => self.submit(|_| Op::UseJournal(journal)),
+            Err(error) if error.is_full() => {
+                warn!(%error, "the log has no journal until the next start, so small writes are slower");
+            }
+            Err(error) => self.submit(|_| Op::Condemned { error }),
+        });
     }
 
     /// Appends entries. They are readable on return, and durable when `done` receives `Ok`. They

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::backend::Backend;
 use super::entry::Entry;
+use super::journal::Journal;
 use super::mark::Mark;
 use super::record::{self, Assembler, Header, Packer, Record};
 use super::shared::{Done, Op, Shared};
@@ -96,6 +97,7 @@ pub fn read_mark(value: Option<&Bytes>) -> Result<HighWaterMark, StorageError> {
 pub struct Writer<B> {
     shared: Arc<Shared>,
     backend: B,
+    journal: Option<Journal>,
     vote: Register,
     floor: Register,
     mark: Arc<Mark>,
@@ -120,7 +122,7 @@ impl<B: Backend> Writer<B> {
         let synced = if end > saved.end { found } else { saved };
         let Registers { vote, floor, mark } = registers;
         let mark = Arc::new(Mark::new(mark, saved.end, synced));
-        Ok(Writer { shared, backend, vote, floor, mark, packer, failed: None })
+        Ok(Writer { shared, backend, journal: None, vote, floor, mark, packer, failed: None })
     }
 
     /// The high-water mark, for a thread that raises it.
@@ -153,8 +155,9 @@ impl<B: Backend> Writer<B> {
         let _sticky = self.guard(|writer| writer.mark.raise());
     }
 
-    /// Raises the mark and closes the backend.
+    /// Empties the journal, raises the mark and closes the backend.
     pub(super) fn close(&mut self) {
+        let _sticky = self.guard(Writer::empty_journal);
         self.raise_mark();
         self.backend.close();
     }
@@ -176,7 +179,7 @@ impl<B: Backend> Writer<B> {
             if planted(Bug::SyncSkipped) {
                 return Ok(());
             }
-            writer.shared.syncs.time(|| writer.backend.sync())?;
+            writer.sync(&records)?;
             // The directory may have disappeared during the write.
             writer.shared.check_dir()
         });
@@ -190,11 +193,36 @@ impl<B: Backend> Writer<B> {
         batch.dones.into_iter().for_each(|done| done(result.clone()));
     }
 
+    /// Makes the records durable that the backend was just given.
+    fn sync(&mut self, records: &[Record]) -> Result<(), StorageError> {
+        self.shared.syncs.time(|| {
+            let Some(journal) = &mut self.journal else { return self.backend.sync() };
+            if !journal.append(records)? {
+                self.backend.sync()?;
+                journal.rewind();
+            }
+            Ok(())
+        })
+    }
+
+    /// Leaves every record durable in the backend, and none in the journal.
+    fn empty_journal(&mut self) -> Result<(), StorageError> {
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+        if journal.is_ahead() {
+            self.backend.sync()?;
+        }
+        journal.erase()
+    }
+
     fn change(&mut self, op: Op) {
         let (result, done) = match op {
             Op::Condemned { error } => {
                 self.raise_mark();
                 let _sticky = self.guard(|_| Err::<(), _>(error));
+                return;
+            }
+            Op::UseJournal(journal) => {
+                self.journal = Some(journal);
                 return;
             }
             Op::Vote { vote, amends, done } => (self.save_vote(&vote, amends), done),
@@ -217,6 +245,7 @@ impl<B: Backend> Writer<B> {
     }
 
     fn truncate(&mut self, after: Option<u64>) -> Result<(), StorageError> {
+        self.empty_journal()?;
         self.mark.lower(after.map_or(0, |index| index + 1))?;
         let (chain, prefix) = match after {
             None => (0, None),
@@ -260,6 +289,7 @@ impl<B: Backend> Writer<B> {
         if read_floor(self.floor.value())?.is_some_and(|floor| floor.index >= upto.index) {
             return Ok(());
         }
+        self.empty_journal()?;
         if planted(Bug::FloorAfterDelete) {
             self.drop_purged(upto, empties)?;
         }

@@ -16,11 +16,14 @@ const KEEPS: [(Keep, u64); 6] = [
 
 /// Runs the script until the power is cut after `changes` changes. Returns the disk, the states
 /// that the store may be in, and whether the script ended first.
-fn live(changes: u64) -> (MemDisk, Vec<Seen>, bool) {
+fn live(changes: u64, has_journal: bool) -> (MemDisk, Vec<Seen>, bool) {
     let disk = MemDisk::new();
     disk.cut_power_after(changes);
     let mut possible = vec![Seen::default()];
     let Ok(storage) = open(&disk) else { return (disk, possible, false) };
+    if has_journal {
+        storage.log.use_journal(&storage.disk);
+    }
     for step in steps() {
         let states = possible[0].through(&step);
         if run(&storage, &step).is_err() {
@@ -51,9 +54,18 @@ fn check(disk: &MemDisk, possible: &[Seen], context: &str) {
 
 #[test]
 fn power_may_go_at_every_write_and_sync() {
+    cut_power_everywhere(false);
+}
+
+#[test]
+fn power_may_go_at_every_write_and_sync_with_a_journal() {
+    cut_power_everywhere(true);
+}
+
+fn cut_power_everywhere(has_journal: bool) {
     let mut changes = 0;
     loop {
-        let (disk, possible, whole) = live(changes);
+        let (disk, possible, whole) = live(changes, has_journal);
         for (keep, seed) in KEEPS {
             let context = format!("power gone after {changes} changes, {keep:?} {seed}");
             check(&disk.crash(keep, seed * 1000 + changes), &possible, &context);
@@ -68,9 +80,18 @@ fn power_may_go_at_every_write_and_sync() {
 
 #[test]
 fn power_may_go_again_while_a_crash_is_cleaned_up() {
+    cut_power_twice(false);
+}
+
+#[test]
+fn power_may_go_again_while_a_journal_is_recovered() {
+    cut_power_twice(true);
+}
+
+fn cut_power_twice(has_journal: bool) {
     let mut starts = 0;
     for changes in (0..).step_by(7) {
-        let (disk, possible, whole) = live(changes);
+        let (disk, possible, whole) = live(changes, has_journal);
         for (keep, seed) in &KEEPS[..4] {
             for second in 0.. {
                 let disk = disk.crash(*keep, seed * 1000 + changes);
