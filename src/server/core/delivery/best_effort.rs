@@ -119,6 +119,10 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.submit(source, command, Box::new(done));
     }
 
+    fn submit_together(&self, submit: impl FnOnce()) {
+        self.cluster.submit_together(submit);
+    }
+
     fn common_version(&self) -> u16 {
         self.cluster.common_version()
     }

@@ -22,6 +22,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// their order, and sources get fair shares.
     fn submit(&self, source: u64, command: Command, done: Done);
 
+    /// Lets the commands that `submit` queues share the next log entry, without waiting for others.
+    fn submit_together(&self, submit: impl FnOnce()) {
+        submit();
+    }
+
     /// Whether the proposal queue is so long that pull suppliers should not be polled.
     fn is_congested(&self) -> bool;
 

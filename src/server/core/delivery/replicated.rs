@@ -18,6 +18,10 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::enqueue(self, source, command, Box::new(done));
     }
 
+    fn submit_together(&self, submit: impl FnOnce()) {
+        self.enqueue_together(submit);
+    }
+
     fn common_version(&self) -> u16 {
         Replica::common_version(self)
     }

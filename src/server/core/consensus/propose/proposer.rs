@@ -96,6 +96,10 @@ struct Inner {
     intake: Intake<Submission>,
     /// The number of queued commands other than settlements.
     urgent: usize,
+    /// No entry is formed, because more commands are to join the queued ones.
+    is_gathering: bool,
+    /// The queued settlements must not wait for other commands.
+    is_awaited: bool,
 }
 
 #[derive(Clone)]
@@ -128,7 +132,13 @@ impl Proposer {
     ) -> Proposer {
         let (events, inbox) = mpsc::unbounded_channel();
         let state = WriteState::Closed { leader: None };
-        let inner = Inner { state, intake: Intake::default(), urgent: 0 };
+        let inner = Inner {
+            state,
+            intake: Intake::default(),
+            urgent: 0,
+            is_gathering: false,
+            is_awaited: false,
+        };
         let time = clock.clone();
         let (inner, wake) = (Mutex::new(inner), Notify::new());
         let shared = Arc::new(Shared { inner, wake, now: Box::new(move || time.now()) });
@@ -177,6 +187,18 @@ impl Proposer {
         };
         drop(inner);
         done(Err(error));
+    }
+
+    /// Lets the commands that `submit` queues share the next entry, as far as they fit. Settlements among
+    /// them do not wait for other commands. For one caller at a time.
+    pub fn submit_together(&self, submit: impl FnOnce()) {
+        self.shared.lock().is_gathering = true;
+        submit();
+        let mut inner = self.shared.lock();
+        inner.is_gathering = false;
+        inner.is_awaited = !inner.intake.is_empty();
+        drop(inner);
+        self.shared.wake.notify_one();
     }
 
     /// Bytes of commands that wait for an entry.
@@ -231,6 +253,14 @@ impl Shared {
 }
 
 impl Inner {
+    fn is_ready(&self) -> bool {
+        !self.intake.is_empty() && !self.is_gathering
+    }
+
+    fn may_wait(&self) -> bool {
+        self.urgent == 0 && !self.is_awaited
+    }
+
     fn waiting(&self, channel: ChannelId) -> Vec<WaitingLane> {
         let waiting = self.intake.waiting(channel).into_iter();
         waiting.map(|(lane, since, asked)| WaitingLane::new(lane, since, &asked.command)).collect()
@@ -239,6 +269,7 @@ impl Inner {
     fn take(&mut self, bytes_target: usize, count_max: usize, now: Timestamp) -> Vec<Submission> {
         let taken = self.intake.take(bytes_target, count_max, now);
         self.urgent -= taken.iter().filter(|asked| !can_piggyback(&asked.command)).count();
+        self.is_awaited &= !self.intake.is_empty();
         taken
     }
 }
@@ -327,8 +358,8 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     fn entry_due(&self) -> impl Future<Output = ()> + use<E, W, R> {
         let due = self.next_entry_at().and_then(|at| {
             let inner = self.shared.lock();
-            let at = if inner.urgent == 0 { at.max(self.piggyback_until) } else { at };
-            (!inner.intake.is_empty()).then_some(at)
+            let at = if inner.may_wait() { at.max(self.piggyback_until) } else { at };
+            inner.is_ready().then_some(at)
         });
         let env = self.env.clone();
         async move {
@@ -345,7 +376,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         self.set_orders();
         let mut inner = self.shared.lock();
         let WriteState::Open(tenure) = inner.state else { return None };
-        if inner.intake.is_empty() || (inner.urgent == 0 && now < self.piggyback_until) {
+        if !inner.is_ready() || (inner.may_wait() && now < self.piggyback_until) {
             return None;
         }
         if inner.urgent > 0 {

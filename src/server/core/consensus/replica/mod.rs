@@ -179,6 +179,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.proposer.submit(source, command, done);
     }
 
+    /// Lets the commands that `enqueue` queues share the next entry. Only for the delivery task.
+    pub(crate) fn enqueue_together(&self, enqueue: impl FnOnce()) {
+        self.0.proposer.submit_together(enqueue);
+    }
+
     /// Scheduling statistics of these lanes in the proposal queue.
     pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
         self.0.proposer.lane_turns(lanes)

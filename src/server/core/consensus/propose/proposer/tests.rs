@@ -141,6 +141,23 @@ async fn settlements_ride_with_what_somebody_waits_for() {
     assert_eq!(bench.next().await.batch.commands.len(), 1, "none came");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn commands_that_are_submitted_together_share_an_entry_and_do_not_wait() {
+    // The time stands still, so a settlement that waits is never written.
+    let mut bench = bench_in(TestTime::default());
+    bench.proposer.open(Tenure(7));
+    bench.proposer.submit_together(|| {
+        for _ in 0..100 {
+            bench.submit(Command::Checkpoint);
+            std::thread::yield_now();
+        }
+    });
+    assert_eq!(bench.next().await.batch.commands.len(), 100);
+    let settle = Settle { proxy: ProxyId(1), revision: 0, fencing: 0, parts: Vec::new() };
+    bench.proposer.submit_together(|| bench.submit(Command::Settle(settle)));
+    assert_eq!(bench.next().await.batch.commands.len(), 1);
+}
+
 #[tokio::test]
 async fn a_closed_proposer_names_the_leader() {
     let mut bench = bench();
