@@ -285,6 +285,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         receives: bool,
         read_until: Duration,
     ) -> Result<Option<Duration>, String> {
+        let _sending = self.shared.sending.lock();
         let mut state = self.shared.lock();
         let now = self.shared.now();
         if receives {

@@ -303,7 +303,9 @@ impl FakeSession {
             }
             ClientMessage::SettleReported(of) => self.hear(cluster, of.settle.into(), now),
             ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
-            ClientMessage::Transact(_) => unreachable!("transactions are tested on real nodes"),
+            ClientMessage::Transact(_) | ClientMessage::SettleAndPull(_) => {
+                unreachable!("transactions and workers are tested on real nodes")
+            }
             // No lease outlives a connection here.
             ClientMessage::Claim(_) | ClientMessage::Hangup(_) | ClientMessage::WatchMembers(_) => {
                 vec![]

@@ -123,20 +123,46 @@ impl Puller {
         wait: Duration,
         terms: LeaseTerms,
     ) -> Result<Vec<Delivery>, Rejection> {
-        let terms = terms.check()?;
+        self.begin_fetch(max, wait, terms.check()?, false);
+        self.fetched(max).await
+    }
+
+    /// For workers and adapters: like [`Puller::fetch_with`], in one message and one commit with the
+    /// verdicts that `give` queues at this client. `give` must be quick, because the client sends
+    /// nothing meanwhile.
+    #[doc(hidden)]
+    pub async fn fetch_after(
+        &mut self,
+        give: impl FnOnce(),
+        max: u32,
+        wait: Duration,
+        terms: LeaseTerms,
+    ) -> Result<Vec<Delivery>, Rejection> {
+        {
+            let _sending = self.settler.attachment.client_guard.shared.sending.lock();
+            give();
+            self.begin_fetch(max, wait, terms.check()?, true);
+        }
+        self.fetched(max).await
+    }
+
+    fn begin_fetch(&self, max: u32, wait: Duration, terms: LeaseTerms, joins_verdicts: bool) {
         let attachment = &self.settler.attachment;
         let shared = &attachment.client_guard.shared;
+        let mut state = shared.lock();
+        let until = shared.now().saturating_add(wait);
+        if let Some(consumer) = state.conversation.consumer(attachment.key)
+            && !consumer.has_received()
         {
-            let mut state = shared.lock();
-            let until = shared.now().saturating_add(wait);
-            if let Some(consumer) = state.conversation.consumer(attachment.key)
-                && !consumer.has_received()
-            {
-                consumer.set_terms(terms);
-                consumer.fetch(max, self.bytes_max, until);
-            }
+            consumer.joins_verdicts = joins_verdicts;
+            consumer.set_terms(terms);
+            consumer.fetch(max, self.bytes_max, until);
         }
-        shared.wake.notify_one();
+    }
+
+    async fn fetched(&self, max: u32) -> Result<Vec<Delivery>, Rejection> {
+        let attachment = &self.settler.attachment;
+        attachment.client_guard.shared.wake.notify_one();
         let fetched = attachment.wait(|consumer| {
             if let Some(rejection) = consumer.failed() {
                 return Some(Err(rejection.clone()));

@@ -21,6 +21,9 @@ pub type Waiter = Option<oneshot::Sender<Result<Ack, PublishError>>>;
 /// Shared by all handles of a client and its driver.
 pub struct Shared {
     state: Mutex<State>,
+    /// Held by the driver while it takes messages, and by a call whose inputs must be sent together.
+    /// Lock it before the state.
+    pub sending: Mutex<()>,
     /// Wakes the driver.
     pub wake: Notify,
     /// Wakes the calls that wait for the first connection, for idleness or for the end.
@@ -61,7 +64,13 @@ impl Shared {
             ever_connected: false,
             next_servers: None,
         });
-        Shared { state, wake: Notify::new(), changed: Notify::new(), clock }
+        Shared {
+            state,
+            sending: Mutex::new(()),
+            wake: Notify::new(),
+            changed: Notify::new(),
+            clock,
+        }
     }
 
     /// Locks the state. Never hold the guard across an await.

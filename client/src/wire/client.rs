@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::block::EventsBlock;
 use super::codec::{Payload, WireError, messages, put_head, take_head};
 use super::failures::SettleReported;
-use super::leases::{Claim, Hangup, PullLeased, PullNamed, TouchDelivery};
+use super::leases::{Claim, Hangup, PullLeased, PullNamed, SettleAndPull, TouchDelivery};
 use super::notices::WatchMembers;
 use super::transact::Transact;
 use crate::types::{
@@ -36,6 +36,7 @@ messages! {
         0x25 PullNamed head,
         0x26 SettleReported head,
         0x27 Transact tail,
+        0x28 SettleAndPull head,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LeaseRule, Pull, SettleDelivery};
+use super::{LeaseRule, Pull, SettleDelivery, SettleReported};
 use crate::types::{Code, ConsumerIdentity, Lease, ProxyId, Rejection, Seq, SeqRanges, limits};
 
 /// Says which deliveries of earlier connections a consumer has, ahead of its verdicts and its
@@ -132,6 +132,29 @@ impl PullNamed {
     /// The message for `leased` with this id and worker.
     pub fn new(leased: PullLeased, id: Option<u64>, worker: Option<String>) -> PullNamed {
         PullNamed { leased, id, worker, rule: LeaseRule::Native }
+    }
+}
+
+/// Settlements, and pulls whose leases share their commit. Each part is checked and answered as a
+/// message of its own. Requires version [`SettleAndPull::SINCE`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SettleAndPull {
+    /// The settlements, which are carried out first.
+    pub settlements: Vec<SettleReported>,
+    /// The requests for the next events.
+    pub pulls: Vec<PullNamed>,
+}
+
+impl SettleAndPull {
+    /// The protocol version that introduced it.
+    pub const SINCE: u16 = 16;
+    /// The most settlements, and the most pulls. A message with more ends its connection.
+    pub const PARTS_MAX: usize = 32;
+
+    /// The message with these parts.
+    pub fn new(settlements: Vec<SettleReported>, pulls: Vec<PullNamed>) -> SettleAndPull {
+        SettleAndPull { settlements, pulls }
     }
 }
 

@@ -55,7 +55,9 @@ pub use handshake::{
     REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE,
     Welcome, newest_version, speak_at_most,
 };
-pub use leases::{Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, TouchDelivery};
+pub use leases::{
+    Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,
+};
 pub use notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
 pub use predecessors::Predecessors;
 pub use server::{

@@ -70,6 +70,12 @@ impl Dispatcher {
         self.consumers.set_terms(consumer, terms);
     }
 
+    /// Keeps a proxy's settlements back while its next batch of records waits for the one before, so
+    /// that one poll proposes both.
+    pub fn settle_with_records(&mut self, proxy: ProxyId) {
+        self.report(proxy, |queue| queue.records.takes_settlements = true);
+    }
+
     /// Handles the claim of a consumer that is about to attach as `consumer`.
     pub fn claim(
         &mut self,

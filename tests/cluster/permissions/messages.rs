@@ -7,8 +7,8 @@ use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
     LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
-    ServerMessage as Answer, SettleDelivery, SettleReported, Skip, TouchDelivery, Transact,
-    WatchMembers,
+    ServerMessage as Answer, SettleAndPull, SettleDelivery, SettleReported, Skip, TouchDelivery,
+    Transact, WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -121,6 +121,8 @@ pub fn table() -> Vec<Row> {
         "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
         "SettleReported", Proxy, |ids| SettleReported::new(ack(ids.proxy), None), SettleConfirmed, CONSUME;
+        "SettleAndPull", Proxy,
+            |ids| SettleAndPull::new(vec![SettleReported::new(ack(ids.proxy), None)], vec![]), SettleConfirmed, CONSUME;
         "Transact with an event", Nothing, |ids| transact_event(ids), Transacted, PUBLISH_OWN;
         "Transact with an ack", Nothing, |ids| transact_ack(ids), Transacted, CONSUME_OWN;
         "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;

@@ -103,6 +103,8 @@ pub struct Consumer {
     pull_id: Option<u64>,
     pub(in crate::client) pull_rule: LeaseRule,
     worker: Option<String>,
+    /// Whether its pull goes in one message with the unsent verdicts for its proxy.
+    pub(in crate::client) joins_verdicts: bool,
     /// Buffered sequences from an earlier connection, which the server may send again.
     stale: BTreeSet<Seq>,
     /// Whether an earlier connection left verdicts unconfirmed, whose events may also be sent
@@ -162,6 +164,7 @@ impl Consumer {
             pull_id: None,
             pull_rule: LeaseRule::Native,
             worker: None,
+            joins_verdicts: false,
             stale: BTreeSet::new(),
             had_unconfirmed: false,
             is_held: true,

@@ -1,5 +1,6 @@
 //! Builds the conversation's outgoing messages and handles the incoming ones.
 
+mod settlements;
 mod subject;
 
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,9 +12,9 @@ use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, Failed, Gap,
-    LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish, PublishAck,
-    PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
-    ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip, TouchDelivery,
+    LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, PullLeased,
+    PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage,
+    SettleConfirmed, Skip,
 };
 
 /// The description of a message that violates the protocol.
@@ -39,50 +40,6 @@ impl Conversation {
         self.last_request = self.last_request.wrapping_add(1);
         self.asked.insert(self.last_request, asked);
         self.last_request
-    }
-
-    /// Verdicts go first, so that settled events are not redelivered.
-    fn next_settle(&mut self, now: Duration) -> Option<ClientMessage> {
-        let version = self.welcome()?.version;
-        let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
-        let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
-        all.find_map(|(key, settling)| {
-            if settling.length_ms.is_some() && version < RECORDED_LEASES_SINCE {
-                settling.give_up(&no_lease_terms(version));
-                self.news.insert(key);
-            }
-            let mut settle = settling.say(now, &mut self.last_batch)?;
-            // The verdict may have been given while a newer node led.
-            settle.nacks.iter_mut().for_each(|nack| nack.limit_to(version, settling.lease));
-            if settling.is_idle() {
-                // Touches are done with once they are sent.
-                self.news.insert(key);
-            }
-            let reasons = settling.reasons_of(settle.batch);
-            if version >= SettleReported::SINCE
-                && (settling.worker.is_some()
-                    || !reasons.is_empty()
-                    || settling.rule != LeaseRule::Native)
-            {
-                let reported = SettleReported {
-                    settle,
-                    lease: settling.lease,
-                    length_ms: settling.length_ms,
-                    worker: settling.worker.clone(),
-                    reasons,
-                    rule: settling.rule,
-                };
-                return Some(reported.into());
-            }
-            let Some(lease) = settling.lease.filter(|_| version >= LEASES_SINCE) else {
-                return Some(settle.into());
-            };
-            let delivery = SettleDelivery { lease, settle };
-            Some(match settling.length_ms {
-                Some(length_ms) => TouchDelivery::new(delivery, length_ms).into(),
-                None => delivery.into(),
-            })
-        })
     }
 
     fn next_open(&mut self, now: Duration) -> Option<ClientMessage> {

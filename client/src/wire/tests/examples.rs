@@ -124,6 +124,11 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
             let reasons = [(5, "no".to_string())].into();
             SettleReported { reasons, ..SettleReported::new(give_back.clone(), Some(lease)) }.into()
         }),
+        ("settle and pull", {
+            let settlement = SettleReported::new(give_back.clone(), None);
+            let named = PullNamed::new(PullLeased::new(pull, terms), None, None);
+            SettleAndPull::new(vec![settlement], vec![named]).into()
+        }),
         ("settle delivery", SettleDelivery { lease, settle: give_back }.into()),
         (
             "transact",

@@ -731,7 +731,7 @@ impl Queue {
     /// Hands the settlements and attempts collected so far to the driver, unless they are to wait.
     pub fn flush(&mut self, now: Timestamp, out: &mut Vec<Action>) {
         out.extend(self.holder_state.take_final_proposals());
-        if self.proposals.pause.lasts(now) {
+        if self.proposals.pause.lasts(now) || self.records.holds_settlements() {
             return;
         }
         let is_batching =

@@ -57,6 +57,8 @@ pub struct Records {
     /// are committed.
     pub deferred: BTreeSet<ConsumerKey>,
     pub pull_ids: PullIds,
+    /// Whether settlements are to be proposed together with the next batch.
+    pub takes_settlements: bool,
     /// The changes for the next batch.
     changed: LeaseTable,
     /// The rest of the current batch, and the part of it that is proposed.
@@ -82,6 +84,11 @@ impl Records {
     /// Asks for a proposal even if no lease has changed, because each carries the totals of failures.
     pub fn totals_changed(&mut self) {
         self.has_new_totals = self.has_jobs();
+    }
+
+    /// Whether settlements wait for the next batch, which follows the proposal that is in flight.
+    pub fn holds_settlements(&self) -> bool {
+        self.takes_settlements && self.proposed.is_some() && !self.changed.is_empty()
     }
 
     fn is_sending(&self) -> bool {
@@ -130,6 +137,7 @@ impl Records {
             self.batch += 1;
         }
         self.proposed = Some(self.unsent.take_first(COMMAND_RUNS_MAX));
+        self.takes_settlements = false;
         self.has_new_totals = false;
         self.proposed.clone()
     }

@@ -67,6 +67,8 @@ impl<'a> Need<'a> {
             ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
             // The session decides about each of its items.
             ClientMessage::Transact(_) => Need::AnyUser,
+            // Each of its parts is checked as a message of its own.
+            ClientMessage::SettleAndPull(_) => Need::Nothing,
             ClientMessage::Publish(_)
             | ClientMessage::Skip(_)
             | ClientMessage::Serve(_)

@@ -43,6 +43,8 @@ pub(super) struct Shared {
 pub(super) enum QueuedInput {
     Request(Request),
     LeaseRequest(SessionId, LeaseRequest),
+    /// Settlements and the pulls that follow them, to be handled in one round.
+    SettleAndPull(SessionId, Vec<LeaseRequest>),
     /// A transaction, after its request id.
     Transact(SessionId, u64, Box<Transact>),
     Leave(SessionId, Departure),
@@ -127,6 +129,11 @@ impl Handle {
     /// Like [`Handle::ask`], for a request of protocol version 14.
     pub(crate) async fn ask_about_leases(&self, session: SessionId, request: LeaseRequest) {
         self.enqueue(QueuedInput::LeaseRequest(session, request)).await;
+    }
+
+    /// Like [`Handle::ask`], for settlements and pulls that are to share a log entry.
+    pub(crate) async fn settle_and_pull(&self, session: SessionId, requests: Vec<LeaseRequest>) {
+        self.enqueue(QueuedInput::SettleAndPull(session, requests)).await;
     }
 
     /// Like [`Handle::ask`], for a transaction. Answered by `Transacted`.

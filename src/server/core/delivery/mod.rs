@@ -18,6 +18,8 @@
 //!   are bounded by the consumers' credit.
 //! - Each settlement is confirmed once its outcome is committed, or refused with a reason, unless
 //!   its session ends first. While the proposal queue is full, it waits.
+//! - Settlements that come with pulls share a log entry with the leases of those pulls, unless the entry
+//!   is full. With `order_by_key`, a key's next event is leased only after that entry is committed.
 //! - Events of best-effort channels exist only in the leader's memory ([`BestEffort`]), in a second
 //!   machine that lasts as long as the tenure.
 //! - A delivery belongs to the user who got it, until the event is settled or delivered again. A

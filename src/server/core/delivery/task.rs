@@ -62,6 +62,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         next_token: 1,
         sweep: Sweep::new(Timestamp(0)),
         has_schedule_timer: false,
+        has_awaited_settlement: false,
     };
     (task, Handle::new(queued_in, urgent_in, shared))
 }
@@ -110,6 +111,8 @@ struct Task<C: Cluster, E> {
     sweep: Sweep,
     /// Whether this tenure's timer for schedules runs. The first schedule starts it.
     has_schedule_timer: bool,
+    /// Whether a settlement of this round came with a pull, so that a worker is idle until its commit.
+    has_awaited_settlement: bool,
 }
 
 /// The input that starts a round.
@@ -314,6 +317,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         match ask {
             QueuedInput::Request(request) => self.request(request),
             QueuedInput::LeaseRequest(session, request) => self.lease_request(session, request),
+            QueuedInput::SettleAndPull(session, requests) => {
+                self.settle_and_pull(session, requests)
+            }
             QueuedInput::Transact(session, request, transact) => {
                 self.transact(session, request, transact)
             }
@@ -460,6 +466,16 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
+    fn settle_and_pull(&mut self, session: SessionId, requests: Vec<LeaseRequest>) {
+        for request in requests {
+            if let (Some(driver), LeaseRequest::Reported(of)) = (&mut self.driver, &request) {
+                driver.dispatcher_mut().settle_with_records(of.settle.proxy);
+                self.has_awaited_settlement = true;
+            }
+            self.lease_request(session, request);
+        }
+    }
+
     fn transact(&mut self, session: SessionId, request: u64, mut transact: Box<Transact>) {
         // Without either, the session has ended or is about to.
         let (Some(driver), Some(outbox)) = (&mut self.driver, self.outboxes.get(&session)) else {
@@ -520,7 +536,14 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 let _ = completions.send(Completion::FilterJob(tenure, running.await));
             });
         }
-        outputs.into_iter().for_each(|output| self.carry_out(output));
+        let shares_entry =
+            std::mem::take(&mut self.has_awaited_settlement) || outputs.iter().any(records_leases);
+        let carry_out = || outputs.into_iter().for_each(|output| self.carry_out(output));
+        if shares_entry {
+            self.cluster.submit_together(carry_out);
+        } else {
+            carry_out();
+        }
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
             let mut commands =
@@ -538,7 +561,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn carry_out(&self, output: Output) {
         match output {
             Output::Send { session, message } => {
                 if let Some(outbox) = self.outboxes.get(&session) {
@@ -578,6 +601,11 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
         }
     }
+}
+
+fn records_leases(output: &Output) -> bool {
+    let Output::Propose { command, .. } = output else { return false };
+    matches!(command, Command::RecordLeases { .. } | Command::RecordJobs { .. })
 }
 
 /// Logs expired proxies, so that an operator can find out why one is gone.

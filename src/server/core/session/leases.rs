@@ -2,10 +2,13 @@
 
 use super::consumers::check_settle;
 use super::protocol::{Session, Step};
+use super::view::View;
 use crate::core::access::Principal;
 use crate::core::delivery::LeaseRequest;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::{Claim, LeaseTerms, PullLeased, PullNamed, SettleReported, TouchDelivery};
+use crate::wire::{
+    Claim, LeaseTerms, PullLeased, PullNamed, SettleAndPull, SettleReported, TouchDelivery,
+};
 
 impl Session {
     /// A claim has no answer, so one beyond the limits ends the session. Each consumer claims once.
@@ -51,6 +54,32 @@ impl Session {
             Ok(_) => self.step(Step::Ask(LeaseRequest::Reported(Box::new(reported)))),
             Err(rejection) => self.refuse_settle(&reported.settle, rejection),
         }
+    }
+
+    /// Checks each part as a message of its own, and passes the accepted ones on in one step.
+    pub(super) fn settle_and_pull(&mut self, both: SettleAndPull, view: &impl View) {
+        let count = both.settlements.len().max(both.pulls.len());
+        if count > SettleAndPull::PARTS_MAX {
+            let message = format!("a message has {count} settlements or pulls");
+            let hint = format!("send at most {} of each", SettleAndPull::PARTS_MAX);
+            return self.close(Rejection::new(Code::BadRequest, message).hint(hint));
+        }
+        let first = self.steps.len();
+        both.settlements.into_iter().for_each(|part| self.on_message(part.into(), view));
+        both.pulls.into_iter().for_each(|part| self.on_message(part.into(), view));
+        let mut requests = Vec::new();
+        for step in self.steps.split_off(first) {
+            match step {
+                Step::Ask(request) => requests.push(request),
+                refusal => self.steps.push(refusal),
+            }
+        }
+        self.step(Step::SettleAndPull(requests));
+    }
+
+    /// Whether the last message may have many answers. The outbox must count them before more is read.
+    pub(super) fn ends_burst(&self) -> bool {
+        matches!(self.steps.last(), Some(Step::SettleAndPull(_)))
     }
 
     pub(super) fn touch(&mut self, touch: TouchDelivery) {

@@ -69,7 +69,7 @@ pub struct Session {
     pub(super) is_bridge: bool,
     /// Set once the client has asked for the members.
     pub(super) member_watch: Option<MemberWatch>,
-    steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
     closed: bool,
 }
 
@@ -78,6 +78,8 @@ pub struct Session {
 pub(super) enum Step {
     Effect(Effect),
     Ask(LeaseRequest),
+    /// Pass these to delivery as one input.
+    SettleAndPull(Vec<LeaseRequest>),
     /// Check a transaction, and pass it to delivery.
     Transact(Box<Transact>, Principal),
 }
@@ -206,6 +208,7 @@ impl Session {
             }
             ClientMessage::PullLeased(pull) => self.pull_leased(pull),
             ClientMessage::PullNamed(pull) => self.pull_named(pull, &principal),
+            ClientMessage::SettleAndPull(both) => self.settle_and_pull(both, view),
             ClientMessage::TouchDelivery(touch) => self.touch(touch),
             ClientMessage::Hangup(_) => self.has_hung_up = true,
             ClientMessage::WatchMembers(_) => {

@@ -199,7 +199,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
         self.handle_frame(first);
         for _ in 1..BURST_FRAMES {
-            if !self.may_read() {
+            if !self.may_read() || self.session.ends_burst() {
                 return;
             }
             match self.reader.buffered() {
@@ -253,6 +253,13 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 Step::Effect(effect) => effect,
                 Step::Transact(message, principal) => {
                     self.transact(&message, &principal).await;
+                    continue;
+                }
+                Step::SettleAndPull(requests) => {
+                    for _ in requests.iter().filter(|request| request.is_confirmed()) {
+                        self.outbox.expect_confirmation();
+                    }
+                    self.delivery.settle_and_pull(self.session.id(), requests).await;
                     continue;
                 }
                 Step::Ask(request) => {

@@ -120,6 +120,29 @@ fn a_claimed_lease_goes_on_and_other_events_flow_at_once() {
 }
 
 #[test]
+fn a_settlement_is_proposed_with_the_lease_of_its_pull_after_the_records_in_flight() {
+    let (mut rig, proxy) = Rig::recording(Qos::default(), &["a", "b", "c"]);
+    let terms = LeaseTerms::default().commit(true);
+    rig.pull_one(1, proxy, terms);
+    assert_eq!(rig.run().0, [(1, 1, 1)]);
+    rig.pull_one(2, proxy, terms);
+    let Some(Output::Propose { command, token, .. }) = rig.poll().pop() else { panic!() };
+
+    rig.driver.dispatcher_mut().settle_with_records(proxy);
+    rig.settle(settle(1, proxy, &[1]));
+    rig.pull_one(3, proxy, terms);
+    assert!(rig.poll().is_empty());
+    let outcome = rig.propose(command);
+    rig.end(token, outcome);
+    let mut outputs = rig.poll();
+    outputs.retain(|output| matches!(output, Output::Propose { .. }));
+    assert!(
+        matches!(outputs[..], [_, Output::Propose { command: Command::Settle(_), .. }]),
+        "{outputs:?}"
+    );
+}
+
+#[test]
 fn a_consumer_that_does_not_return_holds_its_events_for_seconds() {
     let (mut rig, ..) = crashed_after(RECORDED_MS, Qos::from([(Property::AckWait, 3_600_000)]));
     assert_eq!(rig.after(limits::CLAIM_WAIT_MS - 1), [(2, 2, 1)]);

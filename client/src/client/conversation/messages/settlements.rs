@@ -1,0 +1,106 @@
+//! Builds the messages that carry verdicts.
+
+use std::time::Duration;
+
+use super::no_lease_terms;
+use crate::client::conversation::{Conversation, RequestPurpose};
+use crate::types::{ProxyId, limits};
+use crate::wire::{
+    ClientMessage, LEASES_SINCE, LeaseRule, Payload, PullNamed, RECORDED_LEASES_SINCE,
+    SettleAndPull, SettleDelivery, SettleReported, TouchDelivery,
+};
+
+/// No settlement is added to a message of this size, which leaves room for the largest one.
+const JOINED_BYTES_TARGET: usize = limits::MESSAGE_HEAD_BYTES_MAX / 8;
+
+impl Conversation {
+    /// Verdicts go first, so that settled events are not redelivered.
+    pub(super) fn next_settle(&mut self, now: Duration) -> Option<ClientMessage> {
+        let first = self.next_settlement(None, now)?;
+        let proxy = first.settle.proxy;
+        let pulls = self.joining_pulls(proxy, now);
+        if pulls.is_empty() {
+            return Some(plainest_form(first, self.version));
+        }
+        let mut bytes = encoded_bytes(&first);
+        let mut settlements = vec![first];
+        while settlements.len() < SettleAndPull::PARTS_MAX
+            && bytes < JOINED_BYTES_TARGET
+            && let Some(next) = self.next_settlement(Some(proxy), now)
+        {
+            bytes += encoded_bytes(&next);
+            settlements.push(next);
+        }
+        Some(SettleAndPull::new(settlements, pulls).into())
+    }
+
+    /// The next batch of verdicts, for this proxy or for any. It counts as sent.
+    fn next_settlement(&mut self, proxy: Option<ProxyId>, now: Duration) -> Option<SettleReported> {
+        let version = self.version;
+        let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
+        let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
+        all.find_map(|(key, settling)| {
+            if proxy.is_some() && settling.proxy() != proxy {
+                return None;
+            }
+            if settling.length_ms.is_some() && version < RECORDED_LEASES_SINCE {
+                settling.give_up(&no_lease_terms(version));
+                self.news.insert(key);
+            }
+            let mut settle = settling.say(now, &mut self.last_batch)?;
+            // The verdict may have been given while a newer node led.
+            settle.nacks.iter_mut().for_each(|nack| nack.limit_to(version, settling.lease));
+            if settling.is_idle() {
+                // Touches are done with once they are sent.
+                self.news.insert(key);
+            }
+            Some(SettleReported {
+                reasons: settling.reasons_of(settle.batch),
+                settle,
+                lease: settling.lease,
+                length_ms: settling.length_ms,
+                worker: settling.worker.clone(),
+                rule: settling.rule,
+            })
+        })
+    }
+
+    /// The due pulls that go in one message with the verdicts for `proxy`. They count as sent.
+    fn joining_pulls(&mut self, proxy: ProxyId, now: Duration) -> Vec<PullNamed> {
+        let mut pulls = Vec::new();
+        while self.version >= SettleAndPull::SINCE && pulls.len() < SettleAndPull::PARTS_MAX {
+            let request = self.last_request.wrapping_add(1);
+            let due = (self.consumers.iter_mut())
+                .filter(|(_, consumer)| consumer.joins_verdicts && consumer.proxy() == Some(proxy))
+                .find_map(|(key, consumer)| {
+                    let pull = consumer.pull(request, key.0, now)?;
+                    Some((*key, consumer.named(pull)))
+                });
+            let Some((key, pull)) = due else { break };
+            self.request(RequestPurpose::Pull(key));
+            pulls.push(pull);
+        }
+        pulls
+    }
+}
+
+fn encoded_bytes(settlement: &SettleReported) -> usize {
+    settlement.encode_body().iter().map(bytes::Bytes::len).sum()
+}
+
+/// The shortest message that says as much of a settlement as a server of `version` takes.
+fn plainest_form(reported: SettleReported, version: u16) -> ClientMessage {
+    let has_report = reported.worker.is_some()
+        || !reported.reasons.is_empty()
+        || reported.rule != LeaseRule::Native;
+    if has_report && version >= SettleReported::SINCE {
+        return reported.into();
+    }
+    let SettleReported { settle, lease, length_ms, .. } = reported;
+    let Some(lease) = lease.filter(|_| version >= LEASES_SINCE) else { return settle.into() };
+    let delivery = SettleDelivery { lease, settle };
+    match length_ms {
+        Some(length_ms) => TouchDelivery::new(delivery, length_ms).into(),
+        None => delivery.into(),
+    }
+}
