@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::support::{Cluster, SOON, cluster};
+use crate::support::{Cluster, SOON, assert_one_entry_each, cluster};
 
 async fn connect(cluster: &Cluster) -> Client {
     Client::connect(Options::new(cluster.local.servers())).await.unwrap()
@@ -63,6 +63,33 @@ async fn a_worker_retries_failures_panics_and_timeouts_and_gives_up_when_told() 
         |seq| attempts.lock().iter().filter(|of| of.0 == seq).map(|of| of.1).collect::<Vec<_>>();
     assert_eq!([1, 2, 3, 4, 5, 6].map(|seq| times(seq).len()), [1, 2, 2, 2, 2, 1]);
     assert!(times(2)[1] - times(2)[0] >= Duration::from_millis(900), "it backs off");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_of_a_worker_costs_one_log_entry() {
+    const JOBS: u64 = 30;
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", &JOBS.to_string()]).await;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let handler = move |_: Job| {
+        let (end, may_end) = oneshot::channel::<()>();
+        started.send(end).unwrap();
+        async move { Ok(may_end.await?) }
+    };
+    let worker = connect(&cluster).await.worker(Name::default_channel(), jobs());
+    let (stop, stopped) = oneshot::channel::<()>();
+    let worker = tokio::spawn(worker.until(stopped).run(handler));
+    let mut indexes = Vec::new();
+    for _ in 0..JOBS {
+        let end = soon(starts.recv()).await.unwrap();
+        indexes.push(cluster.log_index().await);
+        end.send(()).unwrap();
+    }
+    assert_one_entry_each(&indexes);
+    cluster.until("the last ack does not wait for a job", |s| ledger(s)["acked"] == JOBS).await;
+    drop(stop);
+    soon(worker).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -7,6 +7,8 @@ use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
 use aqueduct::cli::local::LocalCluster;
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::types::Name;
 use aqueduct::unstable::local::set_worker_threads;
 use serde_json::Value;
 use tokio::process::Command;
@@ -213,6 +215,12 @@ impl Cluster {
         output.status.success().then(|| json_lines(&output).remove(0))
     }
 
+    /// The last log index that the leader has applied. For a cluster without a client token.
+    pub async fn log_index(&self) -> u64 {
+        let admin = AdminClient::new(AdminOptions::new(self.local.servers()));
+        admin.channel(&Name::default_channel()).await.unwrap().applied
+    }
+
     /// Waits until `status` satisfies `wanted`, and returns it.
     pub async fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + SOON;
@@ -374,4 +382,11 @@ async fn start_in(
         local.grow().await.expect("start the cluster");
     }
     Cluster { local, environment: Vec::new(), dir, _slot: slot }
+}
+
+/// Checks that the log has grown by one entry from each index to the next. A third of the steps may be
+/// longer, because a node also writes entries of its own.
+pub fn assert_one_entry_each(indexes: &[u64]) {
+    let others = indexes.windows(2).filter(|pair| pair[1] != pair[0] + 1).count();
+    assert!(others <= indexes.len() / 3, "{indexes:?}");
 }

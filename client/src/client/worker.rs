@@ -1,5 +1,6 @@
 //! [`Worker`]: runs a handler for each event of a durable consumer.
 
+mod ended;
 mod running;
 
 use std::any::Any;
@@ -16,10 +17,13 @@ use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 
+use self::ended::{Ended, Ending};
 use self::running::{Running, Step, WAIT};
 use super::job::{Job, JobError, Reaction};
 use super::transaction::{Transaction, commit};
-use super::{Client, Delivery, DeliveryToken, LeaseTerms, Puller, Settler, SubscribeOptions};
+use super::{
+    Client, Delivery, DeliveryToken, LeaseGuard, LeaseTerms, Puller, Settler, SubscribeOptions,
+};
 use crate::types::{Code, Name, Rejection, Seq};
 use crate::wire::{Nack, RECORDED_LEASES_SINCE};
 
@@ -43,7 +47,8 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 /// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay` and `redelivery_delay_max`. Without them, the delay doubles from 1 s to 60 s |
 ///
 /// A worker fetches only the events that it can start at once, and renews their leases while they run.
-/// It keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone, unless a
+/// A job's verdict and the next fetch share one round trip and one commit.
+/// The worker keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone, unless a
 /// job hangs.
 ///
 /// Each job runs in a `tracing` span named `job`, with the fields `channel`, `proxy`, `seq`, `attempt`,
@@ -111,10 +116,15 @@ impl Worker {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
         let mut running = Running::default();
         // A suspect that waits for the other jobs to end.
-        let mut suspect: Option<(Seq, BoxFuture<'static, ()>)> = None;
+        let mut suspect: Option<(Seq, BoxFuture<'static, Option<Ended>>)> = None;
+        // The verdicts that go with the next fetch. Clearing the list queues them.
+        let mut verdicts: Vec<Ended> = Vec::new();
         let ended = loop {
             let now = Instant::now();
             let version = self.client.server().map_or(0, |server| server.version);
+            if suspect.is_some() || running.is_reserved(now) {
+                verdicts.clear();
+            }
             if let Some((seq, job)) = suspect.take() {
                 match running.step_for(seq, now) {
                     Step::Start => running.start_suspect(seq, job, now),
@@ -134,11 +144,15 @@ impl Worker {
             let has_suspect = suspect.is_some() || running.is_reserved(now);
             let free = if has_suspect { 0 } else { self.concurrency - running.count() };
             let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
+            let give = || verdicts.clear();
             let fetched = tokio::select! { biased;
                 () = &mut self.stop => break Ok(()),
-                Some(()) = running.join_next() => continue,
+                Some(verdict) = running.join_next() => {
+                    verdicts.extend(verdict);
+                    continue;
+                }
                 () = tokio::time::sleep(SUSPECT_CHECK), if has_suspect => continue,
-                fetched = puller.fetch_with(free, FETCH_WAIT, terms), if free > 0 => fetched,
+                fetched = puller.fetch_after(give, free, FETCH_WAIT, terms), if free > 0 => fetched,
             };
             let deliveries = match fetched {
                 Ok(deliveries) => deliveries,
@@ -154,16 +168,17 @@ impl Worker {
                     handler.clone(),
                     delivery,
                     puller.settler(),
+                    lease,
                     self.job_timeout,
                     span.clone(),
                 );
-                let job = job.instrument(span).map(move |()| drop(lease));
+                let job = job.instrument(span);
                 if is_suspect {
                     let settler = puller.settler();
                     let job = async move {
                         // The last jobs' verdicts would be lost with this process.
                         let _ = tokio::time::timeout(FLUSH_WAIT, settler.flush()).await;
-                        job.await;
+                        job.await
                     };
                     suspect = Some((seq, job.boxed()));
                 } else {
@@ -171,6 +186,7 @@ impl Worker {
                 }
             }
         };
+        verdicts.clear();
         puller.attachment.leave();
         if let Some((seq, _)) = suspect.take() {
             let shared = &puller.attachment.client_guard.shared;
@@ -264,14 +280,15 @@ async fn commit_job(
     }
 }
 
-/// Runs the handler for one delivery, and queues the verdict.
+/// Runs the handler for one delivery, and returns the verdict unless a transaction has given it.
 async fn run_job(
     handler: Arc<Handler>,
     delivery: Delivery,
     settler: Settler,
+    lease: LeaseGuard,
     limit: Duration,
     span: Span,
-) {
+) -> Option<Ended> {
     let (seq, attempt) = (delivery.seq, delivery.delivery);
     let token = settler.token(&delivery);
     let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
@@ -291,25 +308,24 @@ async fn run_job(
     if let (Ok(()), Some(published)) = (&outcome, published) {
         outcome = commit_job(&settler, token, published).await;
         if outcome.is_ok() {
-            return;
+            return None;
         }
     }
-    // A verdict is refused only when the consumer has ended, which the worker reports.
-    let _ = match outcome.map_err(|error| error.0) {
-        Ok(()) => settler.ack(&[seq]).await,
-        Err(Reaction::Retry(delay)) => {
-            let reason = format!("the handler asked for a retry in {delay:?}");
-            settler.fail(seq, delay.max(Duration::from_millis(1)), &reason).await
-        }
-        Err(Reaction::Snooze(delay)) => settler.snooze(seq, delay).await,
+    let ending = match outcome.map_err(|error| error.0) {
+        Ok(()) => Ending::Ack,
+        Err(Reaction::Retry(delay)) => Ending::Retry(delay),
+        Err(Reaction::Snooze(delay)) => Ending::Snooze(delay),
         Err(Reaction::GiveUp(reason)) => {
             tracing::warn!(seq, ?reason, "a job is given up");
-            settler.terminate(&[seq], &reason).await
+            Ending::GiveUp { reason }
         }
         Err(Reaction::BackOff(error)) => {
             let reason = with_causes(&*error);
             tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
-            settler.back_off(&delivery, &reason).await
+            Ending::BackOff { attempt, reason }
         }
     };
+    let ended = Ended { settler, seq, ending, _lease: lease };
+    ended.wait_for_room().await;
+    Some(ended)
 }

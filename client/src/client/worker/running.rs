@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 
+use super::ended::Ended;
 use crate::types::Seq;
 
 /// A suspect is given back once a running job is this old, and comes again after the same time.
@@ -33,7 +34,7 @@ pub enum Step {
 
 #[derive(Default)]
 pub struct Running {
-    tasks: JoinSet<()>,
+    tasks: JoinSet<Option<Ended>>,
     started: HashMap<Id, (Instant, Seq)>,
     latest_suspect: Option<Id>,
     /// When each suspect was first given back.
@@ -48,7 +49,7 @@ impl Running {
     pub fn start(
         &mut self,
         seq: Seq,
-        job: impl Future<Output = ()> + Send + 'static,
+        job: impl Future<Output = Option<Ended>> + Send + 'static,
         now: Instant,
     ) -> Id {
         let id = self.tasks.spawn(job).id();
@@ -59,20 +60,20 @@ impl Running {
     pub fn start_suspect(
         &mut self,
         seq: Seq,
-        job: impl Future<Output = ()> + Send + 'static,
+        job: impl Future<Output = Option<Ended>> + Send + 'static,
         now: Instant,
     ) {
         self.given_back.remove(&seq);
         self.latest_suspect = Some(self.start(seq, job, now));
     }
 
-    /// Waits for the end of a job. `None` if none runs.
-    pub async fn join_next(&mut self) -> Option<()> {
+    /// Waits for the end of a job, and returns its verdict if it needs one. `None` if no job runs.
+    pub async fn join_next(&mut self) -> Option<Option<Ended>> {
         let ended = self.tasks.join_next_with_id().await?;
-        let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
+        let (id, verdict) = ended.unwrap_or_else(|error| (error.id(), None));
         self.started.remove(&id);
         self.latest_suspect.take_if(|suspect| *suspect == id);
-        Some(())
+        Some(verdict)
     }
 
     /// Whether a running suspect still keeps other jobs from starting.
@@ -132,7 +133,7 @@ mod tests {
             assert_eq!(running.step_for(7, at(second)), Step::GiveBack);
             running.note_given_back(7, at(second));
         }
-        running.start(2, async {}, at(64));
+        running.start(2, async { None }, at(64));
         assert_eq!(running.step_for(7, at(70)), Step::Wait);
         running.join_next().await;
         assert_eq!(running.step_for(7, at(70)), Step::Start);
