@@ -2,6 +2,7 @@
 
 mod reading;
 mod repeats;
+mod settling_pulls;
 
 use std::collections::BTreeSet;
 
@@ -70,7 +71,11 @@ fn poll(http: &Http, mut request: Value) -> JoinHandle<Answer> {
 
 /// For each token `ok`, or the code of its error.
 async fn settle_at(http: &Http, path: &str, request: Value) -> Vec<String> {
-    let results = list(&http.json("POST", path, request).await.json(200)["results"]);
+    outcomes(&http.json("POST", path, request).await.json(200))
+}
+
+fn outcomes(answer: &Value) -> Vec<String> {
+    let results = list(&answer["results"]);
     let word = |result: &Value| {
         assert_eq!(result["ok"], result["error"].is_null(), "{result}");
         result["error"]["code"].as_str().unwrap_or("ok").to_string()
@@ -149,6 +154,8 @@ async fn wrong_requests_are_refused_and_create_nothing() {
         (PULL, json!({"max": 1001}), 400),
         (PULL, json!({"wait_ms": 60_001}), 400),
         (PULL, json!({"wait": 1}), 400),
+        (PULL, json!({"settle": {"acks": []}}), 400),
+        (PULL, json!({"settle": {"snooze": ["17-4211-93-1"]}}), 400),
         (SETTLE, json!({"acks": []}), 400),
         (SETTLE, json!({"delay_ms": 604_800_001}), 400),
         (SETTLE, json!({"snooze": ["17-4211-93-1"]}), 400),

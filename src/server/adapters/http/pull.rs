@@ -15,12 +15,12 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::poll::{ID_BYTES_MAX, Poll, pull_id};
-use self::pool::{PollKey, Pool};
+use self::poll::{ID_BYTES_MAX, Poll, Polled, pull_id};
 use super::error::ErrorBody;
 use super::event::{CloudEvent, DataFormat, EVENTS_DEFAULT, EVENTS_MAX, body_base64};
 use super::extract::{Json, Path};
 use super::prefer::preference;
+use super::settle::{SettleRequest, Settled, Settlement, TokenResult};
 use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{Delivery, LeaseTerms};
@@ -60,12 +60,21 @@ struct PullRequest {
     body_base64: Option<bool>,
     /// Pull nothing, and give up the exclusive proxy that `consumer` holds at this node. Default: false.
     leave: Option<bool>,
+    /// A settlement that is carried out first, and shares its commit with the new leases. If it has a
+    /// token, the pull does not wait.
+    settle: Option<SettleRequest>,
 }
 
 #[derive(Debug, Default, Serialize, ToSchema)]
 struct Pulled {
     /// Empty if no event could be delivered in time.
     deliveries: Vec<PulledEvent>,
+    /// The result for each token in `settle`, as in the answer to a settle request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    results: Option<Vec<TokenResult>>,
+    /// Why the pull has failed, although `settle` was carried out. Repeat it with its id and without `settle`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pull_error: Option<ApiError>,
     /// Names this run of the node, if the proxy is exclusive. See the header `Aqueduct-Instance`.
     #[serde(skip_serializing_if = "Option::is_none")]
     instance: Option<String>,
@@ -144,14 +153,11 @@ async fn pull(
     let wait_ms = in_range("wait_ms", request.wait_ms.unwrap_or(0), 0, PULL_WAIT_MS_MAX)?;
     let mut terms = LeaseTerms::default().commit(request.commit_lease.unwrap_or(false));
     terms.length_ms = lease_ms(request.lease_ms)?;
-    let until = Instant::now() + Duration::from_millis(wait_ms);
+    let settles = request.settle.as_ref().is_some_and(|settle| settle.token_count() > 0);
+    let until = Instant::now() + Duration::from_millis(if settles { 0 } else { wait_ms });
     let id = request.id.as_deref().map(checked_id).transpose()?;
     let worker = request.consumer;
-    if request.leave == Some(true) {
-        proxies::recent(&caller, &channel, &proxy).await?;
-        caller.account().state::<Pool>().leave(&PollKey { channel, proxy, worker });
-        return Ok(Json(Pulled::default()));
-    }
+    let leaves = request.leave == Some(true);
     let bodies = match request.body_base64 {
         Some(true) if preference(&headers, "body-once").is_some() => Bodies::Bytes,
         Some(true) => Bodies::Both,
@@ -159,12 +165,43 @@ async fn pull(
     };
     let rule = LeaseRule::Native;
     let poll = Poll { caller: &caller, channel, proxy, worker, id, max, terms, rule, until };
-    let Some((leased, known)) = poll.run().await? else { return Ok(Json(Pulled::default())) };
-    let mut warnings = Warnings::default();
-    known.failing_filter.iter().for_each(|warning| warnings.add(Warning::clone(warning)));
-    let deliveries = leased.into_iter().map(|one| pulled(one, &known.origin, bodies)).collect();
-    let instance = known.exclusive.then(|| instance::name(caller.api()));
-    Ok(Json(Pulled { deliveries, instance, warnings }))
+    let mut answer =
+        Pulled { results: request.settle.is_some().then(Vec::new), ..Pulled::default() };
+    let polled = match request.settle {
+        Some(settle) if settles => {
+            // Boxed, so that settling does not add to the size of every waiting poll.
+            let (settled, polled) = Box::pin(settle_first(&poll, settle, leaves)).await?;
+            answer.results = Some(settled.results);
+            answer.warnings = settled.warnings;
+            answer.pull_error = polled.as_ref().err().cloned();
+            polled.unwrap_or_default()
+        }
+        _ if leaves => poll.leave().await?,
+        _ => poll.run().await?,
+    };
+    if let Some((leased, known)) = polled {
+        known
+            .failing_filter
+            .iter()
+            .for_each(|warning| answer.warnings.add(Warning::clone(warning)));
+        answer.deliveries =
+            leased.into_iter().map(|one| pulled(one, &known.origin, bodies)).collect();
+        answer.instance = known.exclusive.then(|| instance::name(caller.api()));
+    }
+    Ok(Json(answer))
+}
+
+async fn settle_first(
+    poll: &Poll<'_>,
+    mut request: SettleRequest,
+    leaves: bool,
+) -> Result<(Settled, Polled), ApiError> {
+    request.consumer = request.consumer.or_else(|| poll.worker.clone());
+    let settlement = Settlement::prepare(poll.caller, &poll.channel, &poll.proxy, request).await?;
+    if leaves {
+        return Ok((settlement.finish().await?, poll.leave().await));
+    }
+    poll.run_after(settlement).await
 }
 
 fn checked_id(text: &str) -> Result<u64, ApiError> {

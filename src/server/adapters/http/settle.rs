@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all, ready};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -34,7 +36,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
 /// The tokens of deliveries, by what is to become of them.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct SettleRequest {
+pub(super) struct SettleRequest {
     /// Processed: never delivered again.
     #[serde(default)]
     ack: Vec<String>,
@@ -65,7 +67,7 @@ struct SettleRequest {
     /// Why the events in `nack` and `give_up` have failed. It is cut at 512 bytes.
     reason: Option<String>,
     /// The worker's name, as in its pull. A new leader learns from it who holds the events in `touch`.
-    consumer: Option<Name>,
+    pub consumer: Option<Name>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -81,16 +83,16 @@ enum Action {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct Settled {
+pub(super) struct Settled {
     /// One for each token: those of `ack`, `nack`, `touch`, `give_up`, `release` and `snooze`, in that order.
-    results: Vec<TokenResult>,
+    pub results: Vec<TokenResult>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
-    warnings: Warnings,
+    pub warnings: Warnings,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct TokenResult {
+pub(super) struct TokenResult {
     token: String,
     action: Action,
     /// Whether the action took effect.
@@ -135,52 +137,136 @@ async fn settle(
 ) -> Result<Json<Settled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
     instance::check(caller.api(), &headers)?;
-    let lease = request.lease()?;
-    let mut warnings = request.unused_options();
-    let wants_back_off = request.back_off == Some(true);
-    let needs_version_16 =
-        !request.snooze.is_empty() || request.delay_ms > Some(Nack::OLDER_DELAY_MS_MAX);
-    let worker = caller.worker(request.consumer.as_ref());
-    let reason = request.reason.clone().unwrap_or_default();
-    let mut lists = request.into_lists()?;
-    let mut known = proxies::recent(&caller, &channel, &proxy).await?;
-    if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
-        known = proxies::current(&caller, &channel, &proxy).await?;
+    Settlement::prepare(&caller, &channel, &proxy, request).await?.finish().await.map(Json)
+}
+
+/// A settle request that has been checked.
+pub(super) struct Settlement<'a> {
+    caller: &'a Caller,
+    channel: &'a Name,
+    proxy: &'a Name,
+    ack_wait: Duration,
+    /// Sends the verdicts, unless a pull has taken them along.
+    client: Client,
+    unsent: Verdicts,
+    sent: Option<BoxFuture<'static, Result<Verdicts, ApiError>>>,
+    deadline: Instant,
+    warnings: Warnings,
+}
+
+/// The lists of a request, and the options that apply to them.
+#[derive(Default)]
+struct Verdicts {
+    lists: Vec<List>,
+    lease: Option<Duration>,
+    worker: String,
+    reason: String,
+    backs_off: bool,
+}
+
+impl<'a> Settlement<'a> {
+    /// Checks a request and its tokens. Nothing is settled yet.
+    pub async fn prepare(
+        caller: &'a Caller,
+        channel: &'a Name,
+        proxy: &'a Name,
+        request: SettleRequest,
+    ) -> Result<Settlement<'a>, ApiError> {
+        let lease = request.lease()?;
+        let mut warnings = request.unused_options();
+        let wants_back_off = request.back_off == Some(true);
+        let needs_version_16 =
+            !request.snooze.is_empty() || request.delay_ms > Some(Nack::OLDER_DELAY_MS_MAX);
+        let worker = caller.worker(request.consumer.as_ref());
+        let reason = request.reason.clone().unwrap_or_default();
+        let mut lists = Vec::from(request.into_lists()?);
+        lists.retain(|list| !list.tokens.is_empty());
+        let mut known = proxies::recent(caller, channel, proxy).await?;
+        if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
+            known = proxies::current(caller, channel, proxy).await?;
+        }
+        let client = caller.account().client().await?;
+        let is_older = client.server().is_some_and(|server| server.version < Nack::SNOOZE_SINCE);
+        if is_older && needs_version_16 {
+            let message = "a snooze counts as a failed attempt, and a delay is cut to an hour";
+            warnings.add(Warning::new(message, "upgrade every node to protocol version 16"));
+        }
+        let deadline = Instant::now() + limits::WAIT_MAX;
+        let seeks = timeout_at(deadline, seeks(&client, &lists, known.id)).await;
+        let seeks = seeks.map_err(|_| unconfirmed())?;
+        lists.iter_mut().for_each(|list| list.keep_to(known.id, proxy, &seeks));
+        let backs_off = wants_back_off && !is_older;
+        let unsent = Verdicts { lists, lease, worker, reason, backs_off };
+        let ack_wait = known.ack_wait;
+        Ok(Settlement {
+            caller,
+            channel,
+            proxy,
+            ack_wait,
+            client,
+            unsent,
+            sent: None,
+            deadline,
+            warnings,
+        })
     }
-    let client = caller.account().client().await?;
-    let is_older = client.server().is_some_and(|server| server.version < Nack::SNOOZE_SINCE);
-    if is_older && needs_version_16 {
-        let message = "a snooze counts as a failed attempt, and a delay is cut to an hour";
-        warnings.add(Warning::new(message, "upgrade every node to protocol version 16"));
+
+    pub fn is_started(&self) -> bool {
+        self.sent.is_some()
     }
-    let backs_off = wants_back_off && !is_older;
-    let settled = async {
-        let seeks = seeks(&client, &lists, known.id).await;
-        lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy, &seeks));
-        let each =
-            lists.iter_mut().map(|list| list.settle(&client, lease, &worker, &reason, backs_off));
-        futures::future::join_all(each).await
-    };
-    timeout(limits::WAIT_MAX, settled).await.map_err(|_| {
-        ApiError::unknown("no leader has confirmed the settlement in time").hint("send it again")
-    })?;
-    if client.is_closed() {
-        let message = "the connection to the leader was closed during the settlement";
-        return Err(ApiError::unknown(message).hint("send it again"));
+
+    /// Queues the verdicts at `client` before it returns, unless that has been done.
+    pub fn start(&mut self, client: &Client) {
+        if self.is_started() {
+            return;
+        }
+        let mut sent = std::mem::take(&mut self.unsent).send(client.clone()).boxed();
+        // The first poll queues them.
+        if let Some(done) = sent.as_mut().now_or_never() {
+            sent = ready(done).boxed();
+        }
+        self.sent = Some(sent);
     }
-    let touched = lists.iter().filter(|list| list.action == Action::Touch).flat_map(List::valid);
-    if let Some(fencing) = touched.map(|token| token.fencing).max().filter(|fencing| *fencing > 0) {
-        caller.account().state::<Pool>().touched(
-            &channel,
-            &proxy,
-            fencing,
-            lease.unwrap_or(known.ack_wait),
-        );
+
+    /// Sends the verdicts if that is still to do, and waits for their commit.
+    pub async fn finish(self) -> Result<Settled, ApiError> {
+        let sent = match self.sent {
+            Some(sent) => sent,
+            None => self.unsent.send(self.client).boxed(),
+        };
+        let Verdicts { lists, lease, .. } =
+            timeout_at(self.deadline, sent).await.map_err(|_| unconfirmed())??;
+        let touched =
+            lists.iter().filter(|list| list.action == Action::Touch).flat_map(List::valid);
+        if let Some(fencing) =
+            touched.map(|token| token.fencing).max().filter(|fencing| *fencing > 0)
+        {
+            let pool = self.caller.account().state::<Pool>();
+            pool.touched(self.channel, self.proxy, fencing, lease.unwrap_or(self.ack_wait));
+        }
+        let results = lists.into_iter().flat_map(List::into_results).collect();
+        Ok(Settled { results, warnings: self.warnings })
     }
-    Ok(Json(Settled {
-        results: lists.into_iter().flat_map(List::into_results).collect(),
-        warnings,
-    }))
+}
+
+impl Verdicts {
+    /// Waits for the commit, and puts the refusals in the place of their tokens.
+    async fn send(mut self, client: Client) -> Result<Verdicts, ApiError> {
+        let mut each = Vec::with_capacity(self.lists.len());
+        for list in &mut self.lists {
+            each.push(list.settle(&client, self.lease, &self.worker, &self.reason, self.backs_off));
+        }
+        join_all(each).await;
+        if client.is_closed() {
+            let message = "the connection to the leader was closed during the settlement";
+            return Err(ApiError::unknown(message).hint("send it again"));
+        }
+        Ok(self)
+    }
+}
+
+fn unconfirmed() -> ApiError {
+    ApiError::unknown("no leader has confirmed the settlement in time").hint("send it again")
 }
 
 /// The refusals for the tokens of other proxies than `current`, as far as a seek has ended those.
@@ -195,6 +281,11 @@ async fn seeks(client: &Client, lists: &[List], current: ProxyId) -> BTreeMap<Pr
 }
 
 impl SettleRequest {
+    pub fn token_count(&self) -> usize {
+        let SettleRequest { ack, nack, touch, give_up, release, snooze, .. } = self;
+        ack.len() + nack.len() + touch.len() + give_up.len() + release.len() + snooze.len()
+    }
+
     fn lease(&self) -> Result<Option<Duration>, ApiError> {
         Ok(lease_ms(self.lease_ms)?.map(Duration::from_millis))
     }
@@ -226,10 +317,9 @@ impl SettleRequest {
     }
 
     fn into_lists(self) -> Result<[List; 6], ApiError> {
+        let count = self.token_count();
         let SettleRequest { ack, nack, touch, give_up, release, snooze, delay_ms, reason, .. } =
             self;
-        let count =
-            ack.len() + nack.len() + touch.len() + give_up.len() + release.len() + snooze.len();
         if count > TOKENS_MAX {
             return Err(ApiError::malformed(format!("the request has {count} tokens"))
                 .hint(format!("send at most {TOKENS_MAX} at a time")));

@@ -2,19 +2,24 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use tokio::time::{Instant, timeout};
 
 use super::pool::{Consumer, PollKey, Pool, Turn};
 use super::proxies::{self, KnownProxy};
 use super::waiting::Waiting;
 use crate::adapters::http::event::ANSWER_BYTES;
+use crate::adapters::http::settle::{Settled, Settlement};
 use crate::adapters::http::{ApiError, Caller, limits};
-use crate::client::{Delivery, LeaseTerms, SubscribeOptions};
+use crate::client::{Client, Delivery, LeaseTerms, SubscribeOptions};
 use crate::types::{Code, Name, Start};
 use crate::wire::LeaseRule;
 
 /// Leased events, each with its token and whether it is a suspect.
 type Leased = Vec<(String, Delivery, bool)>;
+
+/// The events of a poll with their proxy. `None` if it has ended before it could take any.
+pub type Polled = Result<Option<(Leased, KnownProxy)>, ApiError>;
 
 /// One pull request.
 pub struct Poll<'a> {
@@ -47,12 +52,47 @@ pub fn pull_id(text: &str) -> Option<u64> {
 impl Poll<'_> {
     /// Waits for events, and returns them with their proxy. It ends early as [`Caller::ended`] says, and
     /// with `None` if the node stops before there are events.
-    pub async fn run(&self) -> Result<Option<(Leased, KnownProxy)>, ApiError> {
+    pub async fn run(&self) -> Polled {
+        self.run_with(None).await
+    }
+
+    /// Like [`Poll::run`], in one commit with a settlement. For a poll that does not wait.
+    ///
+    /// # Errors
+    /// Nothing was settled, or the outcome is unknown.
+    pub(super) async fn run_after(
+        &self,
+        mut settlement: Settlement<'_>,
+    ) -> Result<(Settled, Polled), ApiError> {
+        let mut polled = self.run_with(Some(&mut settlement)).await;
+        // A limit on polls must not keep a worker from settling.
+        if let Err(error) = &polled
+            && error.status != StatusCode::TOO_MANY_REQUESTS
+            && !settlement.is_started()
+        {
+            return Err(error.clone());
+        }
+        let settled = settlement.finish().await?;
+        // The next event of an ordered key is free only after the commit.
+        if matches!(&polled, Ok(Some((leased, _))) if leased.is_empty()) {
+            polled = self.run().await;
+        }
+        Ok((settled, polled))
+    }
+
+    /// Gives up the exclusive proxy that the worker holds at this node, in place of a poll.
+    pub(super) async fn leave(&self) -> Polled {
+        proxies::recent(self.caller, &self.channel, &self.proxy).await?;
+        self.caller.account().state::<Pool>().leave(&self.key(self.worker.clone()));
+        Ok(None)
+    }
+
+    async fn run_with(&self, settlement: Option<&mut Settlement<'_>>) -> Polled {
         let _waiting = Waiting::admit(self.caller)?;
         let _open = self.caller.api().0.polls.subscribe();
         let reason = tokio::select! { biased;
             reason = self.caller.ended() => reason,
-            pulled = self.pull() => return pulled.map(Some),
+            pulled = self.pull(settlement) => return pulled.map(Some),
         };
         if reason.code != Code::ShuttingDown {
             return Err(reason.into());
@@ -66,28 +106,31 @@ impl Poll<'_> {
 
     /// Asks once more, without waiting. An earlier pull with this id may have taken events, and the client
     /// would not repeat it after an empty answer. An exclusive proxy takes its events back by itself.
-    async fn last_fetch(&self) -> Result<Option<(Leased, KnownProxy)>, ApiError> {
+    async fn last_fetch(&self) -> Polled {
         let mut known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
         if known.exclusive {
             return Ok(None);
         }
-        Ok(self.fetch(&mut known, Instant::now()).await?.map(|leased| (leased, known)))
+        Ok(self.fetch(&mut known, Instant::now(), None).await?.map(|leased| (leased, known)))
     }
 
-    async fn pull(&self) -> Result<(Leased, KnownProxy), ApiError> {
+    async fn pull(
+        &self,
+        mut settlement: Option<&mut Settlement<'_>>,
+    ) -> Result<(Leased, KnownProxy), ApiError> {
         let mut known = proxies::recent(self.caller, &self.channel, &self.proxy).await?;
         if known.exclusive && self.worker.is_none() {
             known = self.look_up().await?;
         }
         for _ in 0..CHANGES_MAX {
-            if let Some(deliveries) = self.fetch(&mut known, self.until).await? {
+            let fetched = self.fetch(&mut known, self.until, settlement.as_deref_mut()).await?;
+            if let Some(deliveries) = fetched {
                 return Ok((deliveries, known));
             }
             known = self.look_up().await?;
         }
         let message = format!("proxy '{}' keeps being replaced", self.proxy);
-        Err(ApiError::overloaded(axum::http::StatusCode::SERVICE_UNAVAILABLE, message)
-            .hint("try again"))
+        Err(ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, message).hint("try again"))
     }
 
     async fn look_up(&self) -> Result<KnownProxy, ApiError> {
@@ -99,9 +142,14 @@ impl Poll<'_> {
         &self,
         known: &mut KnownProxy,
         until: Instant,
+        settlement: Option<&mut Settlement<'_>>,
     ) -> Result<Option<Leased>, ApiError> {
         let mut turn = self.begin(known)?;
         if turn.consumer.is_none() {
+            // A new holder would fence the settlement, so it attaches afterwards.
+            if known.exclusive && settlement.is_some() {
+                return Ok(Some(Vec::new()));
+            }
             // Boxed, so that attaching does not add to the size of every waiting poll.
             turn.consumer = Box::pin(self.attach(known)).await?;
         }
@@ -109,7 +157,15 @@ impl Poll<'_> {
         let worker = self.caller.worker(self.worker.as_ref());
         consumer.puller.name_pulls(self.id, Some(worker), self.rule);
         let wait = until.saturating_duration_since(Instant::now());
-        let deliveries = match consumer.puller.fetch_with(self.max, wait, self.terms).await {
+        let fetched = match settlement {
+            Some(settlement) => {
+                let client: &Client = &consumer.place;
+                let give = || settlement.start(client);
+                consumer.puller.fetch_after(give, self.max, wait, self.terms).await
+            }
+            None => consumer.puller.fetch_with(self.max, wait, self.terms).await,
+        };
+        let deliveries = match fetched {
             Ok(deliveries) => deliveries,
             Err(why) if is_gone(why.code) => return Ok(None),
             // A repeat has replaced this poll.
@@ -135,16 +191,19 @@ impl Poll<'_> {
         Ok(Some(events))
     }
 
+    fn key(&self, worker: Option<Name>) -> PollKey {
+        PollKey { channel: self.channel.clone(), proxy: self.proxy.clone(), worker }
+    }
+
     fn begin(&self, known: &KnownProxy) -> Result<Turn, ApiError> {
-        let Poll { channel, proxy, .. } = self;
+        let proxy = &self.proxy;
         if known.exclusive && self.worker.is_none() {
             let message =
                 format!("proxy '{proxy}' is exclusive, and the request names no consumer");
             return Err(ApiError::malformed(message)
                 .hint(r#"give each worker a name of its own, as in {"consumer":"worker-1"}"#));
         }
-        let worker = self.worker.clone().filter(|_| known.exclusive);
-        let key = PollKey { channel: channel.clone(), proxy: proxy.clone(), worker };
+        let key = self.key(self.worker.clone().filter(|_| known.exclusive));
         self.caller.account().state::<Pool>().begin(key, self.caller.api().0.polls.subscribe())
     }
 
@@ -158,9 +217,7 @@ impl Poll<'_> {
             ..SubscribeOptions::durable(self.proxy.clone())
         };
         match place.puller(self.channel.clone(), options).await {
-            Ok(puller) if puller.proxy() == Some(known.id) => {
-                Ok(Some(Consumer { puller, _place: place }))
-            }
+            Ok(puller) if puller.proxy() == Some(known.id) => Ok(Some(Consumer { puller, place })),
             Err(why) if !is_gone(why.code) => Err(why.into()),
             _ => Ok(None),
         }

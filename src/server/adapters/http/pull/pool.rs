@@ -36,7 +36,7 @@ pub struct PollKey {
 /// An attached pull consumer.
 pub struct Consumer {
     pub puller: Puller,
-    pub _place: ConsumerPlace,
+    pub place: ConsumerPlace,
 }
 
 #[derive(Default)]
@@ -172,7 +172,7 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        if let Some(Consumer { puller, _place: place, .. }) = self.consumer.take() {
+        if let Some(Consumer { puller, place }) = self.consumer.take() {
             let unsent = std::mem::take(&mut self.unsent);
             let open = self.open.clone();
             tokio::spawn(async move {
