@@ -271,7 +271,11 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 polled = timer.at(wake_at) => read_until = polled,
                 _ = self.shared.wake.notified(), if pending < WRITE_BYTES_TARGET => {
                     // Let other ready tasks publish or settle first, so that they share the frame.
-                    Yield::default().await;
+                    // A lone request is sent at once, because yielding wakes another thread.
+                    let is_busy = self.shared.lock().conversation.awaits_answer();
+                    if is_busy {
+                        Yield::default().await;
+                    }
                 }
             }
         }

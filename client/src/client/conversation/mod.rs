@@ -562,7 +562,7 @@ impl Conversation {
     }
 
     /// Whether the server owes any answer.
-    fn awaits_answer(&self) -> bool {
+    pub(super) fn awaits_answer(&self) -> bool {
         use RequestPurpose::{AbandonedPull, Pull, Serve};
         !self.asked.values().all(|asked| matches!(asked, Pull(_) | AbandonedPull | Serve(_)))
             || self.lanes.active.values().any(|lane| lane.awaits())
