@@ -1,33 +1,32 @@
 // The addresses of nodes, with their credentials and their idle connections.
 
 import { readFileSync } from "node:fs";
-import * as http from "node:http";
-import * as https from "node:https";
+import type { RequestOptions } from "node:http";
 import { unescape } from "node:querystring";
 import { urlToHttpOptions } from "node:url";
 import { distinctText } from "./arguments.js";
-
-/** Below the time after which nodes and common load balancers close an idle connection. */
-const IDLE_MS_MAX = 30_000;
-const IDLE_CONNECTIONS_MAX = 64;
+import { Pool } from "./pool.js";
 
 /** By origin and CA. All clients share them, so a client that is dropped leaves nothing behind. */
-const sharedAgents = new Map<string, http.Agent>();
+const sharedPools = new Map<string, Pool>();
 
 /** Where one node is, and how to be admitted there. */
 export class Address {
   /** The URL without credentials, for messages. */
   readonly name: string;
-  readonly target: http.RequestOptions;
+  readonly target: RequestOptions;
+  /** The value of the header `Host`. */
+  readonly host: string;
   /** What a gateway needs before each path. */
   readonly prefix: string;
   readonly headers: Record<string, string> = {};
-  readonly agent: http.Agent;
+  readonly pool: Pool;
   readonly #ca?: string;
 
   constructor(url: URL, token: string, ca: string | undefined) {
     const { protocol, hostname, port } = urlToHttpOptions(new URL(url.origin));
     this.target = { protocol, hostname, port };
+    this.host = url.host;
     this.prefix = url.pathname.replace(/(\/v1)?\/*$/, "");
     this.name = url.origin + this.prefix;
     this.#ca = ca;
@@ -37,19 +36,13 @@ export class Address {
       this.headers.authorization = `Basic ${Buffer.from(unescape(`${url.username}:${url.password}`)).toString("base64")}`;
     }
     const key = `${url.origin} ${ca}`;
-    this.agent = sharedAgents.get(key) ?? this.newAgent();
-    sharedAgents.set(key, this.agent);
+    this.pool = sharedPools.get(key) ?? this.newPool();
+    sharedPools.set(key, this.pool);
   }
 
-  /** A pool of connections. Idle ones do not keep the process alive. */
-  newAgent(): http.Agent {
-    const options = { keepAlive: true, timeout: IDLE_MS_MAX, maxFreeSockets: IDLE_CONNECTIONS_MAX };
-    return this.target.protocol === "https:" ? new https.Agent({ ...options, ca: this.#ca }) : new http.Agent(options);
-  }
-
-  /** Closes the idle connections, each of which may lead to a node that has failed. */
-  closeIdle(): void {
-    Object.values(this.agent.freeSockets).flat().forEach((socket) => socket?.destroy());
+  /** Connections that no other client shares. */
+  newPool(): Pool {
+    return new Pool(this.target, this.#ca);
   }
 }
 

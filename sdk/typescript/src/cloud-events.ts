@@ -175,8 +175,9 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
     return encoded;
   };
   // They are not enumerable, so that a delivery can be cloned for a worker thread.
-  const job = Object.defineProperties(delivery, { publish: { value: publish, writable: true, configurable: true }, published: { value: published } });
-  return { job: job as Job<T>, close };
+  Object.defineProperty(delivery, "publish", { value: publish, writable: true, configurable: true });
+  Object.defineProperty(delivery, "published", { value: published });
+  return { job: delivery as Job<T>, close };
 }
 
 /**

@@ -39,6 +39,7 @@ const EXPONENT_FROM = 1e21;
 export function stringify(root: unknown, toJson?: ToJson): string {
   const texts: string[] = [];
   const json = JSON.stringify(root, function (this: Record<string, unknown>, key, original: unknown) {
+    if (typeof original === "string" || original === undefined) return original;
     if (original === null && types.isDate(this[key])) throw new TypeError("JSON has no invalid Date");
     const value = toJson ? converted(original, toJson) : original;
     const text = exactText(value);

@@ -1,11 +1,11 @@
 // Single attempts at a cluster: which node gets one, and how long it may be silent.
 
-import type { Agent } from "node:http";
 import type { Address } from "./addresses.js";
 import { exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
 import { blamesNode, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
+import type { Pool } from "./pool.js";
 import type { Cancellation } from "./signals.js";
 import { now } from "./timers.js";
 
@@ -38,7 +38,7 @@ const SILENCE_MS = 5_000;
 const SILENCE_MS_MIN = 100;
 const FLOOR_MS_MAX = 60_000;
 /** A node that has refused a field is sent none of the newer fields for this long. */
-const OLDER_MS = 10_000;
+export const OLDER_MS = 10_000;
 
 /** The nodes of a cluster. Requests go to one of them until it fails. */
 export class Nodes {
@@ -84,7 +84,7 @@ export class Nodes {
       const target = pin?.target();
       const address = target?.address ?? this.#current;
       const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
-      const outcome = await this.#negotiate<T>(address, target?.agent ?? address.agent, pinned ?? request, cancellation);
+      const outcome = await this.#negotiate<T>(address, target?.pool ?? address.pool, pinned ?? request, cancellation);
       if ("value" in outcome) {
         const { warnings, instance } = outcome.value as { warnings?: Warning[]; instance?: string };
         if (Array.isArray(warnings)) warnings.forEach((warning) => this.log.warn(warning));
@@ -106,23 +106,23 @@ export class Nodes {
   skipDelay?(paths: string[]): boolean;
 
   /** Sends a request, and to an older node without its newer fields. */
-  async #negotiate<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+  async #negotiate<T>(address: Address, pool: Pool, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
     const { newerFields = [] } = request;
     if (newerFields.length === 0 || now() > (this.#olderUntil.get(address) ?? -Infinity)) {
-      const outcome = await this.#sendTo<T>(address, agent, request, cancellation);
+      const outcome = await this.#sendTo<T>(address, pool, request, cancellation);
       if ("value" in outcome || !newerFields.some((name) => outcome.problem.message.includes(`unknown field \`${name}\``))) return outcome;
       this.#olderUntil.set(address, now() + OLDER_MS);
     }
     const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) => (newerFields.includes(name) ? undefined : value));
-    return this.#sendTo<T>(address, agent, { ...request, body }, cancellation);
+    return this.#sendTo<T>(address, pool, { ...request, body }, cancellation);
   }
 
   /** Sends a request, and learns from the time that it took. */
-  async #sendTo<T>(address: Address, agent: Agent, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
+  async #sendTo<T>(address: Address, pool: Pool, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
     const { waitMs = 0, silenceMs } = request;
     const limitMs = request.isImpatient ? this.#usualLimitMs(silenceMs) : this.limitMs(silenceMs);
     const began = now();
-    const answer = await exchange(address, agent, request, waitMs + limitMs, cancellation);
+    const answer = await exchange(address, pool, request, waitMs + limitMs, cancellation);
     if ("code" in answer) {
       if (answer.code === "SILENT") this.noteSilence(address, limitMs);
       // Under a floor above the timeout, every call would end before it has left a node that hangs.
@@ -149,7 +149,7 @@ export class Nodes {
   /** Moves on from a node that has failed, unless another request has done so. */
   #leave(address: Address): void {
     if (address !== this.#current) return;
-    address.closeIdle();
+    address.pool.closeIdle();
     this.#current = this.#after(address);
   }
 

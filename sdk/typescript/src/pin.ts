@@ -1,13 +1,13 @@
 // Keeps the worker of an exclusive proxy at one node, also behind a load balancer. At any other node it
 // would stand by for itself.
 
-import type { Agent } from "node:http";
 import type { Address } from "./addresses.js";
+import type { Pool } from "./pool.js";
 
 /** Where a pinned request goes, and the run of a node that is to take it. */
 export interface Target {
   address: Address;
-  agent: Agent;
+  pool: Pool;
   instance: string;
 }
 
@@ -17,7 +17,7 @@ const MISSES_MAX = 64;
 /** The node that has answered a worker's pulls, if it has named its instance. */
 export class Pin {
   /** Its own, so that a connection which has found the node stays with the requests that need it. */
-  readonly #agents = new Map<Address, Agent>();
+  readonly #pools = new Map<Address, Pool>();
   readonly #failuresMax: number;
   #place?: { address: Address; instance: string };
   #misses = 0;
@@ -32,9 +32,9 @@ export class Pin {
   target(): Target | undefined {
     if (!this.#place) return undefined;
     const { address, instance } = this.#place;
-    const agent = this.#agents.get(address) ?? address.newAgent();
-    this.#agents.set(address, agent);
-    return { address, agent, instance };
+    const pool = this.#pools.get(address) ?? address.newPool();
+    this.#pools.set(address, pool);
+    return { address, pool, instance };
   }
 
   /** Notes a success at `address`. */
@@ -59,6 +59,6 @@ export class Pin {
 
   /** Closes its connections. */
   close(): void {
-    this.#agents.forEach((agent) => agent.destroy());
+    this.#pools.forEach((pool) => pool.close());
   }
 }

@@ -48,7 +48,8 @@ export class Publisher {
     if (parts.length === 0) return;
     const texts = parts.map((part) => part.text);
     const request = parts.length === 1 ? eventsRequest(path, "cloudevents", texts[0]) : batchRequest(path, texts);
-    const outcome: Outcome<Published> = await this.nodes.attempt({ ...request, isShared: true }, cancellation);
+    request.isShared = true;
+    const outcome: Outcome<Published> = await this.nodes.attempt(request, cancellation);
     if ("value" in outcome) return parts.forEach((part, index) => part.finish({ value: outcome.value.accepted[index] }));
     const results = outcome.results as (Stored | { error: Problem })[] | undefined;
     const hasResults = results?.length === parts.length;

@@ -66,7 +66,8 @@ export function inSendSpan<T>(channel: string | undefined, action: (span?: Span)
 
 /** Runs a job in a span that continues its event's trace, or else begins one. */
 export function inJobSpan<T>(delivery: Delivery, { channel, proxy, id, type, attempt }: JobFields, action: () => Promise<T>): Promise<T> {
-  const attributes = { ...eventAttributes(id, type), "messaging.consumer.group.name": proxy, "messaging.aqueduct.attempt": attempt };
+  if (!registered().trace) return action();
+  const attributes = { "messaging.consumer.group.name": proxy, "messaging.aqueduct.attempt": attempt, ...eventAttributes(id, type) };
   return inSpan("process", channel, attributes, (active) => parentOf(delivery, active.deleteValue(SPAN)), action);
 }
 
