@@ -14,7 +14,8 @@ export interface Patience {
   isEndless?: boolean;
 }
 
-type Attempt<T> = (cancellation: Cancellation) => Promise<Outcome<T>>;
+/** One attempt of a call. */
+export type Attempt<T> = (cancellation: Cancellation) => Promise<Outcome<T>>;
 
 const ATTEMPT_MS_MIN = 100;
 const PAUSE_MS_MAX = 1_000;

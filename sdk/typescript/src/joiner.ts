@@ -14,13 +14,13 @@ export class Part<T> {
   constructor(
     readonly text: string,
     readonly cancellation: Cancellation,
-    private readonly resolve: (outcome: Outcome<T> | Promise<never>) => void,
+    private readonly resolve: (outcome: Outcome<T> | Promise<Outcome<T>>) => void,
   ) {
     this.bytes = Buffer.byteLength(text);
   }
 
   /** Gives the caller its outcome. */
-  finish(outcome: Outcome<T> | Promise<never>): void {
+  finish(outcome: Outcome<T> | Promise<Outcome<T>>): void {
     this.isOver = true;
     this.resolve(outcome);
   }
@@ -66,6 +66,20 @@ export class Joiner<T> {
       cancellation.onCancel = () => remove(queue, part);
       this.#advance(queue);
     });
+  }
+
+  /** Removes the parts of one request that has yet to leave. The caller finishes them, or puts them back. */
+  takeWaiting(): { key: string; parts: Part<T>[] } | undefined {
+    for (const queue of this.#queues.values()) {
+      if (queue.waiting.size > 0) return { key: queue.key, parts: take(queue) };
+    }
+  }
+
+  /** Sends parts that were taken, unless their callers have left. */
+  putBack(key: string, parts: Part<T>[]): void {
+    for (const part of parts) {
+      if (!part.cancellation.isCancelled) part.finish(this.attempt(key, part.text, part.cancellation));
+    }
   }
 
   #advance(queue: Queue<T>): void {

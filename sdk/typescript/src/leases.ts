@@ -4,7 +4,8 @@ import { call, repeat } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
 import { AqueductError, OutcomeUnknown, type Problem } from "./errors.js";
 import { Joiner, type Part } from "./joiner.js";
-import type { Nodes, Request } from "./nodes.js";
+import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
+import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
 import { pause, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
@@ -21,6 +22,13 @@ interface Settled {
   results: { token: string; error?: Problem & { retryable: boolean } }[];
 }
 
+/** The answer to a pull. It has results if the pull has carried a settlement. */
+export interface PullAnswer extends Partial<Settled> {
+  deliveries: Pulled[];
+  /** The settlement is carried out, and the pull has failed. */
+  pull_error?: Problem;
+}
+
 /** The limits of the API. */
 export const LEASE_MS_MAX = 43_200_000;
 const TOKENS_MAX = 10_000;
@@ -35,6 +43,19 @@ const OLDER_DELAY_MS_MAX = 3_600_000;
 /** The leases of all workers in this process, whose handlers share one event loop. */
 const allLeases = new Set<Leases>();
 
+/** The body of a settle request. */
+function settlementOf({ action, ...options }: Verdict, parts: Part<void>[]): object {
+  return { [action]: parts.map((part) => part.text), ...options };
+}
+
+function finishEach(parts: Part<void>[], results: Settled["results"]): void {
+  parts.forEach((part, index) => {
+    const { error } = results[index];
+    if (!error || error.code === "already_settled") part.finish({ value: undefined });
+    else part.finish({ problem: error, isFinal: !error.retryable, mayHaveEffect: error.retryable });
+  });
+}
+
 /** The leases that a worker holds at one proxy. */
 export class Leases {
   /** The sequence of each event whose lease is renewed, by its token. */
@@ -43,8 +64,11 @@ export class Leases {
   readonly #settling = new Set<string>();
   readonly #joiner = new Joiner<void>(new Slots(SETTLEMENTS_MAX), (...request) => this.#send(...request));
   readonly #closed = new AbortController();
-  readonly #periodMs: number;
-  readonly #endRenewals: () => void;
+  #leaseMs = 0;
+  #periodMs = Infinity;
+  #endRenewals = () => {};
+  /** Until then, no pull carries a settlement. */
+  #separateUntil = -Infinity;
   #renewal?: Promise<void>;
   #awaitedRenewal?: Promise<void>;
   #checkedAt = now();
@@ -54,10 +78,21 @@ export class Leases {
     private readonly path: string,
     private readonly worker: string,
     private readonly pin: Pin,
-    readonly leaseMs: number,
   ) {
     allLeases.add(this);
-    this.#periodMs = leaseMs / 4;
+  }
+
+  /** The length of the next leases and renewals. */
+  get leaseMs(): number {
+    return this.#leaseMs;
+  }
+
+  set leaseMs(ms: number) {
+    this.#leaseMs = ms;
+    // Renewals never get rarer, because leases of the former length may be held or on their way.
+    if (ms / 4 >= this.#periodMs) return;
+    this.#periodMs = ms / 4;
+    this.#endRenewals();
     this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
   }
 
@@ -79,6 +114,28 @@ export class Leases {
     } finally {
       this.end(pulled);
     }
+  }
+
+  /**
+   * Lets one attempt at a pull carry a settlement that is about to be sent. After a failure, each is repeated by itself.
+   * Resolves without an outcome if a plain pull is to follow at once.
+   */
+  async settleWith(pull: (settlement: object) => Promise<Outcome<PullAnswer>>): Promise<Outcome<PullAnswer> | undefined> {
+    const waiting = now() > this.#separateUntil && this.#joiner.takeWaiting();
+    if (!waiting) return undefined;
+    const { key, parts } = waiting;
+    const outcome = await pull(settlementOf(JSON.parse(key), parts)).catch((error) => {
+      this.#joiner.putBack(key, parts);
+      throw error;
+    });
+    if ("value" in outcome && outcome.value.results?.length === parts.length) {
+      finishEach(parts, outcome.value.results);
+      return outcome.value.pull_error ? undefined : outcome;
+    }
+    this.#joiner.putBack(key, parts);
+    if ("value" in outcome || !outcome.isFinal) return outcome;
+    // An older node refuses the field. After any other refusal, separate requests show which part it is meant for.
+    this.#separateUntil = now() + OLDER_MS;
   }
 
   /** Notes that the event is being settled, after which a renewal is refused. */
@@ -157,19 +214,15 @@ export class Leases {
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
-    const attempt = ({ action, ...options }: Verdict) => {
-      const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
+    const attempt = (verdict: Verdict) => {
+      const request = this.#request(settlementOf(verdict, parts), verdict.action === "nack" ? ["reason"] : []);
       return this.nodes.attempt<Settled>(request, cancellation);
     };
     const verdict = JSON.parse(key) as Verdict;
     let outcome = await attempt(verdict);
     if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message)) outcome = await attempt(this.#forOlderNode(verdict));
-    if (!("value" in outcome)) return parts.forEach((part) => part.finish(outcome));
-    for (const [index, part] of parts.entries()) {
-      const { error } = outcome.value.results[index];
-      if (!error || error.code === "already_settled") part.finish({ value: undefined });
-      else part.finish({ problem: error, isFinal: !error.retryable, mayHaveEffect: error.retryable });
-    }
+    if ("value" in outcome) finishEach(parts, outcome.value.results);
+    else parts.forEach((part) => part.finish(outcome));
   }
 
   #forOlderNode(verdict: Extract<Verdict, { delay_ms: number }>): Verdict {

@@ -15,6 +15,7 @@ import { after, nextTurn, now } from "./timers.js";
 import type { Ack } from "./transactions.js";
 
 type Addressed = { channel: string; event: Sent };
+type Settlement = Record<string, string[] | undefined>;
 
 /** A request that waits is answered after this time, and its caller asks again. */
 const WAIT_MS = 5;
@@ -28,6 +29,12 @@ function report(properties: Properties): object {
 
 function differs(wanted: Partial<Properties>, properties: Properties): boolean {
   return Object.entries(wanted).some(([name, value]) => properties[name as keyof Properties] !== value);
+}
+
+function settle(proxy: MemoryProxy, settlement: Settlement): object[] {
+  const results = ACTIONS.flatMap((action) => (settlement[action] ?? []).map((token) => ({ action, token })));
+  results.forEach(({ action, token }) => proxy.settle(action, token, settlement));
+  return results;
 }
 
 /** Stands for a cluster. */
@@ -103,16 +110,15 @@ export class MemoryNodes extends Nodes {
       case "DELETE proxies * filter":
         return {};
       case "POST proxies * pull": {
-        const deliveries = this.#pull(this.#proxy(name, item), parse(body));
+        const { max, settle: settlement } = parse<{ max: number; settle?: Settlement }>(body);
+        const proxy = this.#proxy(name, item);
+        if (settlement) return this.#settleAndPull(proxy, settlement, max);
+        const deliveries = this.#pull(proxy, max);
         if (deliveries.length === 0) await wait();
         return { deliveries };
       }
-      case "POST proxies * settle": {
-        const settlement = parse<Record<string, string[] | undefined>>(body);
-        const results = ACTIONS.flatMap((action) => (settlement[action] ?? []).map((token) => ({ action, token })));
-        results.forEach(({ action, token }) => this.#proxy(name, item).settle(action, token, settlement));
-        return { results };
-      }
+      case "POST proxies * settle":
+        return { results: settle(this.#proxy(name, item), parse(body)) };
       default:
         return lack(kind === "subjects" ? "cancel and subjects" : (feature ?? "streams"));
     }
@@ -156,7 +162,16 @@ export class MemoryNodes extends Nodes {
     return { accepted: publish.map(({ event }, index) => channels[index].accept(event)) };
   }
 
-  #pull(proxy: MemoryProxy, { max }: { max: number }): object[] {
+  #settleAndPull(proxy: MemoryProxy, settlement: Settlement, max: number): object {
+    const results = settle(proxy, settlement);
+    try {
+      return { results, deliveries: this.#pull(proxy, max) };
+    } catch (error) {
+      return { results, deliveries: [], pull_error: { message: String(error) } };
+    }
+  }
+
+  #pull(proxy: MemoryProxy, max: number): object[] {
     const limit = DELIVERIES_MAX + proxy.properties.max_deliveries;
     const endless = proxy.pending().find(({ state, deliveries }) => state === "waiting" && deliveries > limit);
     if (endless) throw new Error(`event ${endless.seq} was put off over ${limit} times (${endless.reason || "snoozed"}); let it end, or set max_deliveries`);

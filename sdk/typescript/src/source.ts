@@ -2,14 +2,14 @@
 
 import { randomUUID } from "node:crypto";
 import { proxyPath } from "./addresses.js";
-import { call, within } from "./calls.js";
+import { repeat, TOO_LATE, within, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
 import type { JobHandler } from "./handlers.js";
-import { LEASE_MS_MAX, Leases } from "./leases.js";
+import { LEASE_MS_MAX, Leases, type PullAnswer } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
 import { Pin } from "./pin.js";
 import { backlogOf, propertiesOf, reportRequest, type ProxyReport } from "./settings.js";
-import { onAbort } from "./signals.js";
+import { onAbort, type Cancellation } from "./signals.js";
 import { after, now } from "./timers.js";
 
 /** An event that is leased to the worker. */
@@ -24,6 +24,8 @@ const PULL_SILENCE_MS = 3_000;
 const LEAVE_MS = 2_000;
 /** A pull that is younger than this may be bringing events, so a stop waits for it. */
 const PULL_GRACE_MS = 250;
+/** A pull has the proxy's settings read again if they are older than this. */
+const SETTINGS_MS = 10_000;
 
 /** A proxy with its handler. */
 export class Source {
@@ -33,6 +35,9 @@ export class Source {
   hasDelays = false;
   maxDeliveries = Infinity;
   readonly #pin: Pin;
+  /** Ends the calls after the stop. They share it, because a signal is costly to make. */
+  readonly #cancel = new AbortController();
+  #readAt = now();
 
   constructor(
     private readonly nodes: Nodes,
@@ -48,31 +53,57 @@ export class Source {
 
   /** Reads the proxy's settings, unless the worker stops first. */
   async open(): Promise<void> {
-    const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+    const proxy = await this.#call(this.#report);
     if (!proxy) return;
+    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin);
+    this.#adopt(proxy);
+  }
+
+  readonly #report = (cancellation: Cancellation) => this.nodes.attempt<ProxyReport>(reportRequest(this.path), cancellation);
+
+  #adopt(proxy: ProxyReport): void {
     const values = propertiesOf(proxy);
     this.hasDelays = values.redelivery_delay !== "0";
     this.maxDeliveries = Number(values.max_deliveries) || Infinity;
-    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, Math.min(Number(values.ack_wait), LEASE_MS_MAX));
+    this.leases.leaseMs = Math.min(Number(values.ack_wait), LEASE_MS_MAX);
   }
 
-  /** Pulls events, and begins to renew their leases. */
+  /** If it fails, the settings stay until the next time. The pulls report what is wrong. */
+  async #readAgain(): Promise<void> {
+    this.#readAt = now();
+    const outcome = await within(SETTINGS_MS, this.#report, this.stop);
+    if ("value" in outcome && !this.stop.aborted) this.#adopt(outcome.value);
+  }
+
+  /** Pulls events, and begins to renew their leases. If jobs have just ended, it settles them too, and does not wait. */
   async pull(max: number, waitMs: number): Promise<Task[]> {
-    const options = { max, wait_ms: waitMs, lease_ms: this.leases.leaseMs, commit_lease: true, consumer: this.worker, body_base64: true };
-    const answer = await this.#call<{ deliveries: Pulled[] }>({
+    if (now() - this.#readAt >= SETTINGS_MS) this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
+    const id = randomUUID();
+    let attempts = 0;
+    const answer = await this.#call(async (cancellation) => {
+      const attempt = (settle?: object) => this.nodes.attempt<PullAnswer>(this.#pullRequest(id, max, settle ? 0 : waitMs, settle), cancellation);
+      const joined = attempts++ === 0 ? await this.leases.settleWith(attempt) : undefined;
+      return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
+    });
+    const deliveries = answer?.deliveries ?? [];
+    const since = now();
+    deliveries.forEach((pulled) => this.leases.hold(pulled));
+    return deliveries.map((pulled) => ({ source: this, pulled, since }));
+  }
+
+  #pullRequest(id: string, max: number, waitMs: number, settle?: object): Request {
+    const body = { id, max, wait_ms: waitMs, lease_ms: this.leases.leaseMs, commit_lease: true, consumer: this.worker, body_base64: true, settle };
+    return {
       method: "POST",
       path: `${this.path}/pull`,
       headers: { prefer: "body-once" },
-      body: JSON.stringify({ id: randomUUID(), ...options }),
+      body: JSON.stringify(body),
       newerFields: ["id"],
       expects: "deliveries",
       waitMs,
       silenceMs: PULL_SILENCE_MS,
       pin: this.#pin,
-    });
-    const deliveries = answer?.deliveries ?? [];
-    deliveries.forEach((pulled) => this.leases.hold(pulled));
-    return deliveries.map((pulled) => ({ source: this, pulled, since: now() }));
+    };
   }
 
   /** Ends the renewals and closes the connections, also if `open` has failed. */
@@ -92,19 +123,19 @@ export class Source {
 
   /** Whether no event is ready, leased or delayed. */
   async isEmpty(): Promise<boolean> {
-    const proxy = await this.#call<ProxyReport>(reportRequest(this.path));
+    const proxy = await this.#call(this.#report);
     return proxy !== undefined && Object.values(backlogOf(proxy)).every((count) => count === 0);
   }
 
   /** Repeats a request while the cluster is away, until the stop. A node releases a cancelled pull's events. */
-  async #call<A>(request: Request): Promise<A | undefined> {
+  async #call<A>(attempt: Attempt<A>): Promise<A | undefined> {
     if (this.stop.aborted) return undefined;
-    const cancel = new AbortController();
+    const cancel = this.#cancel;
     const graceEnd = now() + PULL_GRACE_MS;
     let endGrace = () => {};
     const endListening = onAbort(this.stop, () => (endGrace = after(graceEnd - now(), () => cancel.abort())));
     try {
-      return await call<A>(this.nodes, request, { signal: cancel.signal, isEndless: true });
+      return await repeat(this.nodes, attempt, { signal: cancel.signal, isEndless: true });
     } catch (error) {
       if (!cancel.signal.aborted) throw error;
     } finally {

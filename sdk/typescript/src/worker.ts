@@ -158,7 +158,7 @@ export class Worker {
         await release(stale);
       } else if (next === "wait" || this.#freeSlots() <= 0) {
         await this.#change();
-        // Jobs that end together free their slots for one pull.
+        // Jobs that end together free their slots for one pull, which comes in time to carry their settlement.
         await nextTurn();
       } else if (next !== "go on") {
         await this.#startSuspect(next);
@@ -177,7 +177,7 @@ export class Worker {
 
   #freeSlots(): number {
     const { concurrency } = this.#options;
-    // A pull does not await the last acks, so that both can share a commit.
+    // A pull does not await the last acks, so that it can carry them or share their commit.
     return this.#overdue >= OVERDUE_MAX ? 0 : Math.min(concurrency - this.#running, 2 * concurrency - this.#jobs.size, PULL_MAX);
   }
 
@@ -206,6 +206,7 @@ export class Worker {
 
   /** Removes some of the held events, and returns them. */
   #take(isWanted: (task: Task) => boolean): Task[] {
+    if (this.#held.length === 0) return [];
     const taken = new Set(this.#held.filter(isWanted));
     this.#held = this.#held.filter((task) => !taken.has(task));
     return [...taken];
@@ -237,13 +238,19 @@ export class Worker {
     // These resolve in one turn, each after the promises of the previous handler. So quick jobs share one ack request.
     const turns = tasks.map(nextTurn);
     const began = now();
+    let ended: Promise<void> | undefined;
     for (const [index, task] of tasks.entries()) {
       await turns[index];
-      if (now() - began > BLOCKING_MS) await nextTurn().then(() => Promise.all(this.#sources.map((source) => source.leases.catchUp())));
+      if (now() - began > BLOCKING_MS) {
+        await nextTurn().then(() => Promise.all(this.#sources.map((source) => source.leases.catchUp())));
+        ended = undefined;
+      }
+      // This comes before the turn in which the jobs' settlement would leave, so the next pull can carry it.
+      ended ??= nextTurn();
       void this.#process(task);
     }
     // The slots of quick handlers are free before the next pull is sized.
-    await nextTurn();
+    await (ended ?? nextTurn());
   }
 
   async #process(task: Task): Promise<void> {

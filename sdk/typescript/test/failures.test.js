@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Retry, Snooze } from "aqueduct-client";
 import { access, api, events, gate, order, setUp, until } from "./cluster.js";
-import { forward, problem, reply, serve } from "./servers.js";
+import { forward, problem, refuseField, reply, serve } from "./servers.js";
 
 const clientOf = ({ url }) => new Client(url, { token: access.token, log: () => {} });
 const bodies = ({ requests }, end) => requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
@@ -84,8 +84,9 @@ test("an older node gets no newer fields", async (context) => {
   await client.publish(channel, 1);
   const [leader] = (await order("urls")).split(",");
   const gateway = await serve(context, (request, response) => {
-    if (!request.body.includes('"id"')) return forward(leader, request, response);
-    reply(response, 400, { error: { ...problem("bad_request"), message: "unknown field `id`" } });
+    const field = ["id", "settle"].find((name) => request.body.includes(`"${name}"`));
+    if (field) refuseField(response, field);
+    else forward(leader, request, response);
   });
   const got = [];
   await clientOf(gateway).work(channel, "p", ({ delivery }) => got.push(delivery), { untilEmpty: true });
@@ -100,7 +101,7 @@ test("an older node gets a plain nack of at most an hour for a snooze, a long re
   const delays = new Set();
   const gateway = await serve(context, (request, response) => {
     const body = JSON.parse(request.body || "{}");
-    const field = ["snooze", "back_off"].find((name) => name in body);
+    const field = ["settle", "snooze", "back_off"].find((name) => name in body);
     const message = field ? `unknown field \`${field}\`` : `delay_ms cannot be ${body.delay_ms}`;
     if (field || body.delay_ms > 3_600_000) return reply(response, 400, { error: { ...problem("bad_request"), message } });
     if (body.nack) delays.add(body.delay_ms);
