@@ -9,7 +9,7 @@ import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
 import { pause, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
-import { every, now } from "./timers.js";
+import { every, nextTurn, now } from "./timers.js";
 
 /** What is to become of an event. */
 export type Verdict =
@@ -121,7 +121,12 @@ export class Leases {
    * Resolves without an outcome if a plain pull is to follow at once.
    */
   async settleWith(pull: (settlement: object) => Promise<Outcome<PullAnswer>>): Promise<Outcome<PullAnswer> | undefined> {
-    const waiting = now() > this.#separateUntil && this.#joiner.takeWaiting();
+    if (now() < this.#separateUntil) {
+      // The settlement leaves first, which an older node works through faster.
+      await nextTurn();
+      return undefined;
+    }
+    const waiting = this.#joiner.takeWaiting();
     if (!waiting) return undefined;
     const { key, parts } = waiting;
     const outcome = await pull(settlementOf(JSON.parse(key), parts)).catch((error) => {
