@@ -21,7 +21,6 @@ BACKOFF_MAX = 60
 # The API's limits.
 DELAY_MS_MAX = 604_800_000
 REASON_MAX = 1024
-ACK = Verdict("ack")
 
 
 def _reason(text: str) -> str:

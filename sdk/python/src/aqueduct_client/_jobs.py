@@ -13,8 +13,8 @@ from logging import ERROR, WARNING
 
 from ._events import NewEvent
 from ._handlers import GENERATOR, Handler
-from ._job import ACK, Job
-from ._leases import Verdict
+from ._job import Job
+from ._leases import ACK, Verdict
 from ._middleware import Chain, Middleware, Outcome, call, call_async, is_generator
 from ._results import RESULT
 from ._threads import Threads

@@ -32,6 +32,21 @@ class Verdict(NamedTuple):
     """Whether the leader chooses the delay. One of release 0.3.0 takes `delay_ms`."""
 
 
+ACK = Verdict("ack")
+
+
+def _errors(action: str, results: list[Any]) -> dict[str, AqueductError]:
+    """The errors in a node's answer, by token."""
+    return {
+        result["token"]: (OutcomeUnknown if error["retryable"] else AqueductError)(
+            error["code"], error["message"], error["hint"]
+        )
+        for result in results
+        if (error := result.get("error"))
+        and (action == "touch" or error["code"] != "already_settled")
+    }
+
+
 class Leases:
     """The events that a worker has pulled and not yet settled."""
 
@@ -62,6 +77,8 @@ class Leases:
         # The tokens that wait for the next request of each verdict that has one under way.
         self._decided: dict[Verdict, list[str]] = {}
         self._then: dict[str, Callable[[], None]] = {}
+        # The acks that go with the next pull. `None` while none is about to be sent.
+        self._kept: list[str] | None = None
         self._closed = threading.Event()
         self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
         self._renewer = Threads("aqueduct-leases", 1, on_error)
@@ -93,15 +110,52 @@ class Leases:
             return [(began, self._seqs[token]) for token, began in self._began.items()]
 
     def settle(self, token: str, verdict: Verdict, then: Callable[[], None] | None = None) -> None:
-        """Sends the verdict in the background, and calls `then` after the answer."""
+        """Sends the verdict in the background or with a pull, and calls `then` after the answer."""
         with self._lock:
             if then:
                 self._then[token] = then
             self._undecided.discard(token)
+            if self._kept is not None and verdict == ACK:
+                self._kept.append(token)
+                return
+        self.send_soon(verdict, [token])
+
+    def send_soon(self, verdict: Verdict, tokens: list[str]) -> None:
+        """Sends a verdict in the background, and not with a pull."""
+        if not tokens:
+            return
+        with self._lock:
             is_first = verdict not in self._decided
-            self._decided.setdefault(verdict, []).append(token)
+            self._decided.setdefault(verdict, []).extend(tokens)
         if is_first:
             self._threads.run(partial(self._send_all, verdict))
+
+    def keep_acks(self) -> None:
+        """Keeps further acks for `take_acks`."""
+        with self._lock:
+            self._kept = self._kept or []
+
+    def stop_keeping_acks(self) -> None:
+        """Sends the kept acks, and further ones at once."""
+        with self._lock:
+            tokens = self._kept or []
+            self._kept = None
+        self.send_soon(ACK, tokens)
+
+    def kept_acks(self) -> int:
+        return len(self._kept or ())
+
+    def take_acks(self) -> list[str]:
+        """Removes the kept acks. The caller passes them to `confirm` or to `send_soon`."""
+        with self._lock:
+            kept = self._kept or []
+            tokens = kept[:TOKENS_MAX]
+            del kept[:TOKENS_MAX]
+        return tokens
+
+    def confirm(self, tokens: list[str], results: list[Any]) -> None:
+        """Takes the answer to acks that went with a pull."""
+        self._conclude(tokens, _errors("ack", results))
 
     def expect_end(self, token: str) -> None:
         """Notes that a transaction settles the event, after which a renewal is refused."""
@@ -115,7 +169,6 @@ class Leases:
                 del self._seqs[token]
                 self._began.pop(token, None)
             self._lost.difference_update(tokens)
-        self._on_settled()
 
     def close(self) -> None:
         self._closed.set()
@@ -132,15 +185,21 @@ class Leases:
                 if not tokens:
                     del self._decided[verdict]
                     return
-            for token, error in self._send(verdict.action, tokens, options).items():
-                log.warning("event %d could not be settled: %s", self._seqs[token], error)
-            for token in tokens:
-                if then := self._then.pop(token, None):
-                    then()
-            self.end(tokens)
+            self._conclude(tokens, self._send(verdict.action, tokens, options))
+            self._on_settled()
+
+    def _conclude(self, tokens: list[str], errors: dict[str, AqueductError]) -> None:
+        for token, error in errors.items():
+            log.warning("event %d could not be settled: %s", self._seqs[token], error)
+        for token in tokens:
+            if then := self._then.pop(token, None):
+                then()
+        self.end(tokens)
 
     def _renew(self) -> None:
         while not self._closed.wait(self._lease_ms / 4000):
+            # The next pull may be late, as when a large answer comes over a slow link.
+            self.send_soon(ACK, self.take_acks())
             with self._lock:
                 tokens = [token for token in self._seqs if token not in self._lost]
             for at in range(0, len(tokens), TOKENS_MAX):
@@ -189,11 +248,4 @@ class Leases:
                 self._warn_of_older("a delay is cut to an hour")
                 return self._send(action, tokens, options | {"delay_ms": OLDER_DELAY_MS_MAX})
             return dict.fromkeys(tokens, error)
-        errors = {result["token"]: result.get("error") for result in answer["results"]}
-        return {
-            token: (OutcomeUnknown if error["retryable"] else AqueductError)(
-                error["code"], error["message"], error["hint"]
-            )
-            for token, error in errors.items()
-            if error and (action == "touch" or error["code"] != "already_settled")
-        }
+        return _errors(action, answer["results"])

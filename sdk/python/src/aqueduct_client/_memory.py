@@ -125,7 +125,8 @@ class Memory:
                     "filter": None,
                 }
             case "pull":
-                return {"deliveries": proxy.pull(body["max"], self._now())}
+                settled = self._answer_proxy(proxy, "settle", body.get("settle", {}))
+                return settled | {"deliveries": proxy.pull(body["max"], self._now())}
             case "settle":
                 for action in ("ack", "nack", "give_up", "release", "snooze"):
                     for token in body.get(action, ()):

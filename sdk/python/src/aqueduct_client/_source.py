@@ -1,5 +1,6 @@
 """One proxy of a worker: makes its pulls, and settles its jobs."""
 
+import math
 import os
 import time
 from collections import deque
@@ -13,16 +14,18 @@ from typing import Any
 from . import _json, _results
 from ._events import Outbox, read_delivery
 from ._handlers import Routes
-from ._job import ACK, Job
-from ._leases import Leases, Verdict
+from ._job import Job
+from ._leases import ACK, Leases, Verdict
 from ._nodes import Cause, Failure
 from ._runtime import complete
-from ._session import JSON, Pin, Request, Session, proxy_route
+from ._session import JSON, OLDER_FOR, Pin, Request, Session, proxy_route
 from ._transactions import Step, Steps
 
 LEAVE_TIMEOUT = 2
 # The limit of the API.
 LEASE_MS_MAX = 43_200_000
+
+Call = Callable[[Request], Any]
 
 
 @dataclass
@@ -58,6 +61,7 @@ class Source:
         self._attempts = qos["max_deliveries"]
         self._lease_ms = min(qos["ack_wait"], LEASE_MS_MAX)
         self._pin = Pin()
+        self._older_until = -math.inf
         # The tokens of jobs that never ran. They are released after the last pull, which would
         # otherwise take them again.
         self._unprocessed: list[str] = []
@@ -76,10 +80,39 @@ class Source:
         self._steps.close()
         self.leases.close()
 
-    def pull(self, count: int, wait: float, call: Callable[[Request], Any]) -> None:
-        """Adds up to `count` jobs to `held`."""
+    def pull(self, count: int, wait: float, call: Call, call_once: Call) -> None:
+        """Adds up to `count` jobs to `held`. If acks are kept, it sends them and does not wait."""
+        id = os.urandom(16).hex()
+        answer = None
+        if time.monotonic() > self._older_until and (acks := self.leases.take_acks()):
+            request = self._request(id, count, 0, settle={"ack": acks})
+            answer = self._settle_and_pull(request, acks, call_once)
+        if answer is None or "pull_error" in answer:
+            self.leases.stop_keeping_acks()
+            # The same id brings the events that a failed request has leased.
+            answer = call(self._request(id, count, wait))
+        self._hold(answer["deliveries"] if answer else [])
+
+    def _settle_and_pull(self, request: Request, acks: list[str], call_once: Call) -> Any:
+        """After a failure the acks go by themselves, so that what stops pulls cannot delay them."""
+        answer = None
+        try:
+            answer = call_once(request)
+        except Failure as failure:
+            if "unknown field `settle`" in failure.error.message:
+                self._older_until = time.monotonic() + OLDER_FOR
+        finally:
+            if answer is None:
+                self.leases.send_soon(ACK, acks)
+        if answer is not None:
+            self.leases.confirm(acks, answer["results"])
+            if not answer["deliveries"]:  # the worker may have nothing left to wait for
+                self._worker.wake()
+        return answer
+
+    def _request(self, id: str, count: int, wait: float, **more: object) -> Request:
         options = {
-            "id": os.urandom(16).hex(),
+            "id": id,
             "max": count,
             "wait_ms": round(wait * 1000),
             "lease_ms": self._lease_ms,
@@ -87,12 +120,14 @@ class Source:
             "consumer": self._worker.name,
             "body_base64": True,
         }
-        body = _json.dumps(options).encode()
+        body = _json.ENCODER.encode(options | more).encode()
         request = Request("POST", f"{self.path}/pull", "deliveries", body, wait=wait, pin=self._pin)
         request.headers = f"{JSON}Prefer: body-once\r\n"
         request.newer_fields = ("id",)
-        answer = call(request)
-        for pulled in answer["deliveries"] if answer else ():
+        return request
+
+    def _hold(self, deliveries: list[Any]) -> None:
+        for pulled in deliveries:
             outbox = Outbox(self._worker.json_default)
             delivery = read_delivery(pulled, outbox)
             handler = self._routes.get(delivery.type)
@@ -140,6 +175,7 @@ class Source:
         if refusal is None:
             job.span.end()
             self.leases.end([job.token])
+            self._worker.wake()
         elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
             self.settle(job, None)
         else:

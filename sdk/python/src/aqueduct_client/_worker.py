@@ -55,6 +55,14 @@ def _new_name() -> str:
     return f"{host}-{os.getpid()}-{uuid.uuid4().hex[:8]}"
 
 
+def _prepare(request: Request, should_stop: Callable[[], bool]) -> None:
+    # A node releases the events of a pull whose connection is closed.
+    grace_end = time.monotonic() + PULL_GRACE
+    request.is_unwanted = lambda: should_stop() and time.monotonic() > grace_end
+    request.is_urgent = True
+    request.attempt_timeout = PULL_TIMEOUT
+
+
 class Flag(Protocol):
     """A `threading.Event` or an `asyncio.Event`."""
 
@@ -120,6 +128,8 @@ class Worker:
         self._context = contextvars.copy_context()
         self._session = Session(nodes, Blocking(), outlasts_client=True)
         self._sources: list[Source] = []
+        # The source whose acks wait for its next pull, which is the worker's next request.
+        self._keeping: Source | None = None
         self._suspects = Suspects()
         self._pid = os.getpid()
         self._changed = threading.Event()
@@ -238,6 +248,7 @@ class Worker:
 
     def _drain(self) -> None:
         self.stop()
+        self._keep_acks(None)
         for job in self._suspects.held:
             job.origin.settle(job, None)
         while any(source.is_waiting or source.leases for source in self._sources):
@@ -270,37 +281,54 @@ class Worker:
         suspect, must_wait = self._suspects.decide([source.leases for source in self._sources])
         if suspect:
             jobs.start([suspect])
-        free = self._free(jobs, sum(source.leases.begun() for source in self._sources))
+        # An ack that comes after this line ends the wait below.
+        kept = self._keeping.leases.kept_acks() if self._keeping else 0
+        free = self._free(jobs, sum(source.leases.begun() for source in self._sources), kept)
         if must_wait or free <= 0:
+            if kept:
+                self._keep_acks(None)
             return self._wait()
         for source in self._sources:
             if not source.is_waiting and not source.held:
+                if source is not self._keeping:
+                    self._keep_acks(None)
                 self._pull(source, free)
             if pulled := [source.held.popleft() for _ in range(min(len(source.held), free))]:
+                self._keep_acks(None if source.is_waiting else source)
                 self._suspects.held.update({job: source.leases for job in pulled if job.is_suspect})
                 return jobs.start([job for job in pulled if not job.is_suspect])
+        self._keep_acks(None)
         self._idle()
+
+    def _keep_acks(self, source: Source | None) -> None:
+        if self._keeping and self._keeping is not source:
+            self._keeping.leases.stop_keeping_acks()
+        self._keeping = source
+        if source:
+            source.leases.keep_acks()
 
     def _release_held(self) -> None:
         for source in self._sources:
             while source.held and time.monotonic() > source.held[0].pulled + HOLD_MAX:
                 source.leases.settle(source.held.popleft().token, Verdict("release"))
 
-    def _free(self, jobs: Jobs, unsettled: int) -> int:
+    def _free(self, jobs: Jobs, unsettled: int, kept: int) -> int:
         # A pull does not wait for the last settlement, so that both share an entry of the log.
         return min(jobs.free(), 2 * self._concurrency - unsettled, PULL_MAX)
 
     def _pull(self, source: Source, free: int) -> None:
         wait = PULL_WAIT_UNTIL_EMPTY if self._options.until_empty else PULL_WAIT
-        source.pull(free, 0 if self._pullers else wait, self._call)
+        source.pull(free, 0 if self._pullers else wait, self._call, self._call_once)
         if self._pullers and not source.held and not self._options.until_empty:
+            self._keep_acks(None)
             # While this pull waits, the source is known to be empty, and costs no further request.
             source.is_waiting = True
             self._pullers.run(partial(self._pull_in_background, source))
 
     def _pull_in_background(self, source: Source) -> None:
         try:
-            source.pull(1, PULL_WAIT, partial(self._call_until, lambda: self._is_stopped))
+            call = partial(self._call_until, lambda: self._is_stopped)
+            source.pull(1, PULL_WAIT, call, call)
         except BaseException as error:  # noqa: BLE001 (`work` raises it)
             self._fail(error)
         source.is_waiting = False
@@ -320,13 +348,19 @@ class Worker:
     def _call(self, request: Request) -> Any:
         return self._call_until(self._should_stop, request)
 
+    def _call_once(self, request: Request) -> Any:
+        """Makes one attempt, which may raise `Failure`. Returns `None` after a stop."""
+        if self._should_stop():
+            return None
+        _prepare(request, self._should_stop)
+        try:
+            return complete(self._session.attempt(request, math.inf))
+        except Unwanted:
+            return None
+
     def _call_until(self, should_stop: Callable[[], bool], request: Request) -> Any:
         """Repeats a request while the cluster is away. Returns `None` after a stop."""
-        # A node releases the events of a pull whose connection is closed.
-        grace_end = time.monotonic() + PULL_GRACE
-        request.is_unwanted = lambda: should_stop() and time.monotonic() > grace_end
-        request.is_urgent = True
-        request.attempt_timeout = PULL_TIMEOUT
+        _prepare(request, should_stop)
         try:
             while not should_stop():
                 try:

@@ -34,8 +34,10 @@ class DeadLetter(NamedTuple):
 
 
 class _MemoryWorker(Worker):
-    def _free(self, jobs: Jobs, unsettled: int) -> int:
+    def _free(self, jobs: Jobs, unsettled: int, kept: int) -> int:
         # The next job is chosen after the last one's settlement, so that each run has one order.
+        if len(self._sources) == 1:
+            unsettled -= kept  # the pull settles these first
         return min(jobs.free(), self._concurrency - unsettled)
 
     def _take_turn(self, jobs: Jobs) -> None:
@@ -45,7 +47,7 @@ class _MemoryWorker(Worker):
         super()._take_turn(jobs)
 
     def _pull(self, source: Source, free: int) -> None:
-        source.pull(free, 0, self._call)
+        source.pull(free, 0, self._call, self._call_once)
 
     def _idle(self) -> None:
         if not self._stop_if_empty():
