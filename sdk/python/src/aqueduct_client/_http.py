@@ -1,6 +1,8 @@
 """Reads an HTTP/1.1 response from the bytes of a connection. There is no I/O here."""
 
 import re
+from collections.abc import Mapping
+from functools import lru_cache
 
 HEAD_BYTES_MAX = 64 << 10
 BODY_BYTES_MAX = 256 << 20
@@ -12,12 +14,36 @@ class NotHttp(OSError):
     """The peer's bytes are not a whole HTTP response."""
 
 
+# Within a second, most answers to one kind of request have the same head.
+@lru_cache(maxsize=16)
+def _parse_head(head: bytes) -> tuple[int, Mapping[str, str], bool, int | None, bool] | None:
+    """The fields of `Response` that its head decides, or `None` for an interim response."""
+    first, *lines = head.decode("latin-1").split("\r\n")
+    matched = STATUS_LINE.match(first)
+    if not matched:
+        raise NotHttp("the answer is not HTTP/1.1")
+    status = int(matched[2])
+    if status < 200:
+        return None
+    headers = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        headers[name.lower()] = value.strip()
+    is_chunked = "chunked" in headers.get("transfer-encoding", "").lower()
+    length = "0" if is_chunked or status in (204, 304) else headers.get("content-length")
+    if length is not None and not re.fullmatch("[0-9]{1,18}", length):
+        raise NotHttp("the answer's length is not a number")
+    missing = None if length is None else int(length)
+    closes = matched[1] == "0" or "close" in headers.get("connection", "").lower()
+    return status, headers, is_chunked, missing, missing is not None and not closes
+
+
 class Response:
     """A response, as far as it has arrived. `status` is 0 until its head is complete."""
 
     def __init__(self) -> None:
         self.status = 0
-        self.headers: dict[str, str] = {}
+        self.headers: Mapping[str, str] = {}
         self.body = bytearray()
         self.has_begun = False
         self.is_complete = False
@@ -59,26 +85,8 @@ class Response:
         head = self._take(b"\r\n\r\n")
         if head is None:
             return False
-        first, *lines = head.decode("latin-1").split("\r\n")
-        matched = STATUS_LINE.match(first)
-        if not matched:
-            raise NotHttp("the answer is not HTTP/1.1")
-        if int(matched[2]) < 200:  # an interim response
-            return True
-        self.status = int(matched[2])
-        for line in lines:
-            name, _, value = line.partition(":")
-            self.headers[name.lower()] = value.strip()
-        self._is_chunked = "chunked" in self.headers.get("transfer-encoding", "").lower()
-        length = "0" if self.status in (204, 304) else self.headers.get("content-length")
-        if self._is_chunked:
-            self._missing = 0
-        elif length is not None:
-            if not re.fullmatch("[0-9]{1,18}", length):
-                raise NotHttp("the answer's length is not a number")
-            self._missing = int(length)
-        closes = matched[1] == "0" or "close" in self.headers.get("connection", "").lower()
-        self.is_reusable = self._missing is not None and not closes
+        if parsed := _parse_head(head):
+            self.status, self.headers, self._is_chunked, self._missing, self.is_reusable = parsed
         return True
 
     def _read_body(self) -> bool:

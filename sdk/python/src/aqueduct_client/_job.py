@@ -15,7 +15,7 @@ from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import Handler
 from ._leases import Leases, Verdict
 from ._nodes import log
-from ._telemetry import JobSpan, error_scope, report
+from ._telemetry import JobSpan, error_scope, is_in_use, report
 
 BACKOFF_MAX = 60
 # The API's limits.
@@ -88,6 +88,9 @@ class Job:
         """Makes the job's context from the current one, which it changes."""
         IN_HANDLER.set(True)
         decimal.setcontext(decimal.getcontext().copy())  # programs change it in place
+        if not is_in_use():
+            self.context = contextvars.copy_context()
+            return
         fields = self.fields()
         with error_scope(fields):
             self.span.start(fields, self.delivery.attributes)

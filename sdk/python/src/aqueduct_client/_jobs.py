@@ -50,13 +50,16 @@ class Jobs:
         self._lock = threading.Lock()
         self._running: set[Job] = set()
         self._overdue: set[Job] = set()
-        self._is_async = any(map(inspect.iscoroutinefunction, [*handlers, *middleware]))
+        # A callable object may have no hash.
+        self._async_ids = set(
+            map(id, filter(inspect.iscoroutinefunction, [*handlers, *middleware]))
+        )
         self._threads = threads
         # The number of jobs limits these, and a limit of their own could make them wait for ever.
         self._inner_threads = (
             Threads("aqueduct-handler", sys.maxsize, on_error) if middleware else None
         )
-        if self._is_async:
+        if self._async_ids:
             loop()
 
     def free(self) -> int:
@@ -69,9 +72,12 @@ class Jobs:
         for_loop = []
         for job in jobs:
             job.origin.leases.begin(job.token)
-            if error := call(partial(self._context.copy().run, job.enter)).error:
+            try:
+                self._context.copy().run(job.enter)
+            except BaseException as error:  # noqa: BLE001 (`work` raises it)
                 self._abandon(job, error)
-            elif inspect.iscoroutinefunction([*self._middleware, job.handler][0]):
+                continue
+            if id(self._middleware[0] if self._middleware else job.handler) in self._async_ids:
                 for_loop.append((job, partial(self._call, job)))
             else:
                 self._threads.run(partial(self._run_in_thread, job))
@@ -89,7 +95,7 @@ class Jobs:
 
     def watch(self, is_exiting: bool) -> None:
         """Fails the jobs that are beyond their time limit, or whose event loop is gone."""
-        if self._is_async and self._loop().is_closed():  # a further pull would waste attempts
+        if self._async_ids and self._loop().is_closed():  # a further pull would waste attempts
             self._on_error(RuntimeError(LOOP_ENDED))
         for job in self._running.copy():
             if job.is_on_loop and _has_ended(self._loop(), is_exiting):
@@ -154,7 +160,7 @@ class Jobs:
 
     def _run_in_thread(self, job: Job) -> None:
         outcome = job.context.run(call, partial(self._call, job))
-        if inspect.isawaitable(outcome.value):
+        if outcome.value is not None and inspect.isawaitable(outcome.value):
             self._hand_to_loop([(job, lambda: outcome.value)])
         else:
             self._end(job, outcome)

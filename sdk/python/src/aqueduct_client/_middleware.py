@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
 from ._events import Delivery
@@ -55,13 +56,13 @@ async def call_async(function: Callable[[], object]) -> Outcome:
 
 async def _awaited(value: object) -> object:
     # A handler may return a coroutine whose `await` was forgotten. Its work must be done.
-    while inspect.isawaitable(value):
+    while value is not None and inspect.isawaitable(value):
         value = await value
     return value
 
 
 def is_generator(value: object) -> bool:
-    return inspect.isgenerator(value) or inspect.isasyncgen(value)
+    return isinstance(value, (GeneratorType, AsyncGeneratorType))
 
 
 def _checked(value: object) -> object:

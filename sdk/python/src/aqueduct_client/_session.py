@@ -6,7 +6,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -51,6 +51,11 @@ def _segment(name: str) -> str:
         raise TypeError(f"the name of a channel, proxy or schedule must be text, not {name!r}")
     if not name:
         raise ValueError("the name of a channel, proxy or schedule is empty")
+    return _quote(name)
+
+
+@lru_cache(maxsize=256)
+def _quote(name: str) -> str:
     return quote(name, safe="")
 
 
@@ -156,7 +161,9 @@ class Session:
             self.pool.free_place()
 
     async def _attempt(self, request: Request, deadline: float) -> Any:
-        pin = request.pin or Pin()
+        pin = request.pin
+        if pin is None or pin.instance is None:
+            return await self._ask(self.nodes.current, request, deadline, "")
         count = len(self.nodes.addresses)
         node = pin.node
         for _ in range(MISSES_MAX):

@@ -32,6 +32,8 @@ class Suspects:
 
     def decide(self, proxies: Sequence[Leases]) -> tuple[Job | None, bool]:
         """Returns the suspect that starts now, and whether all other jobs must wait."""
+        if not self.held and not self._running:
+            return None, False
         now = time.monotonic()
         self._running = [(job, of, at) for job, of, at in self._running if job.token in of]
         since_last = now - self._running[-1][2] if self._running else math.inf

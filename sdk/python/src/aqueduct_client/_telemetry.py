@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import cache
 from importlib import import_module
 from typing import Any
@@ -21,10 +21,15 @@ class OpenTelemetry:
 
 
 _load = cache(OpenTelemetry)
+_NOTHING = nullcontext()
 
 
 def _otel() -> OpenTelemetry | None:
     return _load() if sys.modules.get("opentelemetry.trace") else None
+
+
+def is_in_use() -> bool:
+    return "opentelemetry.trace" in sys.modules or "sentry_sdk" in sys.modules
 
 
 def _attributes(operation: str, channel: str | None) -> dict[str, Any]:
@@ -53,13 +58,16 @@ def trace_context() -> dict[str, str]:
     return carrier
 
 
-@contextmanager
-def sending(channel: str | None, attributes: Mapping[str, Any]) -> Iterator[None]:
+def sending(channel: str | None, attributes: Mapping[str, Any]) -> AbstractContextManager[None]:
     """The span of a call that publishes."""
     otel = _otel()
-    if otel is None:
-        yield
-        return
+    return _NOTHING if otel is None else _sending(otel, channel, attributes)
+
+
+@contextmanager
+def _sending(
+    otel: OpenTelemetry, channel: str | None, attributes: Mapping[str, Any]
+) -> Iterator[None]:
     name = "send" if channel is None else f"send {channel}"
     attributes = {**_attributes("send", channel), **attributes}
     with otel.tracer.start_as_current_span(name, None, otel.trace.SpanKind.PRODUCER, attributes):

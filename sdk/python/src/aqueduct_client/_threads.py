@@ -1,6 +1,7 @@
 """The threads of a worker. `ThreadPoolExecutor` takes no work once the main thread has ended."""
 
 import asyncio
+import os
 import queue
 import threading
 import weakref
@@ -47,6 +48,34 @@ class Threads:
             function = None
             with self._lock:
                 self._unfinished -= 1
+
+
+class Wakeup:
+    """Ends one thread's current or next wait. A `threading.Event` costs several times as much."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+
+    def set(self) -> None:
+        if self._lock.locked():
+            with suppress(RuntimeError):  # another thread was first
+                self._lock.release()
+
+    def wait(self, timeout: float) -> None:
+        self._lock.acquire(timeout=timeout)
+
+
+class NoThreads(Threads):
+    """Runs each function at once, in the calling thread."""
+
+    def run(self, function: Callable[[], None]) -> None:
+        pid = os.getpid()
+        function()
+        if os.getpid() != pid:  # a fork must not go on with its parent's connections
+            os._exit(1)
+
+    def _start(self) -> None:
+        pass
 
 
 class LoopThread:

@@ -34,7 +34,7 @@ from ._runtime import Blocking, complete
 from ._session import STOP_CHECK, Request, Session, Unwanted, proxy_route, route
 from ._source import Shared, Source
 from ._suspects import Suspects
-from ._threads import Threads
+from ._threads import NoThreads, Threads, Wakeup
 
 # A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short.
 PULL_WAIT = 2.0
@@ -132,7 +132,7 @@ class Worker:
         self._keeping: Source | None = None
         self._suspects = Suspects()
         self._pid = os.getpid()
-        self._changed = threading.Event()
+        self._changed = Wakeup()
         self._ended = threading.Event()
         self._jobs: Jobs | None = None
         self._pullers: Threads | None = None
@@ -238,7 +238,10 @@ class Worker:
                 self._drain()
 
     def _handler_threads(self) -> Threads:
-        return Threads("aqueduct-handler", self._concurrency, self._fail)
+        # Such a worker has nothing to do while its handler runs, so it saves two changes of thread.
+        is_serial = self._concurrency == 1 and len(self._sources) == 1
+        kind = NoThreads if is_serial and not (self._timeout or self._middleware) else Threads
+        return kind("aqueduct-handler", self._concurrency, self._fail)
 
     def _check_results(self, channel: str) -> None:
         report = self._call(describe(f"{route(channel)}/qos"))
@@ -261,10 +264,9 @@ class Worker:
 
     def _wait(self) -> None:
         self._changed.wait(STOP_CHECK)
-        self._changed.clear()
 
     def _should_stop(self) -> bool:
-        """Called at least every `STOP_CHECK`, so it also watches over the jobs."""
+        """Also watches over the jobs of other threads, so it is called every `STOP_CHECK`."""
         if self._jobs and time.monotonic() > self._watched + STOP_CHECK / 2:
             self._watched = time.monotonic()
             self._jobs.watch(self._is_exiting)
