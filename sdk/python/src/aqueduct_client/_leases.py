@@ -11,7 +11,7 @@ from ._errors import AqueductError, OutcomeUnknown
 from ._nodes import ATTEMPT_TIMEOUT, log
 from ._runtime import complete
 from ._session import Pin, Request, Session, Unwanted
-from ._threads import Threads
+from ._threads import Threads, Wakeup
 
 # The API's limit on the tokens of a request.
 TOKENS_MAX = 10_000
@@ -62,8 +62,8 @@ class Leases:
     ) -> None:
         self._session = session
         self._path = f"{path}/settle"
-        self._lease_ms = lease_ms
-        self._renewal = {"lease_ms": lease_ms, "consumer": worker}
+        self.lease_ms = lease_ms
+        self._worker = worker
         self._pin = pin
         self._on_settled = on_settled
         self._lock = threading.Lock()
@@ -80,6 +80,7 @@ class Leases:
         # The acks that go with the next pull. `None` while none is about to be sent.
         self._kept: list[str] | None = None
         self._closed = threading.Event()
+        self._changed = Wakeup()
         self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
         self._renewer = Threads("aqueduct-leases", 1, on_error)
         self._renewer.run(self._renew)
@@ -89,6 +90,12 @@ class Leases:
 
     def __contains__(self, token: str) -> bool:
         return token in self._seqs
+
+    def set_length(self, lease_ms: int) -> None:
+        """Gives the leases this length. No pull with another length may be under way."""
+        if lease_ms != self.lease_ms:
+            self.lease_ms = lease_ms
+            self._changed.set()
 
     def add(self, token: str, seq: int) -> None:
         with self._lock:
@@ -172,6 +179,7 @@ class Leases:
 
     def close(self) -> None:
         self._closed.set()
+        self._changed.set()
         self._threads.close()
         self._renewer.close()
 
@@ -197,13 +205,17 @@ class Leases:
         self.end(tokens)
 
     def _renew(self) -> None:
-        while not self._closed.wait(self._lease_ms / 4000):
+        while True:
+            self._changed.wait(self.lease_ms / 4000)
+            if self._closed.is_set():
+                return
+            renewal = {"lease_ms": self.lease_ms, "consumer": self._worker}
             # The next pull may be late, as when a large answer comes over a slow link.
             self.send_soon(ACK, self.take_acks())
             with self._lock:
                 tokens = [token for token in self._seqs if token not in self._lost]
             for at in range(0, len(tokens), TOKENS_MAX):
-                errors = self._send("touch", tokens[at : at + TOKENS_MAX], self._renewal)
+                errors = self._send("touch", tokens[at : at + TOKENS_MAX], renewal)
                 for token, error in errors.items():
                     if not self._session.nodes.is_temporary(error):
                         self._lose(token, error)
@@ -228,7 +240,7 @@ class Leases:
         request = Request("POST", self._path, "results", body, is_urgent=True)
         request.newer_fields = NEWER_FIELDS.get(action, ())
         # A load balancer may pick a node that hangs several times before the lease ends.
-        request.attempt_timeout = min(max(self._lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
+        request.attempt_timeout = min(max(self.lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         if action == "touch":
             request.is_patient = False  # it takes effect also if its answer is not awaited
             request.pin = self._pin

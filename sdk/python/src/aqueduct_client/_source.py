@@ -12,16 +12,19 @@ from logging import WARNING
 from typing import Any
 
 from . import _json, _results
+from ._admin import describe, properties
 from ._events import Outbox, read_delivery
 from ._handlers import Routes
 from ._job import Job
 from ._leases import ACK, Leases, Verdict
-from ._nodes import Cause, Failure
-from ._runtime import complete
-from ._session import JSON, OLDER_FOR, Pin, Request, Session, proxy_route
+from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
+from ._runtime import Blocking, complete
+from ._session import JSON, OLDER_FOR, Pin, Request, Session, Unwanted, proxy_route
 from ._transactions import Step, Steps
 
 LEAVE_TIMEOUT = 2
+# A pull has the proxy's properties read again if they are older than this.
+QOS_AGE_MAX = 10.0
 # The limit of the API.
 LEASE_MS_MAX = 43_200_000
 
@@ -51,15 +54,14 @@ class Source:
         self.channel = os.fsdecode(_json.plain(channel))  # or bytes
         self.proxy = os.fsdecode(_json.plain(proxy))
         self.results = worker.results
-        self.has_delays: bool = qos["redelivery_delay"] != "0"
         self.held: deque[Job] = deque()
         """The jobs that are pulled, and have no place yet."""
         self.is_waiting = False
         """Whether a pull waits for an event in the background."""
         self._worker = worker
         self._routes = routes
-        self._attempts = qos["max_deliveries"]
-        self._lease_ms = min(qos["ack_wait"], LEASE_MS_MAX)
+        self._adopt(qos)
+        self._qos_read = time.monotonic()
         self._pin = Pin()
         self._older_until = -math.inf
         # The tokens of jobs that never ran. They are released after the last pull, which would
@@ -76,15 +78,31 @@ class Source:
         )
         self._steps = Steps(worker.session, worker.is_stopped, worker.on_error)
 
+    def _adopt(self, qos: Mapping[str, Any]) -> None:
+        self.has_delays: bool = qos["redelivery_delay"] != "0"
+        self._attempts: int = qos["max_deliveries"]
+        self._lease_ms: int = min(qos["ack_wait"], LEASE_MS_MAX)
+
+    async def _read_qos(self) -> None:
+        request = describe(self.path)
+        request.is_unwanted = self._worker.is_stopped
+        with suppress(Failure, Unwanted):  # the pulls report what is wrong
+            report = await self._worker.session.attempt(request, time.monotonic() + ATTEMPT_TIMEOUT)
+            self._adopt(properties(report))
+
     def close(self) -> None:
         self._steps.close()
         self.leases.close()
 
-    def pull(self, count: int, wait: float, call: Call, call_once: Call) -> None:
-        """Adds up to `count` jobs to `held`. If acks are kept, it sends them and does not wait."""
+    def pull(self, count: int, wait: float, call: Call, call_once: Call | None = None) -> None:
+        """Adds up to `count` jobs to `held`. Kept acks go with `call_once`, which does not wait."""
+        if time.monotonic() > self._qos_read + QOS_AGE_MAX:
+            self._qos_read = time.monotonic()
+            Blocking().spawn(self._read_qos())
+        self.leases.set_length(self._lease_ms)
         id = os.urandom(16).hex()
         answer = None
-        if time.monotonic() > self._older_until and (acks := self.leases.take_acks()):
+        if call_once and time.monotonic() > self._older_until and (acks := self.leases.take_acks()):
             request = self._request(id, count, 0, settle={"ack": acks})
             answer = self._settle_and_pull(request, acks, call_once)
         if answer is None or "pull_error" in answer:
@@ -115,7 +133,7 @@ class Source:
             "id": id,
             "max": count,
             "wait_ms": round(wait * 1000),
-            "lease_ms": self._lease_ms,
+            "lease_ms": self.leases.lease_ms,
             "commit_lease": True,
             "consumer": self._worker.name,
             "body_base64": True,

@@ -55,6 +55,7 @@ class Wakeup:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
+        self._lock.acquire()
 
     def set(self) -> None:
         if self._lock.locked():

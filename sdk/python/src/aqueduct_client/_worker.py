@@ -159,7 +159,7 @@ class Worker:
         """Blocks until the worker has ended."""
         # Python handles a signal only when its main thread wakes. A fork has no worker.
         while self._pid == os.getpid() and not self._ended.wait(STOP_CHECK):
-            pass
+            self._check_stop()  # the worker's own thread may be in a handler
 
     def raise_error(self) -> None:
         """Raises what has ended the worker, unless that was a stop."""
@@ -265,6 +265,10 @@ class Worker:
     def _wait(self) -> None:
         self._changed.wait(STOP_CHECK)
 
+    def _check_stop(self) -> None:
+        if self._options.stop is not None and self._options.stop.is_set():
+            self.stop()
+
     def _should_stop(self) -> bool:
         """Also watches over the jobs of other threads, so it is called every `STOP_CHECK`."""
         if self._jobs and time.monotonic() > self._watched + STOP_CHECK / 2:
@@ -272,8 +276,7 @@ class Worker:
             self._jobs.watch(self._is_exiting)
             if self._is_cancelled:
                 self._jobs.cancel()
-        if self._options.stop is not None and self._options.stop.is_set():
-            self.stop()
+        self._check_stop()
         if self._session.nodes.is_closed and not self._is_stopped:
             self._fail(Closed())
         return self._is_stopped
@@ -329,8 +332,7 @@ class Worker:
 
     def _pull_in_background(self, source: Source) -> None:
         try:
-            call = partial(self._call_until, lambda: self._is_stopped)
-            source.pull(1, PULL_WAIT, call, call)
+            source.pull(1, PULL_WAIT, partial(self._call_until, lambda: self._is_stopped))
         except BaseException as error:  # noqa: BLE001 (`work` raises it)
             self._fail(error)
         source.is_waiting = False
