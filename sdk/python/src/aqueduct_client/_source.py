@@ -94,6 +94,11 @@ class Source:
         self._steps.close()
         self.leases.close()
 
+    def keep_acks(self) -> None:
+        """Keeps further acks for the next pull, unless a node has just refused such a pull."""
+        if time.monotonic() > self._older_until:
+            self.leases.keep_acks()
+
     def pull(self, count: int, wait: float, call: Call, call_once: Call | None = None) -> None:
         """Adds up to `count` jobs to `held`. Kept acks go with `call_once`, which does not wait."""
         if time.monotonic() > self._qos_read + QOS_AGE_MAX:
@@ -102,7 +107,7 @@ class Source:
         self.leases.set_length(self._lease_ms)
         id = os.urandom(16).hex()
         answer = None
-        if call_once and time.monotonic() > self._older_until and (acks := self.leases.take_acks()):
+        if call_once and (acks := self.leases.take_acks()):
             request = self._request(id, count, 0, settle={"ack": acks})
             answer = self._settle_and_pull(request, acks, call_once)
         if answer is None or "pull_error" in answer:

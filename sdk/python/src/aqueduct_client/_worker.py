@@ -310,7 +310,7 @@ class Worker:
             self._keeping.leases.stop_keeping_acks()
         self._keeping = source
         if source:
-            source.leases.keep_acks()
+            source.keep_acks()
 
     def _release_held(self) -> None:
         for source in self._sources:
