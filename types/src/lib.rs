@@ -31,6 +31,7 @@ mod order_key;
 mod outcome;
 pub mod parse;
 mod qos;
+mod quota;
 mod ranges;
 mod redacted;
 mod rejection;
@@ -80,6 +81,7 @@ pub use qos::{
     Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosError,
     QosKey, QosSetting, QosSource, QosValues, SettingError, Spec,
 };
+pub use quota::{QuotaResource, QuotaSpec, QuotaUsage};
 pub use ranges::{SeqRange, SeqRanges};
 pub use rejection::{Code, Rejection};
 pub use route::{HopPosition, Route};

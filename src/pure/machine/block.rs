@@ -57,6 +57,15 @@ pub fn events(publish: &Publish) -> impl Iterator<Item = Bytes> + '_ {
         .map(|(start, length)| publish.events.slice(start..start + length as usize))
 }
 
+impl Publish {
+    /// Keeps only the first `count` events.
+    pub fn truncate(&mut self, count: u32) {
+        let last = Lengths::of(&self.events).take(count as usize).last();
+        self.events.truncate(last.map_or(0, |(start, length)| start + length as usize));
+        self.count = self.count.min(count);
+    }
+}
+
 /// One event of an entry, found by its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PayloadLocation {

@@ -67,6 +67,7 @@ mod hosts;
 mod lane;
 mod level;
 mod proxy;
+mod quotas;
 mod rejections;
 mod renumber;
 mod reply;
@@ -116,6 +117,7 @@ pub use level::ProtocolLevel;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
+pub use quotas::{QuotaAccount, unknown_quota};
 pub use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
 pub use rejections::{no_system_channel, reserved_name, system_is_read_only};
 pub use reply::{

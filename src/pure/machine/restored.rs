@@ -57,6 +57,7 @@ impl Machine {
         for proxy in webhooks {
             self.suspend(&Target::Proxy(proxy), true)?;
         }
+        self.recount_quotas();
         self.schedules_mut().values_mut().for_each(Schedule::pause);
         for bridge in self.bridges.values_mut().map(Arc::make_mut) {
             bridge.paused = true;

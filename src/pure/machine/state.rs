@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::access_keys::AccessKeys;
 use super::cron::Schedules;
 use super::federation::members::MemberExtras;
+use super::quotas::{QuotaAccounts, QuotaSpecs};
 use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unknown_lane};
 use super::state_hash::{self, HashKind};
 use super::transaction_ids::TransactionIds;
@@ -37,6 +38,9 @@ pub struct Machine {
     /// The webhooks, by the proxy whose events they post.
     pub(super) webhooks: BTreeMap<ProxyId, Arc<Webhook>>,
     pub(super) schedules: Arc<Schedules>,
+    pub(super) quota_specs: Arc<QuotaSpecs>,
+    /// What the channels under each quota use; derived.
+    pub(super) quota_accounts: QuotaAccounts,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
     pub(super) member_extras: BTreeMap<Name, MemberExtras>,
@@ -86,6 +90,8 @@ impl Machine {
             hosts: Arc::default(),
             webhooks: BTreeMap::new(),
             schedules: Arc::default(),
+            quota_specs: Arc::default(),
+            quota_accounts: QuotaAccounts::default(),
             member_clusters: BTreeMap::new(),
             member_extras: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
@@ -186,11 +192,12 @@ impl Machine {
     }
 
     /// The effective QoS of a lane. Refused if the lane does not exist, it or its admin is
-    /// suspended, or its channel is full.
+    /// suspended, or its channel or a quota is full.
     pub fn supply(&self, id: LaneId) -> Result<LaneQos, Rejection> {
         let lane = self.lane(id).ok_or_else(unknown_lane)?;
         let channel = self.channel(lane.channel()).ok_or_else(unknown_lane)?;
         let supply = self.lane_qos(channel, lane)?;
+        self.check_quota_bytes(channel)?;
         match channel.is_full() {
             true => Err(channel_full(channel)),
             false => Ok(supply),
@@ -339,6 +346,7 @@ impl Machine {
             .chain(hosts)
             .chain(webhooks)
             .chain(self.schedule_terms())
+            .chain(self.quota_terms())
             .chain(self.time_offset_term())
             .chain(clusters)
             .chain(member_extras)

@@ -67,6 +67,7 @@ pub(super) enum HashKind {
     ScheduleExtras = 70,
     Jobs = 78,
     RateUsed = 79,
+    Quota = 80,
     TransactionIds = 90,
     TransactionAnswer = 91,
 }

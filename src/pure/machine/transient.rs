@@ -75,6 +75,7 @@ impl Machine {
             && self.pinned_clusters().eq(replicated.pinned_clusters())
             && self.member_clusters == replicated.member_clusters
             && self.time_offset == replicated.time_offset
+            && self.quota_specs == replicated.quota_specs
     }
 
     /// The pinned clusters of each bridge, which loop prevention needs.
@@ -83,7 +84,7 @@ impl Machine {
     }
 
     /// Copies from `replicated` the definitions of best-effort channels with their admins and
-    /// proxies, and all bridges and member clusters.
+    /// proxies, and all bridges, member clusters and quotas.
     pub fn mirror(&mut self, replicated: &Machine) {
         self.sequence_block = replicated.sequence_block;
         self.time_offset = replicated.time_offset;
@@ -99,6 +100,8 @@ impl Machine {
                 self.mirror_channel(replicated, channel);
             }
         }
+        self.quota_specs = replicated.quota_specs.clone();
+        self.recount_quotas();
     }
 
     fn mirror_channel(&mut self, replicated: &Machine, defined: &Channel) {

@@ -18,6 +18,7 @@ impl Machine {
             return Ok(());
         }
         default_supply(channel)?;
+        self.check_quota_bytes(channel)?;
         if channel.is_full() { Err(channel_full(channel)) } else { Ok(()) }
     }
 
@@ -145,6 +146,7 @@ impl Machine {
             None
         } else {
             let supply = default_supply(channel)?;
+            self.check_quota_bytes(channel)?;
             self.append_without_lane(key, publish, &supply, 0)?.pop()
         };
         let schedule = self.schedule_mut(publish.channel, name)?;
@@ -178,6 +180,7 @@ impl Machine {
             return Err(changed_meanwhile(name));
         }
         let supply = default_supply(channel)?;
+        self.check_quota_bytes(channel)?;
         let placement = self.append_without_lane(key, publish, &supply, 0)?.pop();
         if let Some(seq) = placement.as_ref().filter(|of| of.duplicate).map(|of| of.seq) {
             let message = format!(

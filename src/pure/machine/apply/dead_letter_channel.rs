@@ -62,7 +62,12 @@ impl Machine {
             return;
         };
         let (target, now) = (Arc::make_mut(target), self.stamp);
+        let source = self.proxies.get(&proxy).map(|proxy| proxy.channel());
+        let ceiling = self.quota_accounts.ceiling(target.id(), source.as_slice());
         letters.retain_mut(|(slot, kind, _, past)| {
+            if ceiling.room(target) == 0 {
+                return true;
+            }
             let Ok(seq) = target.append_replayed((&*slot, kind.borrow()), None, now) else {
                 return true;
             };

@@ -126,6 +126,10 @@ impl Machine {
         if origin.proxies.is_empty() {
             return Err(no_proxy_to_replay_to(origin));
         }
+        // A replay adds no bytes to a quota, but each proxy that gets it can make a dead letter of it again.
+        if only.is_none() {
+            self.quota_accounts.ceiling(letter.channel, &[letter.channel]).check(origin)?;
+        }
         let failed = work.keeps_ids.then_some(letter.seq);
         let appended = origin.append_replayed((&slot, kind.borrow()), failed, now);
         let first = appended.map_err(|exceeded| {

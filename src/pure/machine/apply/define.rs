@@ -161,6 +161,7 @@ impl Machine {
             if let Some(channel) = self.channels.get_mut(id) {
                 Arc::make_mut(channel).sweep(self.stamp);
             }
+            self.count_bytes(*id);
         }
         Ok(Reply::Done)
     }

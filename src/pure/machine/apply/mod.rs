@@ -21,6 +21,7 @@ mod moves;
 mod protection;
 mod publish;
 mod qos;
+mod quotas;
 mod revise;
 mod seek;
 mod settle;
@@ -60,7 +61,7 @@ impl Machine {
         for command in &batch.commands {
             let answer = system::check(command)
                 .and_then(|()| self.check_protection(command))
-                .and_then(|()| self.step(place, command));
+                .and_then(|()| self.step_under_quotas(place, command));
             if answer.is_ok() {
                 self.raise_level(command.level());
             }
@@ -70,7 +71,23 @@ impl Machine {
                 place.event = place.event.saturating_add(publish.count);
             }
         }
+        self.trim_to_quotas();
         replies
+    }
+
+    /// Runs a command, and counts the bytes of the channels that it has changed.
+    fn step_under_quotas(&mut self, place: LogPosition, command: &Command) -> Answer {
+        if !self.has_quotas() {
+            return self.step(place, command);
+        }
+        self.check_quota_counts(command)?;
+        let earlier = self.take_touched();
+        let answer = self.step(place, command);
+        for id in std::mem::replace(&mut self.touched, earlier) {
+            self.count_bytes(id);
+            self.touched.insert(id);
+        }
+        answer
     }
 
     fn step(&mut self, place: LogPosition, command: &Command) -> Answer {
@@ -219,6 +236,8 @@ impl Machine {
             }
             Command::RemoveSchedule { channel, name } => self.remove_schedule(*channel, name),
             Command::FireSchedule(firing) => self.fire_schedule(place.payload_key(), firing),
+            Command::SetQuota { name, spec } => self.set_quota(name, spec),
+            Command::RemoveQuota { name } => self.remove_quota(name),
             Command::SetTime { offset, next_times } => self.set_time(*offset, next_times),
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),

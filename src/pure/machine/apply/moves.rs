@@ -154,6 +154,11 @@ impl Machine {
             return Err(MoveState::Failed(format!("channel '{}' {why}", name.channel)));
         }
         let id = target.id();
+        if !self.quota_accounts.is_within(task.channel, id)
+            && self.quota_accounts.ceiling(id, &[task.channel]).room(target) == 0
+        {
+            return Err(MoveState::Running);
+        }
         let proxy = proxy.id();
         let sent = self.stamp;
         let target = Arc::make_mut(self.channels.get_mut(&id).ok_or(MoveState::NoQueue)?);

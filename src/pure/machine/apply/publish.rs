@@ -9,6 +9,7 @@ use super::subjects::subjects_full;
 use crate::machine::block::Lengths;
 use crate::machine::channel::slot::ExceededLimit;
 use crate::machine::lane::seq_after;
+use crate::machine::quotas::Ceiling;
 use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply, TimeOffset};
 use crate::planted::{Bug, planted};
@@ -56,7 +57,16 @@ impl Machine {
             let key = PayloadKey { position: key.position.saturating_add(repeated), ..key };
             let place = (key, self.stamp);
             let channel = Arc::make_mut(channel);
-            accept(lane, channel, publish, repeated, (place, supply), offset, &mut answer);
+            let ceiling = self.quota_accounts.ceiling(publish.channel, &[]);
+            accept(
+                lane,
+                channel,
+                publish,
+                repeated,
+                (place, supply),
+                (offset, ceiling),
+                &mut answer,
+            );
             if answer.runs.iter().any(|run| !run.duplicate) {
                 self.touched.insert(publish.channel);
                 self.skip_cancelled(publish.channel);
@@ -79,7 +89,7 @@ fn accept_once<'a>(
     lane: &mut Lane,
     channel: &mut Channel,
     ((key, now), supply): ((PayloadKey, Timestamp), &LaneQos),
-    offset: TimeOffset,
+    (offset, ceiling): (TimeOffset, Ceiling<'_>),
     events: impl Iterator<Item = (u32, &'a [u8])>,
     answer: &mut Published,
 ) {
@@ -97,6 +107,10 @@ fn accept_once<'a>(
         let seq = match seen {
             Some(seq) => seq,
             None => {
+                if let Err(refusal) = ceiling.check(channel) {
+                    answer.refused = Some(refusal);
+                    return;
+                }
                 let seq = channel.next_seq();
                 let place = PayloadKey { position: key.position.saturating_add(i), ..key };
                 let one = std::iter::once((size, event));
@@ -161,7 +175,7 @@ fn accept(
     publish: &Publish,
     repeated: u32,
     (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
-    offset: TimeOffset,
+    (offset, ceiling): (TimeOffset, Ceiling<'_>),
     answer: &mut Published,
 ) {
     let first = publish.first_sequence + u64::from(repeated);
@@ -184,8 +198,9 @@ fn accept(
     let events = lengths.take(offered as usize).map(|(start, length)| {
         (length, publish.events.get(start..start + length as usize).unwrap_or_default())
     });
-    if channel.tracks_subjects() || needs_dedup(publish) {
-        return accept_once(lane, channel, (place, &supply), offset, events, answer);
+    let may_reach_quota = ceiling.room(channel) < publish.events.len() as u64;
+    if may_reach_quota || channel.tracks_subjects() || needs_dedup(publish) {
+        return accept_once(lane, channel, (place, &supply), (offset, ceiling), events, answer);
     }
     let first_seq = channel.next_seq();
     let (count, exceeded) = channel.append(place, (&supply, 0), offset, events);

@@ -41,6 +41,7 @@ impl Machine {
         let delayed = |seq| Some((seq, channel.cancel_if_delayed(seq, self.stamp)?));
         let mut cancelled: Vec<(Seq, Timestamp)> = events.into_iter().filter_map(delayed).collect();
         let forgotten = latest.filter(|seq| channel.forget_last(*seq));
+        self.count_bytes(id);
         self.skip_cancelled(id);
         if pending {
             cancelled.extend(self.cancel_due(id, subject).map(|seq| (seq, Timestamp(0))));

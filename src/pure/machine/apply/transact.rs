@@ -4,15 +4,15 @@
 //! and history yields to a new type. So a transaction that is near a limit keeps the earlier state of its
 //! channels, and puts it back if an event is refused. Others cannot fail by then, and copy nothing.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::append::{check_ordinary, default_supply};
 use crate::machine::rejections::{channel_full, unknown_channel, unknown_proxy};
 use crate::machine::{
-    Channel, Machine, Proxy, RecordedOutcome, SettlePart, Tally, Transact, TransactionCommitted,
-    TransactionRefused, TransactionResult,
+    Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, SettlePart, Tally, Transact,
+    TransactionCommitted, TransactionRefused, TransactionResult,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -51,6 +51,7 @@ impl Machine {
             );
         }
         let destinations = self.destinations(transact, &sources)?;
+        self.check_transaction_bytes(transact, &sources)?;
         let surely_fits = destinations.iter().all(|(id, to)| {
             self.channel(*id).is_some_and(|channel| channel.surely_takes(to.added, to.passed))
         });
@@ -130,6 +131,47 @@ impl Machine {
             destination.added.bytes += publish.events.len() as u64;
         }
         Ok(destinations)
+    }
+
+    /// Refuses an event under a full quota, unless the transaction frees as much there as it adds.
+    fn check_transaction_bytes(
+        &self,
+        transact: &Transact,
+        sources: &[ChannelId],
+    ) -> Result<(), TransactionRefused> {
+        if !self.has_quotas() {
+            return Ok(());
+        }
+        let added: usize = transact
+            .publishes
+            .iter()
+            .map(|of| of.events.len().saturating_sub(EVENT_PREFIX_BYTES))
+            .sum();
+        let mut checked = BTreeSet::new();
+        for (i, publish) in transact.publishes.iter().enumerate() {
+            if checked.insert(publish.channel)
+                && let Some(channel) = self.channel(publish.channel)
+                && let Err(why) =
+                    self.quota_accounts.ceiling(publish.channel, sources).check(channel)
+                && self.freed_bytes(transact, publish.channel) < added as u64
+            {
+                return Err(TransactionRefused::of_event(i, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// The bytes that a transaction's acknowledgements free under all quotas of `target`.
+    fn freed_bytes(&self, transact: &Transact, target: ChannelId) -> u64 {
+        let acks: BTreeSet<(ProxyId, Seq)> =
+            transact.acks.iter().map(|ack| (ack.0, ack.1)).collect();
+        let sizes = acks.into_iter().filter_map(|(proxy, seq)| {
+            let source = self.channel(self.proxy(proxy)?.channel())?;
+            let slot = source.slot(seq)?;
+            let is_freed = slot.waiting == 1 && !source.is_last_of_subject(seq);
+            (is_freed && self.quota_accounts.is_within(source.id(), target)).then_some(slot.size)
+        });
+        sizes.map(u64::from).sum()
     }
 
     fn save_channel(&mut self, id: ChannelId, earlier: &mut Earlier) {

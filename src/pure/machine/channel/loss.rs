@@ -46,6 +46,7 @@ impl Machine {
             true => self.lose_dead_letters(id, &sequences),
             false => self.lose_events(id, &sequences, last),
         }
+        self.count_bytes(id);
         Some(Loss { channel: id, name, sequences, waited })
     }
 

@@ -204,6 +204,11 @@ impl Channel {
         self.slots.pending()
     }
 
+    /// The bytes that it retains whatever its history is: pending events, last values and dead letters.
+    pub fn held_bytes(&self) -> u64 {
+        self.slots.held_bytes()
+    }
+
     /// The pending events that a replay of the history has made so.
     pub fn allowance(&self) -> Tally {
         self.slots.allowance.tally

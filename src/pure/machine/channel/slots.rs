@@ -60,6 +60,9 @@ pub(crate) struct Slots {
     /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
     kept: SeqSet,
+    /// The bytes of the kept events for which no proxy waits.
+    #[serde(skip)]
+    only_kept_bytes: u64,
     #[serde(skip)]
     first_retained: Seq,
     #[serde(skip)]
@@ -124,6 +127,7 @@ impl Slots {
             allowance: Allowance::default(),
             subjects: SubjectTable::default(),
             kept: SeqSet::default(),
+            only_kept_bytes: 0,
             first_retained: 1,
             history_bytes: 0,
             pending: Tally::default(),
@@ -170,6 +174,16 @@ impl Slots {
     /// Events retained.
     pub fn retained(&self) -> Tally {
         self.retained
+    }
+
+    /// The bytes of the events that are pending or kept.
+    pub fn held_bytes(&self) -> u64 {
+        self.pending.bytes + self.only_kept_bytes
+    }
+
+    /// The size of a retained event if no proxy waits for it, and otherwise 0.
+    fn unawaited_bytes(&self, seq: Seq) -> u64 {
+        self.get(seq).filter(|slot| slot.waiting == 0).map_or(0, |slot| u64::from(slot.size))
     }
 
     /// Sum of the hash terms of all slots.
@@ -374,6 +388,20 @@ impl Slots {
         })
     }
 
+    /// Trims the history until `bytes` are freed. Returns false, and trims nothing, if that is impossible.
+    pub fn free_history(&mut self, bytes: u64) -> bool {
+        let mut freed = 0;
+        let last = self.iter_from(self.history_start).find(|(seq, slot)| {
+            if slot.waiting == 0 && !self.kept.contains(*seq) {
+                freed += u64::from(slot.size);
+            }
+            freed >= bytes
+        });
+        let Some((last, _)) = last else { return false };
+        self.begin_history_after(last);
+        true
+    }
+
     /// Moves the start of the history forward over `last`.
     pub fn begin_history_after(&mut self, last: Seq) {
         self.trim_while(|start, _| start <= last);
@@ -419,6 +447,7 @@ impl Slots {
 
     /// Keeps a newly appended event retained until `let_go`.
     pub fn keep(&mut self, seq: Seq) {
+        self.only_kept_bytes += self.unawaited_bytes(seq);
         self.kept.insert(SeqRange::one(seq));
     }
 
@@ -430,6 +459,9 @@ impl Slots {
     /// Stops keeping an event.
     pub fn let_go(&mut self, seq: Seq) {
         let (number, offset) = place(seq);
+        if self.kept.contains(seq) {
+            self.only_kept_bytes -= self.unawaited_bytes(seq);
+        }
         self.kept.remove(SeqRange::one(seq));
         let slot = self.chunks.get(&number).and_then(|chunk| chunk.get(offset));
         if let Some(slot) = slot.filter(|slot| slot.waiting == 0 && seq < self.history_start) {
@@ -462,6 +494,7 @@ impl Slots {
     }
 
     fn release_in(&mut self, number: u64, parts: impl Iterator<Item = Range<usize>>) {
+        let has_kept = self.kept_in(number) > 0;
         let Some(chunk) = self.chunks.get_mut(&number) else { return parts.for_each(drop) };
         let chunk = Arc::make_mut(chunk);
         let first = first_of(number);
@@ -472,7 +505,9 @@ impl Slots {
             self.pending.remove(size);
             let seq = first + place as u64;
             self.allowance.release(seq, size);
-            if seq < self.history_start && !self.kept.contains(seq) {
+            if has_kept && self.kept.contains(seq) {
+                self.only_kept_bytes += u64::from(size);
+            } else if seq < self.history_start {
                 self.retained.remove(size);
                 self.subjects.drop_event(seq);
                 gone.extend((chunk.kind(place) != TypeId::default()).then_some(place));
@@ -530,7 +565,9 @@ impl Slots {
             self.pending.add(slot.size);
             let seq = first + place as u64;
             self.allowance.wait(seq, slot.size, is_replay);
-            if seq < self.history_start && !self.kept.contains(seq) {
+            if self.kept.contains(seq) {
+                self.only_kept_bytes -= u64::from(slot.size);
+            } else if seq < self.history_start {
                 self.retained.add(slot.size);
                 self.offered.retain(slot.kind);
             }
@@ -676,6 +713,7 @@ impl Slots {
         (self.sum, self.history_bytes) = (HashSum::default(), 0);
         (self.pending, self.retained) = (Tally::default(), Tally::default());
         self.allowance.tally = Tally::default();
+        self.only_kept_bytes = 0;
         self.offered.forget_counts();
         let (channel, history_start) = (self.channel, self.history_start);
         for (number, chunk) in &mut self.chunks {
@@ -692,7 +730,11 @@ impl Slots {
                 if seq >= history_start {
                     self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));
                 }
-                if seq >= history_start || self.kept.contains(seq) {
+                let is_kept = self.kept.contains(seq);
+                if is_kept {
+                    self.only_kept_bytes += u64::from(slot.size);
+                }
+                if seq >= history_start || is_kept {
                     self.retained.add(slot.size);
                     self.offered.retain(slot.kind);
                 }

@@ -20,8 +20,8 @@ use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
     LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxyUpdate,
-    Qos, QosChange, QosSetting, Rights, Seq, SeqRanges, Side, Start, Subscription, Tenure,
-    Timestamp, TokenDigest, TypePattern, Webhook,
+    Qos, QosChange, QosSetting, QuotaSpec, Rights, Seq, SeqRanges, Side, Start, Subscription,
+    Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -522,6 +522,15 @@ pub enum Command {
     RecordRate {
         proxy: ProxyId,
         used: Timestamp,
+    },
+    /// Creates or replaces a quota.
+    SetQuota {
+        name: Name,
+        spec: QuotaSpec,
+    },
+    /// Removes a quota.
+    RemoveQuota {
+        name: Name,
     },
 }
 

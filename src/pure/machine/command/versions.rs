@@ -73,6 +73,8 @@ impl Command {
             | Command::RecordJobs { .. }
             | Command::CancelPending { .. }
             | Command::StartEvents { .. }
+            | Command::SetQuota { .. }
+            | Command::RemoveQuota { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,
             Command::BeginTenure { .. }

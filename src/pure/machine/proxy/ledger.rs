@@ -11,6 +11,7 @@ impl Machine {
     /// for. Walks every retained event. The error names the first difference.
     pub fn check_ledger(&self) -> Result<(), String> {
         self.channels().try_for_each(|channel| self.check_channel(channel))?;
+        self.check_quota_sums()?;
         match self.proxies.values().find(|proxy| self.channel(proxy.channel()).is_none()) {
             Some(proxy) => Err(format!("proxy {} has no channel", proxy.id())),
             None => Ok(()),
@@ -120,6 +121,7 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
     let (mut waiting, mut covered) = (0i64, 0u64);
     let (mut pending, mut retained) = (Tally::default(), Tally::default());
     let mut next = 0;
+    let mut held = 0;
     for (seq, slot) in channel.slots.iter_from(0) {
         while let Some((at, change)) = changes.next_if(|(at, _)| *at <= seq) {
             covered += u64::from(waiting > 0) * at.saturating_sub(next);
@@ -130,6 +132,9 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
             return Err(format!("channel {name}: {kept} wait for {seq}, but {waiting} should"));
         }
         retained.add(slot.size);
+        if waiting > 0 || channel.slots.kept().contains(seq) {
+            held += u64::from(slot.size);
+        }
         if waiting > 0 {
             pending.add(slot.size);
         }
@@ -148,6 +153,10 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
         if kept != found {
             return Err(format!("channel {name}: {what} is kept as {kept:?}, but is {found:?}"));
         }
+    }
+    if channel.held_bytes() != held {
+        let kept = channel.held_bytes();
+        return Err(format!("channel {name}: {kept} bytes count as held, but {held} are"));
     }
     if channel.slots.allowance.sequences.len() != channel.allowance().events {
         return Err(format!("channel {name}: its allowance has events that are not pending"));

@@ -107,6 +107,7 @@ impl Machine {
             return Err(SnapshotError::Hash { stored, found });
         }
         machine.derive();
+        machine.recount_quotas();
         machine.check_ledger().map_err(SnapshotError::Ledger)?;
         if machine.level >= ProtocolLevel::V14 {
             machine.allow_thinning();

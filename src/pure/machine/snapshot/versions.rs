@@ -202,4 +202,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &rates::of(machine)),
         read: |machine, rest| take(rest).map(|read| rates::restore(machine, read)),
     },
+    // Quotas.
+    Section {
+        version: 30,
+        is_needed: Machine::has_quotas,
+        write: |machine, out| put(out, &*machine.quota_specs),
+        read: |machine, rest| take(rest).map(|read| machine.quota_specs = Arc::new(read)),
+    },
 ];

@@ -14,6 +14,7 @@ mod moves;
 mod outcomes;
 mod properties;
 mod protection;
+mod quotas;
 mod random;
 mod random_filters;
 mod random_jobs;

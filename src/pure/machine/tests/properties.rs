@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::batch;
 use super::model::{ChannelModel, Model, ProxyModel};
 use super::outcomes::assert_is_true;
+use super::quotas::limit_bytes;
 use super::random::{Op, op, released_op};
 use super::random_jobs::{job_op, preparation};
 use super::random_users::{TOKENS, token};
@@ -48,6 +49,27 @@ fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
     (0..1u64 << 32, prop::collection::vec(entry, 1..60)).prop_map(move |(seed, entries)| {
         preparation(seed).into_iter().map(alone).chain(entries).collect()
     })
+}
+
+/// The model knows no quotas, and only helps to form the commands.
+fn run_under_quota(entries: &[Entry], max: u64) {
+    let mut machine = Machine::new();
+    let mut model = Model::new();
+    machine.apply_batch(0, &batch(Tenure(0), Timestamp(0), vec![limit_bytes("q", "*", max)]));
+    let mut minutes = 0;
+    for (index, entry) in (1..).zip(entries) {
+        minutes += u64::from(entry.minutes);
+        let batch = form(entry, &model, minutes);
+        model.apply(index, &batch);
+        machine.apply_batch(index, &batch);
+        assert_eq!(machine.check_ledger(), Ok(()), "{batch:?}");
+        let quota = &machine.quota_accounts()[0];
+        assert!(quota.history <= max.saturating_sub(quota.held), "{quota:?}");
+    }
+    assert_eq!(
+        Machine::decode(&machine.encode()).unwrap().quota_accounts(),
+        machine.quota_accounts()
+    );
 }
 
 fn wordless(rejection: Rejection) -> Rejection {
@@ -343,6 +365,14 @@ proptest! {
         let machine = run(&entries);
         prop_assert!(machine.encode()[4] <= 9);
         prop_assert!(machine.all_proxies().all(|of| of.filter.is_empty() && of.first_id.is_none()));
+    }
+
+    #[test]
+    fn the_sums_of_a_quota_follow_every_command(
+        entries in prop_oneof![job_entries(), prop::collection::vec(entry(), 1..60)],
+        max in 0..5000u64,
+    ) {
+        run_under_quota(&entries, max);
     }
 
     #[test]

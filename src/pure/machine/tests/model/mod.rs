@@ -631,6 +631,8 @@ impl Model {
             Command::SetTime { .. }
             | Command::EndDelays { .. }
             | Command::StartEvents { .. }
+            | Command::SetQuota { .. }
+            | Command::RemoveQuota { .. }
             | Command::ChangeLabels { .. }
             | Command::AddAccessKey(_)
             | Command::RemoveAccessKey { .. } => unreachable!("they have tests of their own"),

@@ -1,0 +1,75 @@
+//! The commands that set and remove quotas, and the limits of quotas on definitions.
+
+use std::sync::Arc;
+
+use super::step::Answer;
+use crate::machine::{Command, Machine, QuotaAccount, Reply, reserved_name, unknown_quota};
+use crate::types::limits::QUOTAS_MAX;
+use crate::types::{ChannelId, Code, Name, QuotaResource, QuotaSpec, Rejection};
+
+impl Machine {
+    pub(super) fn set_quota(&mut self, name: &Name, spec: &QuotaSpec) -> Answer {
+        spec.check()?;
+        if name.is_system() {
+            return Err(reserved_name());
+        }
+        if self.quota(name).is_none() && self.quota_specs.len() >= QUOTAS_MAX {
+            let message = format!("the cluster has {QUOTAS_MAX} quotas, which is the limit");
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("remove one with `aqueduct quota rm`"));
+        }
+        Arc::make_mut(&mut self.quota_specs).insert(name.clone(), spec.clone());
+        self.recount_quotas();
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn remove_quota(&mut self, name: &Name) -> Answer {
+        Arc::make_mut(&mut self.quota_specs).remove(name).ok_or_else(|| unknown_quota(name))?;
+        self.recount_quotas();
+        Ok(Reply::Done)
+    }
+
+    /// Refuses a command that would define more than a quota allows. The proxies of this cluster's own
+    /// bridges count, but are not refused, because only operators define them.
+    pub(super) fn check_quota_counts(&self, command: &Command) -> Result<(), Rejection> {
+        let check = |channel: ChannelId, resource: QuotaResource| {
+            self.quotas_of(channel).try_for_each(|quota| self.check_count(quota, resource))
+        };
+        let lacks_proxy = |channel: ChannelId, name: &Name| {
+            self.channel(channel).is_some_and(|of| of.proxy(name).is_none())
+        };
+        match command {
+            Command::CreateChannel { name, .. }
+                if !self.names.contains_key(name)
+                    && !self.names.contains_key(&name.dead_letter()) =>
+            {
+                let mut quotas = self.quota_accounts().iter().filter(|of| of.spec.covers(name));
+                quotas.try_for_each(|quota| self.check_count(quota, QuotaResource::Channels))
+            }
+            Command::CreateProxy { channel, name, .. } if lacks_proxy(*channel, name) => {
+                check(*channel, QuotaResource::Proxies)
+            }
+            Command::CreateWebhookProxy { channel, name, .. } if lacks_proxy(*channel, name) => {
+                check(*channel, QuotaResource::Webhooks)?;
+                check(*channel, QuotaResource::Proxies)
+            }
+            Command::SetWebhook { proxy, .. } if self.webhook(*proxy).is_none() => {
+                self.proxy(*proxy).map_or(Ok(()), |of| check(of.channel(), QuotaResource::Webhooks))
+            }
+            Command::SetSchedule { channel, name, .. }
+            | Command::SetScheduleWithDeadline { channel, name, .. }
+                if self.schedule(*channel, name).is_none() =>
+            {
+                check(*channel, QuotaResource::Schedules)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_count(&self, quota: &QuotaAccount, resource: QuotaResource) -> Result<(), Rejection> {
+        if quota.spec.limit(resource).is_some_and(|max| self.quota_count(quota, resource) >= max) {
+            return Err(quota.refusal(resource));
+        }
+        Ok(())
+    }
+}

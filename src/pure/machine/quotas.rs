@@ -1,0 +1,281 @@
+//! Quotas, and the bytes that their channels use.
+//!
+//! Only the definitions are stored. The sums are derived, and follow the channels that each command has
+//! touched, so a publish never visits the other channels of its quota. They decide what is accepted and
+//! trimmed: whatever frees events without touching their channel must call `Machine::count_bytes`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::state_hash::{self, HashKind};
+use super::{Channel, Machine};
+use crate::types::{
+    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, limits,
+};
+
+/// The definitions by name.
+pub(super) type QuotaSpecs = BTreeMap<Name, QuotaSpec>;
+
+/// The use of all quotas. It is empty while there are none.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct QuotaAccounts {
+    /// Sorted by name.
+    all: Vec<QuotaAccount>,
+    shares: BTreeMap<ChannelId, Share>,
+}
+
+/// One quota with its use.
+#[derive(Debug, Clone, PartialEq)]
+pub struct QuotaAccount {
+    pub name: Name,
+    pub spec: QuotaSpec,
+    /// The sum of its channels' `held_bytes`.
+    pub held: u64,
+    /// The other bytes that they retain.
+    pub history: u64,
+    /// Its channels, each after its part of `history`.
+    channels: BTreeSet<(u64, ChannelId)>,
+}
+
+/// What one channel adds to the sums.
+#[derive(Debug, Clone, PartialEq)]
+struct Share {
+    /// The indexes of its quotas.
+    quotas: Vec<usize>,
+    held: u64,
+    history: u64,
+}
+
+/// How far a channel may grow during one command.
+#[derive(Clone, Copy)]
+pub(super) struct Ceiling<'a>(Option<(u64, &'a QuotaAccount)>);
+
+impl Ceiling<'_> {
+    /// The bytes that are left. The event that uses the last of them is accepted whole.
+    pub fn room(self, channel: &Channel) -> u64 {
+        self.0.map_or(u64::MAX, |(bytes, _)| bytes.saturating_sub(channel.held_bytes()))
+    }
+
+    /// Refuses a further event if nothing is left.
+    pub fn check(self, channel: &Channel) -> Result<(), Rejection> {
+        let reached = self.0.filter(|_| self.room(channel) == 0);
+        reached.map_or(Ok(()), |(_, quota)| Err(quota.refusal(QuotaResource::Bytes)))
+    }
+}
+
+impl QuotaAccount {
+    /// The rejection of more of a resource.
+    pub fn refusal(&self, resource: QuotaResource) -> Rejection {
+        Rejection::of_quota(&self.name, resource, self.spec.limit(resource).unwrap_or(0))
+    }
+
+    /// Its channels, with those of dead letters.
+    pub fn channels(&self) -> impl Iterator<Item = ChannelId> {
+        self.channels.iter().map(|(_, id)| *id)
+    }
+
+    /// The channel with the most history and the bytes to trim, if there is too much.
+    fn excess_history(&self) -> Option<(ChannelId, u64)> {
+        let excess = (self.held + self.history).saturating_sub(self.spec.max_bytes?);
+        let &(history, id) = self.channels.last()?;
+        (excess > 0 && history > 0).then_some((id, excess.min(history)))
+    }
+}
+
+impl QuotaAccounts {
+    fn of(machine: &Machine) -> QuotaAccounts {
+        let all = machine.quotas().map(|(name, spec)| QuotaAccount {
+            name: name.clone(),
+            spec: spec.clone(),
+            held: 0,
+            history: 0,
+            channels: BTreeSet::new(),
+        });
+        let mut accounts = QuotaAccounts { all: all.collect(), shares: BTreeMap::new() };
+        if machine.has_quotas() {
+            machine.channels().for_each(|channel| accounts.count(channel));
+        }
+        accounts
+    }
+
+    fn count(&mut self, channel: &Channel) {
+        let id = channel.id();
+        let share = self.shares.entry(id).or_insert_with(|| {
+            let mut quotas = Vec::new();
+            for (index, quota) in self.all.iter_mut().enumerate() {
+                if quota.spec.covers(channel.name()) {
+                    quota.channels.insert((0, id));
+                    quotas.push(index);
+                }
+            }
+            Share { quotas, held: 0, history: 0 }
+        });
+        let held = channel.held_bytes();
+        let history = channel.retained().bytes.saturating_sub(held);
+        for index in &share.quotas {
+            let quota = &mut self.all[*index];
+            quota.held = quota.held - share.held + held;
+            if history != share.history {
+                quota.history = quota.history - share.history + history;
+                quota.channels.remove(&(share.history, id));
+                quota.channels.insert((history, id));
+            }
+        }
+        share.held = held;
+        share.history = history;
+    }
+
+    fn forget(&mut self, id: ChannelId) {
+        let Some(share) = self.shares.remove(&id) else { return };
+        for index in share.quotas {
+            let quota = &mut self.all[index];
+            quota.held -= share.held;
+            quota.history -= share.history;
+            quota.channels.remove(&(share.history, id));
+        }
+    }
+
+    fn indexes(&self, id: ChannelId) -> &[usize] {
+        self.shares.get(&id).map(|share| share.quotas.as_slice()).unwrap_or_default()
+    }
+
+    /// The ceiling of a channel for a command that takes events from `sources`. A quota that covers one
+    /// of those allows twice its limit, or its channels could not be drained.
+    pub fn ceiling(&self, id: ChannelId, sources: &[ChannelId]) -> Ceiling<'_> {
+        let Some(share) = self.shares.get(&id) else { return Ceiling(None) };
+        let ceilings = share.quotas.iter().filter_map(|index| {
+            let quota = &self.all[*index];
+            let drains = sources.iter().any(|source| self.indexes(*source).contains(index));
+            let max = quota.spec.max_bytes?.saturating_mul(1 + u64::from(drains));
+            Some((max.saturating_sub(quota.held - share.held), quota))
+        });
+        Ceiling(ceilings.min_by_key(|(bytes, _)| *bytes))
+    }
+
+    /// Whether `source` is under every quota of `target`.
+    pub fn is_within(&self, source: ChannelId, target: ChannelId) -> bool {
+        self.indexes(target).iter().all(|index| self.indexes(source).contains(index))
+    }
+}
+
+impl Machine {
+    /// The quota of this name.
+    pub fn quota(&self, name: &Name) -> Option<&QuotaSpec> {
+        self.quota_specs.get(name)
+    }
+
+    /// All quotas, by name.
+    pub fn quotas(&self) -> impl Iterator<Item = (&Name, &QuotaSpec)> {
+        self.quota_specs.iter()
+    }
+
+    /// Whether there is any quota.
+    pub fn has_quotas(&self) -> bool {
+        !self.quota_specs.is_empty()
+    }
+
+    /// All quotas with their use, by name.
+    pub fn quota_accounts(&self) -> &[QuotaAccount] {
+        &self.quota_accounts.all
+    }
+
+    /// The quota of this name with its use.
+    pub fn quota_account(&self, name: &Name) -> Option<&QuotaAccount> {
+        let all = self.quota_accounts();
+        all.get(all.binary_search_by(|quota| quota.name.cmp(name)).ok()?)
+    }
+
+    /// The quotas that a channel is under.
+    pub fn quotas_of(&self, channel: ChannelId) -> impl Iterator<Item = &QuotaAccount> {
+        self.quota_accounts
+            .indexes(channel)
+            .iter()
+            .map(move |index| &self.quota_accounts.all[*index])
+    }
+
+    /// What a quota's channels use, except the rate, which only the leader knows. It visits them all.
+    pub fn quota_usage(&self, quota: &QuotaAccount) -> QuotaUsage {
+        let mut used = QuotaUsage::default();
+        used.bytes = quota.held;
+        used.history_bytes = quota.history;
+        used.channels = self.quota_count(quota, QuotaResource::Channels);
+        used.proxies = self.quota_count(quota, QuotaResource::Proxies);
+        used.webhooks = self.quota_count(quota, QuotaResource::Webhooks);
+        used.schedules = self.quota_count(quota, QuotaResource::Schedules);
+        used
+    }
+
+    /// The number of definitions of one kind under a quota.
+    pub(super) fn quota_count(&self, quota: &QuotaAccount, resource: QuotaResource) -> u64 {
+        let count = |channel: &Channel| match resource {
+            // Dead letters outlast their channel, and then count in its place.
+            QuotaResource::Channels => {
+                let origin = channel.name().as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
+                usize::from(
+                    origin.is_none_or(|name| !self.names.contains_key(&Name::made(name.into()))),
+                )
+            }
+            QuotaResource::Proxies => channel.proxies.len(),
+            QuotaResource::Webhooks => {
+                channel.proxies().filter(|(_, id)| self.webhooks.contains_key(id)).count()
+            }
+            QuotaResource::Schedules => {
+                let later = self.schedules.range((channel.id(), Name::made(String::new()))..);
+                later.take_while(|((id, _), _)| *id == channel.id()).count()
+            }
+            _ => 0,
+        };
+        quota.channels().filter_map(|id| self.channel(id)).map(count).sum::<usize>() as u64
+    }
+
+    /// Refuses a new event for a channel under a quota whose bytes are used up.
+    pub(super) fn check_quota_bytes(&self, channel: &Channel) -> Result<(), Rejection> {
+        self.quota_accounts.ceiling(channel.id(), &[]).check(channel)
+    }
+
+    /// Updates the sums after a channel has changed or was removed.
+    pub(super) fn count_bytes(&mut self, id: ChannelId) {
+        if self.has_quotas() {
+            match self.channels.get(&id) {
+                Some(channel) => self.quota_accounts.count(channel),
+                None => self.quota_accounts.forget(id),
+            }
+        }
+    }
+
+    /// Computes all sums anew.
+    pub(super) fn recount_quotas(&mut self) {
+        self.quota_accounts = QuotaAccounts::of(self);
+    }
+
+    /// Trims history until it fits into what each quota has left, the largest history first.
+    pub(super) fn trim_to_quotas(&mut self) {
+        for index in 0..self.quota_accounts.all.len() {
+            while let Some((id, bytes)) = self.quota_accounts.all[index].excess_history()
+                && let Some(channel) = self.channels.get_mut(&id)
+                && Arc::make_mut(channel).slots.free_history(bytes)
+            {
+                self.count_bytes(id);
+            }
+        }
+    }
+
+    /// The ledger's check that the sums are those of the channels.
+    pub(super) fn check_quota_sums(&self) -> Result<(), String> {
+        if self.quota_accounts == QuotaAccounts::of(self) {
+            return Ok(());
+        }
+        Err("the sums of the quotas differ from those of their channels".into())
+    }
+
+    /// The terms of the quotas in the state hash.
+    pub(super) fn quota_terms(&self) -> impl Iterator<Item = u64> {
+        self.quotas().map(|quota| state_hash::of_value(HashKind::Quota, &quota))
+    }
+}
+
+/// The rejection for a name that no quota has.
+pub fn unknown_quota(name: &Name) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("there is no quota '{name}'"))
+        .hint("list them with `aqueduct quota ls`")
+}
