@@ -18,6 +18,7 @@ mod node;
 mod offline;
 mod publish;
 mod qos;
+mod quotas;
 mod receive;
 mod shell;
 mod subjects;
@@ -32,7 +33,7 @@ use serde::Serialize;
 pub use self::compat::Letters;
 pub(crate) use self::{
     agent::*, bench::*, cron::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*,
-    receive::*, shell::*, subjects::*, users::*, webhook::*,
+    quotas::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -158,6 +159,12 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     Clusters {
         #[command(subcommand)]
         command: Option<Clusters>,
+    },
+    /// Limit what the channels of a team use together
+    #[command(alias = "quotas")]
+    Quota {
+        #[command(subcommand)]
+        command: Option<Quota>,
     },
     /// Manage users: their tokens, and their rights on channels
     User {

@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Set up channels and consumers", &["channel", "proxy", "filter", "webhook", "qos", "admin"]),
     ("Inspect events and jobs", &["explain", "jobs", "dead", "events", "subjects", "scheduler"]),
     ("Operate a cluster", &["cluster", "config", "health", "audit", "drill", "bench"]),
-    ("Control access", &["user", "cert", "connections"]),
+    ("Control access", &["user", "quota", "cert", "connections"]),
     ("Back up and repair", &["backup", "restore", "recover", "log", "snapshot"]),
     ("Connect clusters and hosts", &["bridge", "clusters", "agent", "hosts"]),
     ("Set up your shell", &["completions", "manual"]),

@@ -195,6 +195,10 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Jobs(command) => jobs::run(common, command).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),
+        Command::Quota { command } => {
+            commands::quotas::run(common, command.as_ref().unwrap_or(&args::Quota::Ls))
+                .boxed_local()
+        }
         Command::Cron(command) => cron::run(common, command).boxed_local(),
         Command::Bridge(command) => bridge::run(common, command).boxed_local(),
         Command::Pub(flags) => publish::run(common, flags).boxed_local(),

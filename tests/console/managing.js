@@ -136,6 +136,14 @@ browserTest("users and member clusters get a token, and are removed", async (ope
   await until(members, []);
 });
 
+browserTest("the overview shows a quota's use, and an alarm when it is full", async (open) => {
+  await api("PUT", "quotas/maps", { channels: ["maps.*"], max_bytes: 0, max_channels: 7 });
+  const { page } = await open("");
+  await page.getByRole("table", { name: "Quotas" }).getByText("0 of 7").waitFor();
+  await page.getByText("Quota maps is full").waitFor();
+  await api("DELETE", "quotas/maps");
+});
+
 browserTest("a host is drained and resumed, and leadership is handed over", async (open) => {
   const isDrained = async () => (await api("GET", "hosts")).hosts.find(({ name }) => name === "web1").drained;
   const tab = await open("hosts");

@@ -25,6 +25,7 @@ pub mod node;
 pub mod proxies;
 pub mod publish;
 pub mod qos;
+pub(crate) mod quotas;
 pub mod receive;
 pub mod recover;
 pub mod repair;

@@ -11,7 +11,9 @@ pub const QUOTING_HINT: &str =
 
 /// Whether `word`, which does not parse, is one of the file names that follow a flag for patterns.
 pub fn is_expanded(args: &[OsString], word: &str) -> bool {
-    let is_flag = |arg: &OsString| ["--publish", "--consume", "--manage"].iter().any(|f| arg == f);
+    let is_flag = |arg: &OsString| {
+        ["--publish", "--consume", "--manage", "--channels"].iter().any(|f| arg == f)
+    };
     args.split(is_flag).skip(1).any(|values| {
         values.iter().take_while(|value| Path::new(value).exists()).any(|value| value == word)
     })

@@ -4,6 +4,7 @@ mod bridges;
 mod filters;
 mod limits;
 mod proxies;
+mod quotas;
 mod readiness;
 mod state;
 mod webhooks;

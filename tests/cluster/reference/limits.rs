@@ -56,6 +56,7 @@ fn the_page_of_limits_is_current() {
         common,
         [
             CHANNELS_MAX,
+            QUOTAS_MAX,
             LANES_MAX,
             PROXIES_PER_CHANNEL_MAX,
             ADMINS_PER_CHANNEL_MAX,

@@ -5,7 +5,7 @@ use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{
     BridgeSpec, BridgeUpdate, JobPage, JobQuery, MoveSpec, MoveTask, Name, NodeId, Provenances,
-    ProxyUpdate, QueueName, Seq, Side, Start, TokenDigest,
+    ProxyUpdate, QueueName, QuotaSpec, Seq, Side, Start, TokenDigest,
 };
 use crate::wire::admin::*;
 

@@ -369,6 +369,10 @@ impl Lane {
         }
         match rejection.code {
             code if code.retryable() => {
+                // A quota refuses for long. Resending all that waits would delay the connection's other lanes.
+                if rejection.quota().is_some() && !self.refuses_when_full {
+                    self.flow.narrow();
+                }
                 self.flow.refused(rest.first_sequence, rejection, now, &mut pause);
             }
             Code::EventTooLarge | Code::BadRequest | Code::Echo => {
@@ -409,7 +413,10 @@ impl Lane {
     /// Refuses the events that wait because the cluster has no room for them.
     fn refuse_hindered(&mut self) {
         let Some(hindrance) = self.hindrance().cloned() else { return };
+        let is_within_batch = self.queue.front().is_some_and(|next| next.continues_batch);
         match hindrance.code {
+            // A batch of several frames waits for a quota's rate once it has begun.
+            Code::Overloaded if is_within_batch && hindrance.quota().is_some() => {}
             Code::TooManyTypes => self.refuse_batch(&hindrance),
             // A limit on subjects names its event.
             Code::ChannelFull if hindrance.expected.is_some() => self.refuse_batch(&hindrance),

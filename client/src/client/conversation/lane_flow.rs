@@ -46,7 +46,7 @@ pub struct Flow {
     paused_until: Option<Duration>,
     /// Events up to this sequence are sent singly, because one of them was refused permanently.
     one_by_one_through: u64,
-    /// The limit on events in flight since the latest permanent rejection, if there was one.
+    /// The limit on events in flight since the latest rejection that was permanent or a quota's.
     window: Option<u64>,
     /// Refusals in a row without an accepted event between them.
     refusals: u32,
@@ -181,6 +181,11 @@ impl Flow {
         self.cursor = from;
         self.paused_until = Some(now + pause(self.refusals));
         self.refusals = self.refusals.saturating_add(1);
+    }
+
+    /// Narrows the window, as a permanent rejection does.
+    pub(super) fn narrow(&mut self) {
+        self.window = Some(WINDOW_MIN);
     }
 
     /// Goes on as after a permanent rejection, because the refused event was given up.

@@ -28,6 +28,7 @@ mod operations;
 mod overview;
 mod proxies;
 mod qos;
+mod quotas;
 mod repair;
 pub(crate) mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
@@ -56,6 +57,7 @@ pub use labels::*;
 pub use overview::*;
 pub use proxies::*;
 pub use qos::*;
+pub use quotas::*;
 pub use repair::*;
 pub(crate) use server::mismatched_response;
 pub(crate) use service::Kind;

@@ -653,4 +653,20 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn identities(&channel: Name, seqs: Vec<Seq>) -> Answer<IdentityPage> = Identities {
         kind: Read, on: Leader, since: Some((16, "the identities of events")), needs: View(channel)
     }
+
+    /// Creates a quota, or replaces all of it. A limit below the present use refuses only what is new, but
+    /// history beyond `max_bytes` is trimmed at once.
+    pub fn set_quota(&name: Name, &spec: QuotaSpec) -> Answer<QuotaReport> = SetQuota {
+        kind: Idempotent, on: Leader, since: QUOTAS, needs: Operator
+    }
+
+    /// Removes a quota, and returns its last report.
+    pub fn remove_quota(&name: Name) -> Answer<QuotaReport> = RemoveQuota {
+        kind: Change, on: Leader, since: QUOTAS, needs: Operator
+    }
+
+    /// Lists the quotas with their use. A caller without a role gets those of its own channels.
+    pub fn quotas() -> Answer<QuotaList> = Quotas {
+        kind: Read, on: Leader, since: QUOTAS, needs: AnyUser
+    }
 }}}

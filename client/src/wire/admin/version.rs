@@ -21,6 +21,7 @@ pub(super) const LABELS: Since = Some((14, "a channel's labels"));
 pub(super) const MOVES: Since = Some((15, "a move task"));
 pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
 pub(super) const PROXY_FILTERS: Since = Some((14, "the filters of one proxy"));
+pub(super) const QUOTAS: Since = Some((16, "`quota`"));
 pub(super) const RELAY: Since = Some((15, "the right to relay"));
 pub(super) const SCHEDULES: Since = Some((15, "a schedule"));
 pub(super) const SCHEDULE_DEADLINE: Since = Some((16, "the deadline of a schedule"));

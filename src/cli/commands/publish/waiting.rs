@@ -22,13 +22,21 @@ pub struct WaitNotes {
     /// The time of the last progress or note.
     since: Instant,
     noted: bool,
+    has_named_quota: bool,
 }
 
 impl WaitNotes {
     /// Watches a client whose requests time out after `timeout`.
     pub fn new(client: &Client, timeout: Duration) -> WaitNotes {
         let connection = client.observe();
-        WaitNotes { timeout, connection, outage: None, since: Instant::now(), noted: false }
+        WaitNotes {
+            timeout,
+            connection,
+            outage: None,
+            since: Instant::now(),
+            noted: false,
+            has_named_quota: false,
+        }
     }
 
     /// The reason for the current outage, if there is one.
@@ -45,6 +53,14 @@ impl WaitNotes {
 
     /// Prints what `pub` is waiting for and why, if a note is due.
     pub fn remind(&mut self, what: &str, publisher: Option<&Publisher>) {
+        // Under a quota's rate there is always some progress, so no other note would name it.
+        if !self.has_named_quota
+            && let Some(refusal) = publisher.and_then(Publisher::hindrance)
+            && refusal.quota().is_some()
+        {
+            self.has_named_quota = true;
+            eprintln!("note: publishing waits: {refusal}");
+        }
         let outage = self.outage().map(str::to_string);
         let pause = if self.noted { REMINDER } else { FIRST_NOTE_AFTER };
         if self.since.elapsed() < pause {

@@ -32,6 +32,7 @@ const TAGS: &[(&str, &str)] = &[
     ("schedules", "Events that the cluster publishes at set times."),
     ("users", "Users, their tokens and their connections."),
     ("bridges", "Events between clusters."),
+    ("quotas", "Limits on what the channels of a team use together."),
     ("hosts", "Hosts with an agent, and their traffic weights."),
     ("cluster", "Status, members and leadership."),
 ];
@@ -67,6 +68,7 @@ const PARAMETERS: &[(&str, &str, &str, &str)] = &[
     ("bridge", "Name", "The bridge.", "hub"),
     ("cluster", "Name", "The member cluster.", "paris"),
     ("host", "Name", "The host.", "web1"),
+    ("quota", "Name", "The quota.", "shop"),
     ("pool", "Name", "The pool of hosts.", "web"),
 ];
 

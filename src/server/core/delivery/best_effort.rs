@@ -1,5 +1,5 @@
 //! Adds best-effort channels to a [`Cluster`]: commands about their events are applied in the
-//! leader's memory, and all other commands go to the log.
+//! leader's memory, and all other commands go to the log. Publishes of both kinds pass the quotas here.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -46,6 +46,61 @@ impl<C: Cluster> BestEffort<C> {
         (self.cluster.tenure(), self.cluster.now())
     }
 
+    /// Routes a command as far as the quotas allow.
+    fn submit_under_quotas(&self, source: u64, mut command: Command, whole: bool, done: Done) {
+        if command.events().is_none() || !self.cluster.read(Machine::has_quotas) {
+            return self.route(source, command, done);
+        }
+        let now = self.cluster.now();
+        let admitted =
+            self.cluster.read(|machine| self.transient.admit(machine, &mut command, whole, now));
+        let charge = match admitted {
+            Ok(charge) => charge,
+            Err(refusal) => return done(Err(refusal)),
+        };
+        let transient = self.transient.clone();
+        let done = move |mut outcome: Result<Reply, Rejection>| {
+            transient.rates().finish(charge, &mut outcome);
+            done(outcome);
+        };
+        self.route(source, command, Box::new(done));
+    }
+
+    /// Applies a command in memory, or passes it to the log.
+    fn route(&self, source: u64, command: Command, done: Done) {
+        let command = match self.transient.apply(command, || self.moment()) {
+            Ok((reply, short)) => {
+                if short {
+                    self.request_ceiling();
+                }
+                return done(Ok(reply));
+            }
+            Err(command) => command,
+        };
+        let held = match &command {
+            Command::OpenLane { .. }
+            | Command::OpenSeatedLane { .. }
+            | Command::OpenOwnedLane { .. }
+            | Command::CreateProxy { .. }
+            | Command::CreateWebhookProxy { .. }
+            | Command::Seek { .. } => None,
+            Command::Hold { proxy, .. } => Some(*proxy),
+            _ => return self.cluster.submit(source, command, done),
+        };
+        let own = self.clone();
+        let done = move |mut outcome: Result<Reply, Rejection>| {
+            match &mut outcome {
+                Ok(Reply::LaneOpened { lane, last_sequence, .. }) => {
+                    own.lane_opened(*lane, last_sequence);
+                }
+                Ok(Reply::ProxyReady { .. }) => own.read_pair(|_| ()),
+                _ => held.into_iter().for_each(|proxy| own.held(proxy)),
+            }
+            done(outcome);
+        };
+        self.cluster.submit(source, command, Box::new(done));
+    }
+
     /// Proposes an empty command: every log entry raises the ceiling of best-effort sequences.
     fn request_ceiling(&self) {
         let own = self.clone();
@@ -86,37 +141,11 @@ impl<C: Cluster> Cluster for BestEffort<C> {
     type Changes = AllChanges<C::Changes>;
 
     fn submit(&self, source: u64, command: Command, done: Done) {
-        let command = match self.transient.apply(command, || self.moment()) {
-            Ok((reply, short)) => {
-                if short {
-                    self.request_ceiling();
-                }
-                return done(Ok(reply));
-            }
-            Err(command) => command,
-        };
-        let held = match &command {
-            Command::OpenLane { .. }
-            | Command::OpenSeatedLane { .. }
-            | Command::OpenOwnedLane { .. }
-            | Command::CreateProxy { .. }
-            | Command::CreateWebhookProxy { .. }
-            | Command::Seek { .. } => None,
-            Command::Hold { proxy, .. } => Some(*proxy),
-            _ => return self.cluster.submit(source, command, done),
-        };
-        let own = self.clone();
-        let done = move |mut outcome: Result<Reply, Rejection>| {
-            match &mut outcome {
-                Ok(Reply::LaneOpened { lane, last_sequence, .. }) => {
-                    own.lane_opened(*lane, last_sequence);
-                }
-                Ok(Reply::ProxyReady { .. }) => own.read_pair(|_| ()),
-                _ => held.into_iter().for_each(|proxy| own.held(proxy)),
-            }
-            done(outcome);
-        };
-        self.cluster.submit(source, command, Box::new(done));
+        self.submit_under_quotas(source, command, false, done);
+    }
+
+    fn submit_whole(&self, source: u64, command: Command, done: Done) {
+        self.submit_under_quotas(source, command, true, done);
     }
 
     fn submit_together(&self, submit: impl FnOnce()) {

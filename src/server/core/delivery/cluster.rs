@@ -27,6 +27,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         submit();
     }
 
+    /// Like [`Cluster::submit`], but a quota's rate takes all events of a publish or none.
+    fn submit_whole(&self, source: u64, command: Command, done: Done) {
+        self.submit(source, command, done);
+    }
+
     /// Whether the proposal queue is so long that pull suppliers should not be polled.
     fn is_congested(&self) -> bool;
 

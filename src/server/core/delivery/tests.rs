@@ -18,6 +18,7 @@ mod consumers;
 mod failover;
 mod filters;
 mod leases;
+mod quotas;
 mod refused;
 mod subjects;
 mod users;

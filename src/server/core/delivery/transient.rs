@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::MachinePair;
+use super::quotas::{Charge, Rates};
 use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events};
 use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
@@ -27,6 +28,7 @@ struct Shared {
     memory: Mutex<Option<Memory>>,
     dirty: Mutex<BTreeSet<ChannelId>>,
     changed: Notify,
+    rates: Mutex<Rates>,
 }
 
 struct Memory {
@@ -123,6 +125,29 @@ impl Transient {
         drop(locked);
         self.mark(touched);
         Ok((reply, short))
+    }
+
+    /// The rates of the quotas, which persistent and best-effort channels share.
+    pub(crate) fn rates(&self) -> MutexGuard<'_, Rates> {
+        self.0.rates.lock()
+    }
+
+    /// Checks a command with events against the quotas.
+    pub(super) fn admit(
+        &self,
+        replicated: &Machine,
+        command: &mut Command,
+        whole: bool,
+        now: Timestamp,
+    ) -> Result<Charge, Rejection> {
+        let mut locked = self.lock();
+        if let (Some(memory), Command::Publish(publish)) = (locked.as_mut(), &*command) {
+            // Even if this publish is refused, so that the next is not taken for the lane's first.
+            memory.machine.begin_lane(publish);
+        }
+        let transient = locked.as_ref().map(|memory| &memory.machine);
+        let transient = transient.filter(|machine| machine.tenure() == replicated.tenure());
+        self.rates().admit(&MachinePair::new(replicated, transient), command, whole, now)
     }
 
     /// How many payloads there are, and their bytes.

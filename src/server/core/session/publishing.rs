@@ -183,6 +183,12 @@ impl Session {
         }
     }
 
+    /// Whether the client is an adapter that answers requests, and so does not resend part of a batch.
+    pub(super) fn serves_requests(&self) -> bool {
+        let client = self.caller.as_ref().map(|caller| caller.registration.client());
+        client.is_some_and(|client| matches!(client.adapter.as_str(), "http" | "sqs"))
+    }
+
     /// Proposes a publish, whose answer has the place `ticket` in its lane.
     pub(super) fn propose_publish(&mut self, publish: Publish, ticket: u64) {
         let Publish { lane: id, epoch, first_sequence, count, .. } = publish;

@@ -278,7 +278,11 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                         let _ = replies.send((pending, outcome));
                     };
                     let source = SourceId::Session(self.session.id().0).into();
-                    self.cluster.submit(source, command, Box::new(done));
+                    if self.session.serves_requests() {
+                        self.cluster.submit_whole(source, command, Box::new(done));
+                    } else {
+                        self.cluster.submit(source, command, Box::new(done));
+                    }
                 }
                 Effect::Ask(request) => {
                     if request.is_confirmed() {

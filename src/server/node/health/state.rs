@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use super::limits::{self, Clients};
 use super::proxies::{Backlogs, Selection};
-use super::{bridges, filters};
+use super::{bridges, filters, quotas};
 use crate::adapters::webhook;
+use crate::core::access::Principal;
 use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Proxy};
 use crate::node::config::SeriesLimit;
@@ -15,13 +16,16 @@ use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId};
-use crate::wire::admin::{BridgeDetailList, BridgeList, ClusterEntry, HostList, ScheduleStall};
+use crate::wire::admin::{
+    BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
+};
 
 /// The state of a node in service, as one scrape sees it.
 pub(super) struct State {
     copy: StateCopy,
     hosts: HostList,
     stalls: Vec<ScheduleStall>,
+    quotas: QuotaList,
     bridges: Option<(BridgeList, BridgeDetailList)>,
     clusters: Vec<ClusterEntry>,
     subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
@@ -54,6 +58,7 @@ impl State {
             backlogs,
             hosts: admin.hosts().unwrap_or_default(),
             stalls: admin.schedule_stalls().await.unwrap_or_default(),
+            quotas: if leads { admin.quotas(&Principal::Root).await } else { QuotaList::default() },
             bridges: if leads { Some(admin.bridge_reports().await) } else { None },
             clusters: if leads { admin.clusters().await.clusters } else { Vec::new() },
             subscriber_errors,
@@ -65,6 +70,7 @@ impl State {
         let machines = self.copy.machines();
         hosts::metrics(&self.hosts, sample);
         schedules::metrics(&self.stalls, sample);
+        quotas::metrics(&self.quotas, sample);
         self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));
         bridges::member_metrics(&self.clusters, sample);
         filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);

@@ -97,7 +97,7 @@ impl<N: Net> AdminContext<N> {
         let now = self.date();
         let own_name = name.clone();
         let command = off_runtime(move || cron::run_command(&target, own_name, &schedule, now));
-        self.execute(command.await??).await?;
+        self.submit(command.await??).await?;
         self.schedule_report(channel, name).await.map_err(after_change)
     }
 

@@ -187,6 +187,9 @@ impl<N: Net> Call<'_, N> {
             RemoveImport { channel, proxy } =>
                 admin.remove_import(call.principal, &channel, &proxy).await,
             SetTime { dry_run } => call.changed(admin.set_time(dry_run).await),
+            SetQuota { name, spec } => call.changed(admin.set_quota(&name, spec).await),
+            RemoveQuota { name } => call.changed(admin.remove_quota(&name).await),
+            Quotas {} => call.read(async { Ok(admin.quotas(call.principal).await) }).await,
         }
     }
 }

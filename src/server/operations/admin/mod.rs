@@ -51,6 +51,7 @@ mod overview;
 mod peers;
 mod proxies;
 mod qos;
+mod quotas;
 mod rejections;
 mod repair;
 mod report;

@@ -36,6 +36,9 @@ def before_call(context, case, kwargs):
 
 @schemathesis.hook
 def after_call(context, case, response):
+    # A quota would refuse later requests.
+    if case.path == "/v1/quotas/{quota}" and response.status_code == 201:
+        send("DELETE", f"/v1/quotas/{response.json()['name']}")
     if response.status_code != 200:
         return
     # A suspended supplier admin or a small queue would make later requests wait.

@@ -19,6 +19,7 @@ mod member_clusters;
 mod overview;
 mod proxies;
 mod qos;
+mod quotas;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -56,6 +57,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         webhooks::routes,
         dead_letters::routes,
         users::routes,
+        quotas::routes,
         hosts::routes,
         bridges::routes,
         member_clusters::routes,

@@ -29,6 +29,7 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
     SetSchedule set_schedule, PauseSchedule pause_schedule, RemoveSchedule remove_schedule, \
     Schedule get_schedule, Schedules list_schedules, \
+    Quotas list_quotas, SetQuota set_quota, RemoveQuota remove_quota, \
     RunSchedule run_schedule, StalledSchedules get_status, \
     System get_status, ProxyFilters create_proxy, Labels get_labels, ChangeLabels change_labels, \
     Jobs list_jobs, RetryJobs retry_jobs, GiveUpJobs give_up_jobs, FindLetters list_dead_letters, \

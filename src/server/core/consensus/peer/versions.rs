@@ -128,6 +128,7 @@ fn feature(command: &Command) -> &'static str {
         Command::UpdateBridge { .. } => "changes of bridges",
         Command::RotateCluster { .. } => "new tokens for member clusters",
         Command::SetTime { .. } => "`cluster set-time`",
+        Command::SetQuota { .. } | Command::RemoveQuota { .. } => "quotas",
         Command::Transact(_) => "transactions",
         Command::EndDelays { .. } => "the early end of a delay",
         Command::StartEvents { .. } => "`jobs start`",

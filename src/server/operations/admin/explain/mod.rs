@@ -48,6 +48,8 @@ impl<N: Net> AdminContext<N> {
         report.summary += &self.explain_schedules(principal, name, seq).await?;
         if let Some(seq) = seq {
             self.follow_replays(&mut report, seq).await?;
+        } else {
+            report.summary += &self.explain_quotas(name);
         }
         Ok(report)
     }

@@ -79,6 +79,14 @@ function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowanc
   return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
 }
 
+function ofQuota({ name, max_bytes, used }) {
+  if (max_bytes === null || used.bytes < NEARLY_FULL * max_bytes) return null;
+  const text = `Its channels hold ${bytes(used.bytes)} of ${bytes(max_bytes)}.`;
+  return used.bytes >= max_bytes
+    ? alarm("bad", `Quota ${name} is full`, `${text} Publishes are refused.`, ["channels"])
+    : alarm("warn", `Quota ${name} is nearly full`, text, ["channels"]);
+}
+
 function ofLetters(kept) {
   const text = "Consumers could not process these events.";
   return kept > 0 && alarm("warn", plural(kept, "dead letter"), text, ["dead-letters"]);
@@ -92,6 +100,7 @@ export function alarms({
   bridges = [],
   members = [],
   channels = [],
+  quotas = [],
   clocks = [],
   differences = [],
   webhooks = [],
@@ -110,6 +119,7 @@ export function alarms({
     ...differences.map(ofDifference),
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),
+    ...quotas.map(ofQuota),
     ...webhooks.map(ofWebhook),
     ofMore("Failing or blocked webhooks", failingWebhooks - webhooks.length),
     ...proxies.map((proxy) => ofProxy(proxy, webhooks)),

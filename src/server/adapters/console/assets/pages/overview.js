@@ -19,6 +19,7 @@ import {
   errorNote,
   figures,
   link,
+  meter,
   muted,
   note,
   pageHead,
@@ -97,6 +98,34 @@ function backlogCard({ channels }) {
   );
 }
 
+function quotasCard(quotas) {
+  const use = (resource, show) => (quota) => {
+    const used = quota.used[resource];
+    const max = quota[`max_${resource}`];
+    if (max === null) return show(used);
+    const share = used / Math.max(max, 1);
+    return meter(share, `${show(used)} of ${show(max)}`, share > 0.8 ? "warn" : "plain");
+  };
+  return card(
+    { title: "Quotas" },
+    table({
+      label: "Quotas",
+      rows: quotas,
+      key: ({ name }) => name,
+      columns: [
+        ["Quota", ({ name }) => name, "name"],
+        ["Pattern", ({ channels }) => channels.join(", ")],
+        ["Size", use("bytes", bytes)],
+        ["Events/s", use("events_per_s", count)],
+        ["Channels", use("channels", count)],
+        ["Proxies", use("proxies", count)],
+        ["Webhooks", use("webhooks", count)],
+        ["Schedules", use("schedules", count)],
+      ],
+    }),
+  );
+}
+
 function hostsCard(hosts) {
   // The nodes have tiles of their own, but without agents theirs is the only load to show.
   const agents = hosts.filter(({ node }) => node === null);
@@ -127,6 +156,7 @@ function hostsCard(hosts) {
 function watchDetails(signal) {
   const readers = {
     channels: async () => (await api.get("overview", { order: "fullness", max: 20 })).channels,
+    quotas: async () => (await api.get("quotas")).quotas,
     ...(isMonitor() && {
       hosts: async () => {
         const { hosts, warnings } = await api.get("hosts");
@@ -153,9 +183,10 @@ export function overviewPage({ signal }) {
     const { overview, status, samples, elections } = cluster;
     const missing = () => (cluster.problem ? errorNote(cluster.problem) : loading());
     const charts = trafficCharts(samples, elections);
+    const quotas = known.quotas?.length > 0 && quotasCard(known.quotas);
     if (!isMonitor()) {
       if (!overview) return missing();
-      return [headline(overview), charts, columns(backlogCard(overview), alarmsCard())];
+      return [headline(overview), charts, columns(backlogCard(overview), alarmsCard()), quotas];
     }
     if (!overview && (!status || cluster.hasLeader)) return missing();
     const nodes = card(
@@ -175,6 +206,7 @@ export function overviewPage({ signal }) {
         backlogCard(overview),
         known.hosts ? hostsCard(known.hosts) : card({ title: "Hosts" }, loading()),
       ),
+      quotas,
       known.activity && activityCard(known.activity),
     ];
   }

@@ -1,0 +1,68 @@
+//! Quotas.
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{Reply, made, not_found_if, ok};
+use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::{Api, Caller};
+use crate::types::{ChannelSet, Code, Name, QuotaSpec};
+use crate::wire::admin::{Answer, QuotaList, QuotaReport};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default().routes(routes!(list_quotas)).routes(routes!(set_quota, remove_quota))
+}
+
+/// A limit that is absent does not apply, and 0 allows nothing.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct QuotaRequest {
+    channels: ChannelSet,
+    /// The limit on the bytes of pending events, last values, dead letters and history.
+    max_bytes: Option<u64>,
+    max_channels: Option<u64>,
+    max_proxies: Option<u64>,
+    max_webhooks: Option<u64>,
+    max_schedules: Option<u64>,
+    max_events_per_s: Option<u64>,
+}
+
+/// List the quotas with their use
+///
+/// A caller without a role gets those of its own channels.
+#[utoipa::path(get, path = "/v1/quotas", tag = "quotas",
+    responses((status = 200, description = "The quotas.", body = Answer<QuotaList>)))]
+async fn list_quotas(caller: Caller) -> Reply {
+    ok(&caller.admin().quotas().await?)
+}
+
+/// Create or replace a quota
+#[utoipa::path(put, path = "/v1/quotas/{quota}", tag = "quotas", request_body = QuotaRequest,
+    responses((status = 201, description = "It is new.", body = Answer<QuotaReport>),
+        (status = 200, description = "It is replaced.", body = Answer<QuotaReport>)))]
+async fn set_quota(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<QuotaRequest>,
+) -> Reply {
+    let mut spec = QuotaSpec::new(body.channels);
+    spec.max_bytes = body.max_bytes;
+    spec.max_channels = body.max_channels;
+    spec.max_proxies = body.max_proxies;
+    spec.max_webhooks = body.max_webhooks;
+    spec.max_schedules = body.max_schedules;
+    spec.max_events_per_s = body.max_events_per_s;
+    let known = caller.admin().quotas().await?.value.quotas;
+    let is_new = known.iter().all(|quota| quota.name != name);
+    made(is_new, &caller.admin().set_quota(&name, &spec).await?)
+}
+
+/// Remove a quota
+#[utoipa::path(delete, path = "/v1/quotas/{quota}", tag = "quotas",
+    responses((status = 200, description = "Its last report.", body = Answer<QuotaReport>)))]
+async fn remove_quota(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
+    let removed = caller.admin().remove_quota(&name).await;
+    ok(&removed.map_err(|error| not_found_if(Code::BadRequest, error))?)
+}
