@@ -647,6 +647,21 @@ tests:
             exp_annotations:
               summary: "Several agents report as the host web1"
               runbook: docs/operate/alerts.md#aqueducthostnameconflict
+  - name: AqueductQuotaNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_quota_used{job="aqueduct",instance="n1",quota="q",resource="bytes"}', values: 90x60}
+      - {series: 'aqueduct_quota_limit{job="aqueduct",instance="n1",quota="q",resource="bytes"}', values: 100x60}
+      - {series: 'aqueduct_quota_used{job="aqueduct-quiet",instance="n1",quota="q",resource="bytes"}', values: 70x60}
+      - {series: 'aqueduct_quota_limit{job="aqueduct-quiet",instance="n1",quota="q",resource="bytes"}', values: 100x60}
+    alert_rule_test:
+      - alertname: AqueductQuotaNearLimit
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, quota: q, resource: bytes}
+            exp_annotations:
+              summary: "Quota q uses over 80 % of its max_bytes"
+              runbook: docs/operate/alerts.md#aqueductquotanearlimit
   - name: AqueductScheduleStalled
     interval: 1m
     input_series:

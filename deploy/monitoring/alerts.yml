@@ -202,6 +202,13 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} is over 80 % full"
           runbook: docs/operate/alerts.md#aqueductchannelnearlyfull
+      - alert: AqueductQuotaNearLimit
+        expr: max by (job, quota, resource) (avg_over_time(aqueduct_quota_used[2m]) / aqueduct_quota_limit) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Quota {{ $labels.quota }} uses over 80 % of its max_{{ $labels.resource }}"
+          runbook: docs/operate/alerts.md#aqueductquotanearlimit
       - alert: AqueductEventsDeadLettered
         expr: |
           max by (job, channel, consumer) (aqueduct_settled_total{outcome="dead_lettered"})

@@ -81,6 +81,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
         &["pub", "default", r#"{"n": 1}"#],
         &["channel", "create", "ticks"],
+        &["quota", "set", "ticks", "--channels", "ticks", "--max-bytes", "1GiB"],
         &["proxy", "create", "ticks", "idle"],
         &["cron", "set", "ticks", "tick", "@every 1s", "--no-overlap"],
     ] {

@@ -152,7 +152,7 @@ def follow(folder: Path, steps: list[Step], variables: dict[str, str]) -> bool:
 def prepare_all(root: Path, language: str, ports: dict[str, str]) -> dict[Path, list[Step]]:
     connect = (language, dict(code_blocks(DOCS / "start/clients.md", ports))[language])
     guides = {}
-    for page in sorted(DOCS.glob("guides/*.md")):
+    for page in [*sorted(DOCS.glob("guides/*.md")), DOCS / "operate/teams.md"]:
         blocks = code_blocks(page, ports)
         # Pages with only shell commands run once, together with Python.
         if page.stem not in TESTED_ELSEWHERE and (language == "python" or "ts" in dict(blocks)):
