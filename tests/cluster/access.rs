@@ -4,4 +4,5 @@
 mod changes;
 pub mod connections;
 mod isolation;
+mod proxies;
 mod records;

@@ -87,7 +87,9 @@ pub use side::Side;
 pub use start::Start;
 pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
 pub use transaction::{Placement, TransactionItem};
-pub use user::{Right, Rights, User, UserRole};
+pub use user::{
+    ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet, Right, Rights, User, UserRole,
+};
 pub use webhook::{
     Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,
 };

@@ -5,7 +5,8 @@ use utoipa::openapi::schema::{AdditionalProperties, ArrayBuilder, ObjectBuilder,
 use utoipa::{PartialSchema, ToSchema};
 
 use super::{
-    ChannelSet, ClusterId, Name, PropertyValue, Qos, QosKey, Subscription, TypePattern, limits,
+    ChannelSet, ClusterId, ConsumeSet, Name, PropertyValue, ProxySet, Qos, QosKey, Subscription,
+    TypePattern, limits,
 };
 
 macro_rules! schemas {
@@ -35,6 +36,14 @@ schemas! {
         .items(text("A channel's name, in which `*` is any text.")
             .pattern(Some("^[A-Za-z0-9_*][A-Za-z0-9._*-]*$")))
         .description(Some("Patterns of channels. An empty list matches no channel."));
+    ProxySet => ArrayBuilder::new()
+        .items(text("`CHANNEL/PROXY`, in which `*` is any text.")
+            .pattern(Some("^([A-Za-z0-9_*][A-Za-z0-9._*-]*|@system)/[A-Za-z0-9_*][A-Za-z0-9._*-]*$")))
+        .description(Some("Patterns of proxies. An empty list matches no proxy."));
+    ConsumeSet => ArrayBuilder::new()
+        .items(text("`CHANNEL` or `CHANNEL/PROXY`, in which `*` is any text.")
+            .pattern(Some("^([A-Za-z0-9_*][A-Za-z0-9._*-]*|@system)(/[A-Za-z0-9_*][A-Za-z0-9._*-]*)?$")))
+        .description(Some("Patterns of channels and proxies. Those of proxies count as given in `consume_proxies`."));
     Qos => ObjectBuilder::new()
         .additional_properties(Some(AdditionalProperties::RefOr(PropertyValue::schema())))
         .description(Some("The QoS properties that are set at one level, by name."));

@@ -1,12 +1,14 @@
 //! Users: named principals with a token and rights of their own.
 
 mod encoding;
+mod proxies;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub use self::proxies::{ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet};
 use super::{ChannelSet, Name, Timestamp, TokenDigest, limits};
 
 /// A right on a channel. No right implies another.
@@ -75,6 +77,10 @@ pub struct Rights {
     pub max_connections: Option<u32>,
     /// The hosts that the user may report for, by patterns like those of channels.
     pub hosts: ChannelSet,
+    /// The proxies that the user may create and consume from without a right on their whole channel. JSON
+    /// leaves it out if it is empty.
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub consume_proxies: ProxySet,
 }
 
 impl Rights {
@@ -103,11 +109,23 @@ impl Rights {
         granted || self.role == Some(UserRole::Operator) || (monitors && channel.is_system())
     }
 
+    /// Whether these rights allow consuming from a proxy, by a right on it or on its channel.
+    pub fn allow_proxy(&self, channel: &Name, proxy: &Name) -> bool {
+        self.allow(Right::Consume, channel) || self.consume_proxies.has(channel, proxy)
+    }
+
+    /// The channels and proxies on which `consume` is granted by pattern.
+    pub fn consume_set(&self) -> ConsumeSet {
+        ConsumeSet { channels: self.consume.clone(), proxies: self.consume_proxies.clone() }
+    }
+
     /// Whether these rights keep every pattern and the role of `other`.
     pub fn include(&self, other: &Rights) -> bool {
         let keeps = |right: &Right| self.channels(*right).includes(other.channels(*right));
         let keeps_role = other.role.is_none() || other.role == self.role;
-        let keeps_patterns = Right::ALL.iter().all(keeps) && self.hosts.includes(&other.hosts);
+        let keeps_patterns = Right::ALL.iter().all(keeps)
+            && self.hosts.includes(&other.hosts)
+            && self.consume_proxies.includes(&other.consume_proxies);
         self.role == Some(UserRole::Operator) || (keeps_role && keeps_patterns)
     }
 }

@@ -1,13 +1,14 @@
 //! Arguments of `user`, `connections` and `cert`.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::server::tls::CERTIFICATE_DAYS_MAX;
 use crate::support::values::{item, seconds};
 use crate::types::parse::spells;
-use crate::types::{ChannelSet, Name};
+use crate::types::{ChannelSet, ConsumeSet, Name};
 
 #[derive(Debug, Subcommand)]
 pub enum User {
@@ -15,6 +16,7 @@ pub enum User {
     #[command(after_help = "Examples:
   aqueduct user add shop --publish orders --token-out shop.token
   aqueduct user add billing --consume 'orders,eu-*' --manage 'billing-*'
+  aqueduct user add mailer --consume orders/mail
   aqueduct user add grafana --role monitor
   aqueduct user add web1 --host web1
 
@@ -118,17 +120,18 @@ Clients take the two values as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")]
 #[derive(Debug, Clone, Args)]
 pub struct UserRights {
     /// Channels it may publish to, or `none`. `*` matches any text; repeatable, or with commas.
-    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub publish: Vec<ChannelSet>,
-    /// Channels whose events it may receive, read and settle; written as for --publish.
-    #[arg(long, value_name = "PATTERN", value_parser = channels)]
-    pub consume: Vec<ChannelSet>,
+    /// Channels whose events it may receive, read and settle; written as for --publish. CHANNEL/PROXY
+    /// allows only that proxy.
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ConsumeSet>)]
+    pub consume: Vec<ConsumeSet>,
     /// Channels that it may create, change and remove, with their admins and proxies; written as
     /// for --publish.
-    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub manage: Vec<ChannelSet>,
     /// Hosts that it may report as an agent; written as for --publish.
-    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub host: Vec<ChannelSet>,
     /// Its role in the cluster as a whole.
     #[arg(long, value_enum, ignore_case = true)]
@@ -197,10 +200,10 @@ pub struct CertInit {
     pub days: u32,
 }
 
-/// Parses channel patterns. The word `none` alone is the empty set, not a channel of that name.
-fn channels(text: &str) -> Result<ChannelSet, String> {
+/// Parses a set of patterns. The word `none` alone is the empty set, not a channel of that name.
+fn patterns<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
     let patterns = if text.trim().eq_ignore_ascii_case("none") { "" } else { text };
-    patterns.parse::<ChannelSet>().map_err(|error| error.to_string())
+    patterns.parse::<T>().map_err(|error| error.to_string())
 }
 
 fn connection_limit(text: &str) -> Result<ConnectionLimit, String> {

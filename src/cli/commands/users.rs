@@ -12,7 +12,7 @@ use crate::args::{Common, RoleChoice, User, UserRights};
 use crate::support::exit::{Exit, Failure};
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::{confirm, connect, output, patterns};
-use crate::types::{self, ChannelSet, Code, Name, Rejection, Rights, UserRole};
+use crate::types::{self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole};
 use crate::wire::admin::{Answer, UserChange, UserReport};
 
 /// Runs a `user` command.
@@ -54,6 +54,7 @@ async fn add(
     let (change, mut rights) = (change(flags), Rights::default());
     rights.publish = change.publish.unwrap_or_default();
     rights.consume = change.consume.unwrap_or_default();
+    rights.consume_proxies = change.consume_proxies.unwrap_or_default();
     rights.manage = change.manage.unwrap_or_default();
     rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
@@ -91,7 +92,7 @@ fn compare(user: &UserReport, asked: &Rights) -> Existing {
         report: serde_json::json!(user),
         difference: existing::other_flags(&[
             ("--publish", has.publish != asked.publish),
-            ("--consume", has.consume != asked.consume),
+            ("--consume", has.consume_set() != asked.consume_set()),
             ("--manage", has.manage != asked.manage),
             ("--host", has.hosts != asked.hosts),
             ("--role", has.role != asked.role),
@@ -164,7 +165,12 @@ fn change(flags: &UserRights) -> UserChange {
     };
     let mut change = UserChange::default();
     change.publish = union(&flags.publish);
-    change.consume = union(&flags.consume);
+    if !flags.consume.is_empty() {
+        let consume: ConsumeSet = flags.consume.iter().cloned().collect();
+        patterns::note_if_expanded(&consume.channels);
+        change.consume = Some(consume.channels);
+        change.consume_proxies = Some(consume.proxies);
+    }
     change.manage = union(&flags.manage);
     change.hosts = union(&flags.host);
     change.role = flags.role.map(|role| match role {

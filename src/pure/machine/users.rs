@@ -9,7 +9,7 @@ use crate::types::{ChannelSet, Name, Rights, TokenDigest, User, UserRole};
 
 /// Users per cluster. One more is refused with `not_allowed`.
 pub const USERS_MAX: usize = 1024;
-/// Channel and host patterns of one user, over all its rights. More are refused with `bad_request`.
+/// Channel, proxy and host patterns of one user, over all its rights. More are refused with `bad_request`.
 pub const USER_PATTERNS_MAX: usize = 256;
 /// The longest time for which a replaced token keeps working: 30 days. A longer one is refused with
 /// `bad_request`.

@@ -60,11 +60,11 @@ impl<N: Net> AdminContext<N> {
         from: Seq,
         limit: u32,
     ) -> Result<DeadLetterList, Rejection> {
-        self.dead_letters(name, from, limit).await
+        self.dead_letters(&Principal::Root, name, from, limit).await
     }
 
     pub async fn letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
-        self.dead_letter(name, seq).await
+        self.dead_letter(&Principal::Root, name, seq).await
     }
 }
 

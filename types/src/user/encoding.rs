@@ -1,12 +1,12 @@
 //! The encodings of [`Rights`].
 //!
-//! Logs and snapshots hold rights in a binary form that has no field for `hosts`. Its last field is an
-//! `Option`, which is encoded like an enum of two variants. A third variant carries the hosts, so rights
-//! without any keep their bytes and their state hash.
+//! Logs and snapshots hold rights in a binary form that has no field for hosts or proxies. Its last field
+//! is an `Option`, which is encoded like an enum of two variants. Further variants carry the hosts and
+//! proxies, so rights without any keep their bytes and their state hash.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Rights, UserRole};
+use super::{ProxySet, Rights, UserRole};
 use crate::ChannelSet;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -18,6 +18,8 @@ struct Text {
     role: Option<UserRole>,
     max_connections: Option<u32>,
     hosts: ChannelSet,
+    #[serde(skip_serializing_if = "ProxySet::is_empty")]
+    consume_proxies: ProxySet,
 }
 
 type Binary = (ChannelSet, ChannelSet, ChannelSet, Option<UserRole>, Last);
@@ -27,17 +29,31 @@ enum Last {
     Nothing,
     MaxConnections(u32),
     WithHosts(Option<u32>, ChannelSet),
+    WithProxies(Option<u32>, ChannelSet, ProxySet),
 }
 
 impl Serialize for Rights {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Rights { publish, consume, manage, role, max_connections, hosts } = self.clone();
+        let Rights { publish, consume, manage, role, max_connections, hosts, consume_proxies } =
+            self.clone();
         if to.is_human_readable() {
-            return Text { publish, consume, manage, role, max_connections, hosts }.serialize(to);
+            return Text {
+                publish,
+                consume,
+                manage,
+                role,
+                max_connections,
+                hosts,
+                consume_proxies,
+            }
+            .serialize(to);
         }
-        let last = match hosts.is_empty() {
-            true => max_connections.map_or(Last::Nothing, Last::MaxConnections),
-            false => Last::WithHosts(max_connections, hosts),
+        let last = if !consume_proxies.is_empty() {
+            Last::WithProxies(max_connections, hosts, consume_proxies)
+        } else if !hosts.is_empty() {
+            Last::WithHosts(max_connections, hosts)
+        } else {
+            max_connections.map_or(Last::Nothing, Last::MaxConnections)
         };
         (publish, consume, manage, role, last).serialize(to)
     }
@@ -46,16 +62,25 @@ impl Serialize for Rights {
 impl<'de> Deserialize<'de> for Rights {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Rights, D::Error> {
         if from.is_human_readable() {
-            let Text { publish, consume, manage, role, max_connections, hosts } =
+            let Text { publish, consume, manage, role, max_connections, hosts, consume_proxies } =
                 Text::deserialize(from)?;
-            return Ok(Rights { publish, consume, manage, role, max_connections, hosts });
+            return Ok(Rights {
+                publish,
+                consume,
+                manage,
+                role,
+                max_connections,
+                hosts,
+                consume_proxies,
+            });
         }
         let (publish, consume, manage, role, last) = Binary::deserialize(from)?;
-        let (max_connections, hosts) = match last {
-            Last::Nothing => (None, ChannelSet::default()),
-            Last::MaxConnections(most) => (Some(most), ChannelSet::default()),
-            Last::WithHosts(most, hosts) => (most, hosts),
+        let (max_connections, hosts, consume_proxies) = match last {
+            Last::Nothing => (None, ChannelSet::default(), ProxySet::default()),
+            Last::MaxConnections(most) => (Some(most), ChannelSet::default(), ProxySet::default()),
+            Last::WithHosts(most, hosts) => (most, hosts, ProxySet::default()),
+            Last::WithProxies(most, hosts, proxies) => (most, hosts, proxies),
         };
-        Ok(Rights { publish, consume, manage, role, max_connections, hosts })
+        Ok(Rights { publish, consume, manage, role, max_connections, hosts, consume_proxies })
     }
 }

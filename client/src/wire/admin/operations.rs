@@ -188,12 +188,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// [`crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX`]. In all dead-letter operations, `channel`
     /// names the original channel or its dead-letter channel.
     pub fn dead_letters(&channel: Name, from: Seq, limit: u32) -> Answer<DeadLetterList> = DeadLetters {
-        kind: Read, on: Leader, since: ALWAYS, needs: consume_or_manage(channel)
+        kind: Read, on: Leader, since: ALWAYS, needs: Letters(CONSUME_OR_MANAGE, channel, None)
     }
 
     /// Returns a dead letter with its event.
     pub fn dead_letter(&channel: Name, seq: Seq) -> Answer<DeadLetterDetail> = DeadLetter {
-        kind: Read, on: Leader, since: ALWAYS, needs: consume(channel)
+        kind: Read, on: Leader, since: ALWAYS, needs: Letters(CONSUME, channel, None)
     }
 
     /// Republishes dead letters on their original channel, for the proxy that dead-lettered them
@@ -262,7 +262,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Says for each durable proxy, or for one, what became of the event `seq`, or without `seq`
     /// why the proxy is idle or behind.
     priv fn explain(channel: Name, seq: Option<Seq>, proxy: Option<Name>) -> Answer<ExplainReport> = Explain {
-        kind: Read, on: Leader, since: Some((13, "`explain`")), needs: of_explanation(channel, *seq)
+        kind: Read, on: Leader, since: Some((13, "`explain`")), needs: of_explanation(channel, *seq, proxy.as_ref())
     }
 
     /// Returns one page of a channel's retained events, without consuming them.
@@ -290,12 +290,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
     priv fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport> = AddUser {
-        kind: Idempotent, on: Leader, since: USERS, needs: Operator
+        kind: Idempotent, on: Leader, since: of_user(&rights.consume_proxies), needs: Operator
     }
 
     /// Changes a user's rights. If they become narrower, the user's connections are closed.
     pub fn change_user(&name: Name, &change: UserChange) -> Answer<UserReport> = ChangeUser {
-        kind: Idempotent, on: Leader, since: USERS, needs: Operator
+        kind: Idempotent, on: Leader, since: change.consume_proxies.as_ref().map_or(USERS, of_user), needs: Operator
     }
 
     /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
@@ -552,7 +552,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Starts a move task. The caller also needs `publish` on each destination.
     #[doc(hidden)]
     pub fn start_move(&spec: MoveSpec) -> () = StartMove {
-        kind: Idempotent, on: Leader, since: MOVES, needs: consume(&spec.source.channel)
+        kind: Idempotent, on: Leader, since: MOVES, needs: Need::to_read(&spec.source.channel, Some(&spec.source.proxy))
     }
 
     /// Lists the move tasks of a proxy, newest first.
@@ -564,7 +564,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Cancels a move task unless it has ended, and returns it if it exists.
     #[doc(hidden)]
     pub fn cancel_move(&source: QueueName, id: u64) -> Option<MoveTask> = CancelMove {
-        kind: Idempotent, on: Leader, since: MOVES, needs: consume(&source.channel)
+        kind: Idempotent, on: Leader, since: MOVES, needs: Need::to_read(&source.channel, Some(&source.proxy))
     }
 
     /// Creates or replaces a schedule. Its counts and a pause stay, and so does its next time if

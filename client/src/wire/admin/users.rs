@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::types::{ChannelSet, Name, Rights, Timestamp, User, UserRole};
+use crate::types::{ChannelSet, Name, ProxySet, Rights, Timestamp, User, UserRole};
 
 /// A user and its rights.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +99,10 @@ pub struct UserChange {
     /// Replaces the patterns of the hosts that the user may report for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hosts: Option<ChannelSet>,
+    /// Replaces the patterns of the proxies that the user may consume from. A change of `consume` alone
+    /// leaves them as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consume_proxies: Option<ProxySet>,
 }
 
 /// Reads a field that is present as `Some`, even if it is `null`.

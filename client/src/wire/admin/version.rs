@@ -3,7 +3,7 @@
 
 use super::{AdminServiceRequest as Request, HOSTS_SINCE, OVERVIEW_SINCE, QosSpec, SYSTEM_SINCE};
 use crate::types::unstable::QosEntry;
-use crate::types::{BridgeSpec, Code, QosKey, Rejection, Subscription};
+use crate::types::{BridgeSpec, Code, ProxySet, QosKey, Rejection, Subscription};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
 /// The version that a request needs and the feature that needs it, unless any will do.
@@ -43,6 +43,11 @@ pub(super) fn of_bridge(spec: &BridgeSpec) -> Since {
     spec.legs.iter().find_map(|leg| of_filter(&leg.types)).max(of_property(spec.qos.since()))
 }
 
+/// An older node would ignore the proxies.
+pub(super) fn of_user(proxies: &ProxySet) -> Since {
+    if proxies.is_empty() { USERS } else { Some((16, "a right on a proxy")) }
+}
+
 fn of_property(since: u16) -> Since {
     (since > 0).then_some((since, "a QoS property of the request"))
 }
@@ -67,8 +72,8 @@ impl Request {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Direction, Leg, Name, Side, Start};
-    use crate::wire::admin::{ProxySpec, ScheduleSpec, Target};
+    use crate::types::{Direction, Leg, Name, Rights, Side, Start, TokenDigest};
+    use crate::wire::admin::{ProxySpec, ScheduleSpec, Target, UserChange};
 
     #[test]
     fn only_requests_that_use_new_features_are_refused_for_an_old_node() {
@@ -112,6 +117,24 @@ mod tests {
             let refused = request.check_version("node 1", FILTERS_SINCE - 1).err().map(|r| r.code);
             assert_eq!(refused, is_new.then_some(Code::VersionMismatch), "{request:?}");
             assert_eq!(request.check_version("node 1", FILTERS_SINCE), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_right_on_a_proxy_is_not_sent_to_a_node_that_would_ignore_it() {
+        let name = Name::default_channel;
+        let token = TokenDigest::of_new_user([1; 32]).1;
+        for patterns in ["", "orders/billing"] {
+            let mut rights = Rights::default();
+            rights.consume_proxies = patterns.parse().unwrap();
+            let consume_proxies = Some(rights.consume_proxies.clone());
+            let change = UserChange { consume_proxies, ..UserChange::default() };
+            for request in [
+                Request::AddUser { name: name(), rights, token },
+                Request::ChangeUser { name: name(), change },
+            ] {
+                assert_eq!(request.check_version("node 1", 15).is_ok(), patterns.is_empty());
+            }
         }
     }
 

@@ -14,7 +14,8 @@ pub fn table(users: &[UserReport]) -> String {
     }
     let mut table = output::table(&["user", "role", "publish", "consume", "manage"]);
     for UserReport { name, rights, .. } in users {
-        let channels = Right::ALL.iter().map(|right| rights.channels(*right).to_string());
+        let channels =
+            Right::ALL.iter().map(|right| granted(rights, *right).unwrap_or_else(|| "none".into()));
         table.add_row([name.to_string(), role(rights)].into_iter().chain(channels));
     }
     let mut add_column = |heading, cell: fn(&UserReport) -> Option<String>| {
@@ -43,7 +44,7 @@ fn lines(name: &str, rights: &Rights) -> String {
     for right in Right::ALL {
         let channels = match rights.role {
             Some(UserRole::Operator) => "all channels, by its role".into(),
-            _ => rights.channels(*right).to_string(),
+            _ => granted(rights, *right).unwrap_or_else(|| "none".into()),
         };
         text.push_str(&format!("{right:<13}{channels}\n"));
     }
@@ -55,11 +56,14 @@ fn lines(name: &str, rights: &Rights) -> String {
 
 /// What a user may do, in one sentence.
 pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
-    let verbs = [(&rights.publish, "publish to"), (&rights.consume, "consume from")];
-    let granted =
-        verbs.into_iter().chain([(&rights.manage, "manage"), (&rights.hosts, "report as")]);
-    let granted = granted.filter(|(channels, _)| !channels.is_empty());
-    let mut parts: Vec<_> = granted.map(|(channels, verb)| format!("{verb} {channels}")).collect();
+    let verbs = [
+        ("publish to", granted(rights, Right::Publish)),
+        ("consume from", granted(rights, Right::Consume)),
+        ("manage", granted(rights, Right::Manage)),
+        ("report as", hosts(rights)),
+    ];
+    let mut parts: Vec<_> =
+        verbs.into_iter().filter_map(|(verb, what)| Some(format!("{verb} {}", what?))).collect();
     match rights.role {
         Some(UserRole::Operator) => parts = vec!["do everything (operator)".into()],
         Some(role) => parts.push(format!("read the cluster's state ({role})")),
@@ -78,6 +82,15 @@ pub fn rotation(user: &UserReport, overlap: Duration) -> String {
         format!("works for {} more, until {end}", humantime::format_duration(overlap))
     });
     format!("{} has a new token. The old one {old}.", user.name)
+}
+
+/// The patterns of a right, if it has any.
+fn granted(rights: &Rights, right: Right) -> Option<String> {
+    if right == Right::Consume && !rights.consume_proxies.is_empty() {
+        return Some(rights.consume_set().to_string());
+    }
+    let channels = rights.channels(right);
+    (!channels.is_empty()).then(|| channels.to_string())
 }
 
 fn hosts(rights: &Rights) -> Option<String> {

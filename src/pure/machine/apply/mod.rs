@@ -233,9 +233,12 @@ impl Machine {
             }
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
-            Command::ChangeUser { name, change } => self.change_user(name, change, None),
+            Command::ChangeUser { name, change } => self.change_user(name, change, None, None),
             Command::ChangeUserWithHosts { name, change, hosts } => {
-                self.change_user(name, change, Some(hosts))
+                self.change_user(name, change, Some(hosts), None)
+            }
+            Command::ChangeUserWithProxies { name, change, hosts, proxies } => {
+                self.change_user(name, change, hosts.as_ref(), Some(proxies))
             }
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)

@@ -8,7 +8,7 @@ use crate::machine::{
     Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
 };
 use crate::types::{
-    ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+    ChannelSet, Code, Name, ProxySet, Rejection, Right, Rights, Timestamp, TokenDigest, User,
 };
 
 impl Machine {
@@ -35,10 +35,12 @@ impl Machine {
         name: &Name,
         change: &RightsChange,
         hosts: Option<&ChannelSet>,
+        proxies: Option<&ProxySet>,
     ) -> Answer {
         let mut user = self.copy_of_user(name)?;
         user.rights = change.applied_to(&user.rights);
         user.rights.hosts = hosts.cloned().unwrap_or(user.rights.hosts);
+        user.rights.consume_proxies = proxies.cloned().unwrap_or(user.rights.consume_proxies);
         check_rights(name, &user.rights)?;
         self.put_user(user)
     }
@@ -116,7 +118,8 @@ fn check_name(name: &Name) -> Result<(), Rejection> {
 
 fn check_rights(name: &Name, rights: &Rights) -> Result<(), Rejection> {
     let sets = Right::ALL.iter().map(|right| rights.channels(*right)).chain([&rights.hosts]);
-    let patterns = sets.flat_map(ChannelSet::patterns).count();
+    let patterns =
+        sets.flat_map(ChannelSet::patterns).count() + rights.consume_proxies.patterns().count();
     if patterns > USER_PATTERNS_MAX {
         let message = format!(
             "user '{name}' would have {patterns} patterns, and the limit is {USER_PATTERNS_MAX}"

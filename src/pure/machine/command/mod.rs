@@ -19,9 +19,9 @@ use super::{
 use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
-    LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxyUpdate,
-    Qos, QosChange, QosSetting, Rights, Seq, SeqRanges, Side, Start, Subscription, Tenure,
-    Timestamp, TokenDigest, TypePattern, Webhook,
+    LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxySet,
+    ProxyUpdate, Qos, QosChange, QosSetting, Rights, Seq, SeqRanges, Side, Start, Subscription,
+    Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -522,6 +522,13 @@ pub enum Command {
     RecordRate {
         proxy: ProxyId,
         used: Timestamp,
+    },
+    /// Like `ChangeUser`, and replaces the proxies that the user may consume from, and perhaps its hosts.
+    ChangeUserWithProxies {
+        name: Name,
+        change: RightsChange,
+        hosts: Option<ChannelSet>,
+        proxies: ProxySet,
     },
 }
 

@@ -23,6 +23,8 @@ impl Command {
             Command::SetDeadLetterChannel { settings, .. } => {
                 settings.iter().map(|(key, value)| key.since_with(*value)).fold(14, u16::max)
             }
+            Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => 16,
+            Command::ChangeUserWithProxies { .. } => 16,
             Command::SetFilter { .. }
             | Command::SettleFiltered(_)
             | Command::Purge { .. }

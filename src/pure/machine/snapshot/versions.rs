@@ -202,4 +202,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &rates::of(machine)),
         read: |machine, rest| take(rest).map(|read| rates::restore(machine, read)),
     },
+    // The rights of users may name proxies. They are stored with the users, so the section is empty.
+    Section {
+        version: 31,
+        is_needed: |machine| machine.users().any(|user| !user.rights.consume_proxies.is_empty()),
+        write: |_, _| {},
+        read: |_, _| Ok(()),
+    },
 ];

@@ -232,6 +232,35 @@ fn the_stored_entry_and_snapshot_with_hosts_are_read() {
     assert_eq!(stored[4], 12);
 }
 
+#[test]
+fn the_stored_entry_and_snapshot_with_rights_on_proxies_are_read() {
+    let mut rights = user().rights;
+    rights.consume_proxies = "jobs/mail-*".parse().unwrap();
+    let older = RightsChange { consume: Some("news".parse().unwrap()), ..RightsChange::default() };
+    let commands = vec![
+        Command::AddUser { name: Name::new("web").unwrap(), rights, token: token(4) },
+        Command::ChangeUserWithProxies {
+            name: user().name,
+            change: RightsChange::default(),
+            hosts: Some("a".parse().unwrap()),
+            proxies: "orders/billing".parse().unwrap(),
+        },
+        // The change of a released client keeps the proxies.
+        Command::ChangeUser { name: user().name, change: older },
+    ];
+    assert_eq!(commands.iter().map(Command::since).collect::<Vec<_>>(), [16, 16, 13]);
+    let entry = batch(Tenure(0), Timestamp(8), commands);
+    let mut written = machine();
+    assert_eq!(written.apply_batch(6, &entry), [Reply::Done, Reply::Done, Reply::Done]);
+    assert_eq!(Batch::decode(sample("entry-proxy-rights", &entry.encode()).into()), Ok(entry));
+    let stored = sample("machine-version-31", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let proxies = machine.users().map(|of| of.rights.consume_proxies.to_string());
+    assert_eq!(proxies.collect::<Vec<_>>(), ["orders/billing", "jobs/mail-*"]);
+    assert!(machine.users().eq(written.users()));
+    assert_eq!(stored[4], 31);
+}
+
 /// The record of a second delivery, which is open if it has a holder.
 fn lease_record(is_held: bool) -> LeaseRecord {
     let identity = ConsumerIdentity { client: 400, consumer: 9 };

@@ -3,7 +3,7 @@
 use super::{Need, Principal};
 use crate::types::{FilterErrors, Name, Right, WebhookUrl};
 use crate::wire::admin::{
-    AdminServiceRequest as Request, AdminServiceResponse as Response, WebhookReport,
+    AdminServiceRequest as Request, AdminServiceResponse as Response, DeadLetterList, WebhookReport,
 };
 
 /// Stands for a text that can quote an event.
@@ -13,14 +13,22 @@ const HIDDEN: &str = "the details need the right `consume`";
 #[derive(Debug)]
 pub struct Visibility<'a> {
     principal: &'a Principal,
-    /// Whether the principal may read events of the request's channel.
+    /// Whether the principal may read events of the request's channel, or of the proxy that it is about.
     reads_events: bool,
 }
 
 impl<'a> Visibility<'a> {
     pub fn of(principal: &'a Principal, request: &Request) -> Visibility<'a> {
+        let proxy = match request {
+            Request::Jobs { proxy, .. } => Some(proxy),
+            Request::Explain { proxy, .. } => proxy.as_ref(),
+            _ => None,
+        };
         let reads_events = match Need::of_request(request) {
-            Need::View(channel) | Need::AnyOf(_, channel) => reads(principal, channel),
+            Need::View(channel)
+            | Need::AnyOf(_, channel)
+            | Need::OnProxy(_, channel, _)
+            | Need::Letters(_, channel, _) => principal.meets(Need::to_read(channel, proxy)),
             _ => false,
         };
         Visibility { principal, reads_events }
@@ -62,14 +70,18 @@ impl<'a> Visibility<'a> {
                     job.last_error = None;
                 }
             }
-            Response::FindLetters(Ok(answer)) => {
-                let letters = &mut answer.value.list.letters;
-                letters.iter_mut().for_each(|letter| letter.reason = HIDDEN.into());
-            }
-            Response::DeadLetters(Ok(answer)) => {
-                answer.value.letters.iter_mut().for_each(|letter| letter.reason = HIDDEN.into());
-            }
+            Response::FindLetters(Ok(answer)) => self.reduce_letters(&mut answer.value.list),
+            Response::DeadLetters(Ok(answer)) => self.reduce_letters(&mut answer.value),
             _ => {}
+        }
+    }
+
+    fn reduce_letters(&self, list: &mut DeadLetterList) {
+        for letter in &mut list.letters {
+            let need = Need::to_read_letters(&list.ledger.dead_channel, &letter.proxy);
+            if !self.principal.meets(need) {
+                letter.reason = HIDDEN.into();
+            }
         }
     }
 

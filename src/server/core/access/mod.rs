@@ -26,7 +26,7 @@
 //! - A token is 32 random bytes, so one round of SHA-256 protects it. The client that adds a user
 //!   makes the token and sends the digest, so a lost answer loses no token.
 //! - A lane's owner is replicated, because opening a lane fences its previous supplier. The user of
-//!   a delivery is soft state, so after a failover any consumer of the channel can settle it.
+//!   a delivery is soft state, so after a failover any consumer of the proxy can settle it.
 //! - An event with a route can make a channel drop a bridge's real events as repeats. So a user
 //!   needs `manage` to publish one.
 

@@ -2,9 +2,12 @@
 
 use crate::core::machine::is_of_bridge;
 use crate::types::{MemberCluster, Name, ProxyId, QosKey, Right, Seq};
-use crate::wire::admin::{AdminServiceRequest as Request, DeadLetterFilter, ProxySpec};
+use crate::wire::admin::{AdminServiceRequest as Request, DeadLetterFilter, ProxySpec, Target};
 use crate::wire::{AttachTarget, ClientMessage, LaneTarget, SettleDelivery};
 use aqueduct_client::unstable::QosEntry;
+
+const CONSUME: &[Right] = &[Right::Consume];
+const CONSUME_OR_MANAGE: &[Right] = &[Right::Consume, Right::Manage];
 
 /// A condition on the principal of a message or request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,15 +18,22 @@ pub enum Need<'a> {
     Data(Right, &'a Name),
     /// The same, for a lane, proxy or event of a bridge. A user also needs `manage`.
     Bridge(Right, &'a Name),
-    /// `consume` on the channel of this proxy. [`Need::of_proxy`] says more; as it is, only a
+    /// `consume` on a channel or on this proxy of it, on a data connection.
+    Consume(&'a Name, &'a Name),
+    /// `consume` on this proxy or its channel. [`Need::of_proxy`] says more; as it is, only a
     /// principal with all rights meets it.
     Proxy(ProxyId),
     /// Any user. The answer shows only what that user may see.
     AnyUser,
-    /// Any right on a channel, or the role `monitor`.
+    /// Any right on a channel or on one of its proxies, or the role `monitor`.
     View(&'a Name),
     /// One of these rights on a channel, on an admin connection.
     AnyOf(&'static [Right], &'a Name),
+    /// The same, or `consume` on this proxy of the channel.
+    OnProxy(&'static [Right], &'a Name, &'a Name),
+    /// The same for the dead letters of a proxy, by the name of its channel or of the dead-letter channel.
+    /// Without a proxy, a right on any is enough, and the operation decides about each letter.
+    Letters(&'static [Right], &'a Name, Option<&'a Name>),
     /// Both `consume` and `manage` on a channel: a webhook sends its events elsewhere.
     Webhook(&'a Name),
     /// Both `publish` and `manage` on a channel: a schedule publishes to it.
@@ -83,11 +93,26 @@ impl<'a> Need<'a> {
     }
 
     /// The need for consuming from a proxy of this channel, name and admin.
-    pub fn of_proxy(channel: &'a Name, proxy: &Name, admin: Option<&Name>) -> Need<'a> {
+    pub fn of_proxy(channel: &'a Name, proxy: &'a Name, admin: Option<&Name>) -> Need<'a> {
         match is_bridge(proxy, admin) {
             true => Need::Bridge(Right::Consume, channel),
-            false => Need::Data(Right::Consume, channel),
+            false => Need::Consume(channel, proxy),
         }
+    }
+
+    /// The need for reading the events of one proxy, or else of the whole channel.
+    pub fn to_read(channel: &'a Name, proxy: Option<&'a Name>) -> Need<'a> {
+        proxy.map_or(consume(channel), |proxy| Need::OnProxy(CONSUME, channel, proxy))
+    }
+
+    /// The need for reading the dead letters of a proxy.
+    pub fn to_read_letters(channel: &'a Name, proxy: &'a Name) -> Need<'a> {
+        Need::Letters(CONSUME, channel, Some(proxy))
+    }
+
+    /// The need for a search in the dead letters of all proxies.
+    pub fn to_search_all_letters(channel: &'a Name, filter: &DeadLetterFilter) -> Need<'a> {
+        Need::AnyOf(rights_to_search(filter), channel)
     }
 }
 
@@ -113,14 +138,19 @@ macro_rules! needs {
 
 aqueduct_client::admin_operations!(needs);
 
-/// The channel of a proxy and its new `dead_letter_channel`, if the request sets one. That moves events,
-/// so it also needs `consume` on the first and `publish` on the second.
-pub(super) fn dead_letter_route(request: &Request) -> Option<(&Name, Name)> {
+/// A new `dead_letter_channel` moves events. So a request that sets one also has the need of a consumer,
+/// which is returned first, and needs `publish` on the channel that is returned second.
+pub(super) fn dead_letter_route(request: &Request) -> Option<(Need<'_>, Name)> {
     const KEY: QosKey = QosKey::DEAD_LETTER_CHANNEL;
     let (source, qos) = match request {
-        Request::SetQos { target, wish: qos } => (target.channel(), qos),
+        Request::SetQos { target: Target::Proxy { channel, proxy }, wish: qos } => {
+            (Need::Consume(channel, proxy), qos)
+        }
+        Request::SetQos { target, wish: qos } => (consume(target.channel()), qos),
         Request::CreateProxy { channel, wish: spec }
-        | Request::CreateWebhook { channel, wish: spec, .. } => (channel, &spec.qos),
+        | Request::CreateWebhook { channel, wish: spec, .. } => {
+            (Need::Consume(channel, &spec.name), &spec.qos)
+        }
         _ => return None,
     };
     // A property has several spellings, and the last one that names a channel counts.
@@ -130,36 +160,40 @@ pub(super) fn dead_letter_route(request: &Request) -> Option<(&Name, Name)> {
 }
 
 fn consume(channel: &Name) -> Need<'_> {
-    Need::AnyOf(&[Right::Consume], channel)
+    Need::AnyOf(CONSUME, channel)
 }
 
 fn manage(channel: &Name) -> Need<'_> {
     Need::AnyOf(&[Right::Manage], channel)
 }
 
-fn consume_or_manage(channel: &Name) -> Need<'_> {
-    Need::AnyOf(&[Right::Consume, Right::Manage], channel)
-}
-
 /// A consumer creates a proxy by attaching, too.
-fn of_creation<'a>(channel: &'a Name, proxy: &ProxySpec) -> Need<'a> {
+fn of_creation<'a>(channel: &'a Name, proxy: &'a ProxySpec) -> Need<'a> {
     let is_reserved = is_bridge(&proxy.name, proxy.admin.as_ref());
-    if is_reserved { manage(channel) } else { consume_or_manage(channel) }
+    if is_reserved {
+        manage(channel)
+    } else {
+        Need::OnProxy(CONSUME_OR_MANAGE, channel, &proxy.name)
+    }
 }
 
 /// An unnamed consumer removes its private proxy when it ends.
-fn of_removal<'a>(channel: &'a Name, proxy: &Name) -> Need<'a> {
-    if proxy.is_own() { consume_or_manage(channel) } else { manage(channel) }
+fn of_removal<'a>(channel: &'a Name, proxy: &'a Name) -> Need<'a> {
+    if proxy.is_own() { Need::OnProxy(CONSUME_OR_MANAGE, channel, proxy) } else { manage(channel) }
+}
+
+fn of_letters<'a>(channel: &'a Name, filter: &'a DeadLetterFilter) -> Need<'a> {
+    Need::Letters(rights_to_search(filter), channel, filter.proxy.as_ref())
 }
 
 /// A search in reasons reveals them.
-fn of_letters<'a>(channel: &'a Name, filter: &DeadLetterFilter) -> Need<'a> {
-    if filter.reason.is_some() { consume(channel) } else { consume_or_manage(channel) }
+fn rights_to_search(filter: &DeadLetterFilter) -> &'static [Right] {
+    if filter.reason.is_some() { CONSUME } else { CONSUME_OR_MANAGE }
 }
 
 /// The explanation of one event quotes its values.
-fn of_explanation(channel: &Name, seq: Option<Seq>) -> Need<'_> {
-    if seq.is_some() { consume(channel) } else { Need::View(channel) }
+fn of_explanation<'a>(channel: &'a Name, seq: Option<Seq>, proxy: Option<&'a Name>) -> Need<'a> {
+    if seq.is_some() { Need::to_read(channel, proxy) } else { Need::View(channel) }
 }
 
 /// Whether the name or admin of a proxy or lane is reserved for bridges.

@@ -8,6 +8,7 @@ use super::need::dead_letter_route;
 use crate::core::machine::Machine;
 use crate::types::{
     Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, UserRole,
+    limits,
 };
 use crate::wire::admin::AdminServiceRequest;
 
@@ -84,7 +85,7 @@ impl Principal {
     pub(crate) fn decide_request(&self, request: &AdminServiceRequest) -> Result<(), Rejection> {
         self.decide(Need::of_request(request))?;
         let Some((source, target)) = dead_letter_route(request) else { return Ok(()) };
-        let decided = self.decide(Need::Data(Right::Consume, source));
+        let decided = self.decide(source);
         decided.and_then(|()| self.decide(Need::Data(Right::Publish, &target))).map_err(
             |mut why| {
                 why.message.push_str(", which dead_letter_channel needs");
@@ -93,7 +94,37 @@ impl Principal {
         )
     }
 
+    /// The refusal for a user who may consume from some proxies of a channel, and asks for more.
+    fn beyond_proxies(&self, need: Need) -> Option<Rejection> {
+        let Principal::User(user) = self else { return None };
+        let (channel, proxy) = match need {
+            Need::Data(Right::Consume, channel) | Need::AnyOf([Right::Consume], channel) => {
+                (channel.clone(), None)
+            }
+            Need::Consume(channel, proxy) | Need::OnProxy(_, channel, proxy) => {
+                (channel.clone(), Some(proxy))
+            }
+            Need::Letters(_, channel, proxy) => (origin(channel), proxy),
+            _ => return None,
+        };
+        let granted = &user.rights.consume_proxies;
+        if !granted.has_any_of(&channel) {
+            return None;
+        }
+        let (what, pattern) = match proxy.filter(|proxy| !proxy.is_own()) {
+            Some(proxy) => (format!("proxy '{proxy}'"), format!("{channel}/{proxy}")),
+            None => ("the whole".to_string(), channel.to_string()),
+        };
+        let message = format!(
+            "{self} may consume from the proxies {granted}, but lacks the right `consume` on {what} of channel '{channel}'"
+        );
+        Some(self.not_allowed(message, &format!("--consume {pattern}")))
+    }
+
     fn refusal(&self, need: Need) -> Rejection {
+        if let Some(refusal) = self.beyond_proxies(need) {
+            return refusal;
+        }
         let lacks_right = |rights: &[Right], channel: &Name| {
             let names: Vec<String> = rights.iter().map(|right| format!("`{right}`")).collect();
             let message =
@@ -115,6 +146,7 @@ impl Principal {
             Need::Data(right, channel) | Need::Bridge(right, channel) => {
                 lacks_right(&[right], channel)
             }
+            Need::Consume(channel, _) => lacks_right(&[Right::Consume], channel),
             Need::Proxy(_) => {
                 let message = format!(
                     "{self} lacks the right `consume` on the channel of this delivery, or its proxy does not exist"
@@ -126,7 +158,9 @@ impl Principal {
                 Rejection::new(Code::Unauthorized, message)
                     .hint("it may report its own cluster; use a user's token for anything else")
             }
-            Need::AnyOf(rights, channel) => lacks_right(rights, channel),
+            Need::AnyOf(rights, channel)
+            | Need::OnProxy(rights, channel, _)
+            | Need::Letters(rights, channel, _) => lacks_right(rights, channel),
             Need::Webhook(channel) => {
                 let consumes = self.meets(Need::Data(Right::Consume, channel));
                 let missing = if consumes { Right::Manage } else { Right::Consume };
@@ -174,14 +208,28 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
     let any_of = |some: &[Right], channel| some.iter().any(|right| rights.allow(*right, channel));
     let is_operator = rights.role == Some(UserRole::Operator);
     let is_monitor = is_operator || rights.role == Some(UserRole::Monitor);
+    let proxies = &rights.consume_proxies;
     match need {
         Need::Nothing | Need::AnyUser => true,
         Need::Data(right, channel) => rights.allow(right, channel),
         Need::Bridge(right, channel) => {
             rights.allow(right, channel) && rights.allow(Right::Manage, channel)
         }
-        Need::View(channel) => is_monitor || any_of(Right::ALL, channel),
+        Need::Consume(channel, proxy) => rights.allow_proxy(channel, proxy),
+        Need::View(channel) => {
+            is_monitor
+                || any_of(Right::ALL, channel)
+                || proxies.has_any_of(channel)
+                || proxies.has_any_of(&origin(channel))
+        }
         Need::AnyOf(some, channel) => any_of(some, channel),
+        Need::OnProxy(some, channel, proxy) => any_of(some, channel) || proxies.has(channel, proxy),
+        Need::Letters(some, channel, Some(proxy)) => {
+            any_of(some, channel) || proxies.has(&origin(channel), proxy)
+        }
+        Need::Letters(some, channel, None) => {
+            any_of(some, channel) || proxies.has_any_of(&origin(channel))
+        }
         Need::Webhook(channel) => {
             rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
         }
@@ -195,6 +243,12 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
     }
 }
 
+/// The channel whose dead letters `channel` holds, or else `channel` itself.
+fn origin(channel: &Name) -> Name {
+    let name = channel.as_str();
+    Name::made(name.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(name).into())
+}
+
 fn member_meets(member: &MemberCluster, need: Need) -> bool {
     match need {
         Need::Nothing | Need::Report => true,
@@ -203,10 +257,13 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
             Right::Consume => member.consume.has(channel),
             _ => false,
         },
+        Need::Consume(channel, _) => member.consume.has(channel),
         Need::Proxy(_)
         | Need::AnyUser
         | Need::View(_)
         | Need::AnyOf(..)
+        | Need::OnProxy(..)
+        | Need::Letters(..)
         | Need::Webhook(_)
         | Need::Schedule(_)
         | Need::Host(_)

@@ -7,6 +7,7 @@ use super::context::AdminContext;
 use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
 use super::report::dead_letter_ledger;
 use super::scan::off_runtime;
+use crate::core::access::{Need, Principal};
 use crate::core::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ProtocolLevel,
     ReplayTo, Reply, Slot,
@@ -23,18 +24,24 @@ impl<N: Net> AdminContext<N> {
     /// Lists dead letters from sequence `from` on, from this node's state machine.
     pub(crate) async fn dead_letters(
         &self,
+        principal: &Principal,
         name: &Name,
         from: Seq,
         limit: u32,
     ) -> Result<DeadLetterList, Rejection> {
-        let now_us = self.now_us();
         let all = DeadLetterFilter::default();
-        self.replica().read(|machine| list(machine, name, &all, from, limit, now_us))
+        if !principal.meets(Need::to_search_all_letters(name, &all)) {
+            return Ok(self.find_letters(principal, name.clone(), all, from, limit).await?.list);
+        }
+        let now_us = self.now_us();
+        self.replica().read(|machine| list(machine, name, |_| true, from, limit, now_us))
     }
 
     /// Lists the dead letters that match. It reads a copy of the state, because it visits all letters.
+    /// With rights only on proxies, `principal` gets their letters, and only those count as kept.
     pub(crate) async fn find_letters(
         &self,
+        principal: &Principal,
         name: Name,
         filter: DeadLetterFilter,
         from: Seq,
@@ -46,15 +53,30 @@ impl<N: Net> AdminContext<N> {
                 .hint("give a part of the reason, or leave it out"));
         }
         let now_us = self.now_us();
+        let principal = principal.clone();
         self.read_copy(move |machines| {
             let machine = machines.replicated();
             // Not for later pages: the last letters of a deleted proxy may just have been dropped.
             if let Some(proxy) = filter.proxy.as_ref().filter(|_| from <= 1) {
                 check_proxy(machine, &name, proxy)?;
             }
-            let all = find(machine, &name)?.into_iter().flat_map(|dead| dead.dead_letters_from(0));
-            let matched = all.filter(|(_, letter)| matches(&filter, letter)).count() as u64;
-            Ok(DeadLettersFound::new(matched, list(machine, &name, &filter, from, limit, now_us)?))
+            let sees_all = principal.meets(Need::to_search_all_letters(&name, &filter));
+            let sees = |letter: &DeadLetter| {
+                sees_all || principal.meets(Need::to_read_letters(&name, &letter.proxy_name))
+            };
+            let is_listed = |letter: &DeadLetter| matches(&filter, letter) && sees(letter);
+            let dead = find(machine, &name)?;
+            let all = dead.into_iter().flat_map(|dead| dead.dead_letters_from(0));
+            let matched = all.filter(|(_, letter)| is_listed(letter)).count() as u64;
+            let mut page = list(machine, &name, is_listed, from, limit, now_us)?;
+            if let Some(dead) = dead.filter(|_| !sees_all) {
+                let own = dead.dead_letters_from(0).filter(|(_, letter)| sees(letter));
+                let sizes: Vec<u64> =
+                    own.filter_map(|(seq, _)| Some(u64::from(dead.slot(seq)?.size))).collect();
+                page.ledger.kept = sizes.len() as u64;
+                page.ledger.kept_bytes = sizes.iter().sum();
+            }
+            Ok(DeadLettersFound::new(matched, page))
         })
         .await
     }
@@ -62,6 +84,7 @@ impl<N: Net> AdminContext<N> {
     /// Returns a dead letter with its event.
     pub(crate) async fn dead_letter(
         &self,
+        principal: &Principal,
         name: &Name,
         seq: Seq,
     ) -> Result<DeadLetterDetail, Rejection> {
@@ -72,6 +95,7 @@ impl<N: Net> AdminContext<N> {
             let (letter, slot) = known.ok_or_else(|| unknown_dead_letter(channel.name(), seq))?;
             Ok::<_, Rejection>((report(machine, seq, letter, &slot, now_us), slot.key()))
         })?;
+        principal.decide(Need::to_read_letters(name, &letter.proxy))?;
         self.with_event(letter, key).await
     }
 
@@ -160,7 +184,7 @@ impl<N: Net> AdminContext<N> {
 fn list(
     machine: &Machine,
     name: &Name,
-    filter: &DeadLetterFilter,
+    is_listed: impl Fn(&DeadLetter) -> bool,
     from: Seq,
     limit: u32,
     now_us: u64,
@@ -170,7 +194,7 @@ fn list(
     };
     let letters = channel
         .dead_letters_from(from)
-        .filter(|(_, letter)| matches(filter, letter))
+        .filter(|(_, letter)| is_listed(letter))
         .take(u64::from(limit).min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as usize)
         .filter_map(|(seq, letter)| {
             Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))

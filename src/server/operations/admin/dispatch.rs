@@ -59,8 +59,9 @@ impl<N: Net> Call<'_, N> {
             BackupPiece { backup, file, offset } => admin.backup_piece(backup, file, offset).await,
             BackupEnd { backup } => admin.backup_end(backup),
             DeadLetters { channel, from, limit } =>
-                call.read(admin.dead_letters(&channel, from, limit)).await,
-            DeadLetter { channel, seq } => call.read(admin.dead_letter(&channel, seq)).await,
+                call.read(admin.dead_letters(call.principal, &channel, from, limit)).await,
+            DeadLetter { channel, seq } =>
+                call.read(admin.dead_letter(call.principal, &channel, seq)).await,
             ReplayLetters { channel, sequences, to_all } =>
                 call.changed(admin.replay_letters(&channel, sequences, to_all).await),
             DefineBridge { name, wish: spec } =>
@@ -166,7 +167,7 @@ impl<N: Net> Call<'_, N> {
             GiveUpJobs { channel, proxy, seqs, reason } =>
                 call.changed(admin.give_up_jobs(call.principal, &channel, &proxy, seqs, reason).await),
             FindLetters { channel, filter, from, limit } =>
-                call.read(admin.find_letters(channel, filter, from, limit)).await,
+                call.read(admin.find_letters(call.principal, channel, filter, from, limit)).await,
             FindProxies { search } =>
                 call.read(async { Ok(admin.find_proxies(call.principal, search).await) }).await,
             AddAccessKey { name, key } => call.changed(admin.add_access_key(name, key).await),

@@ -10,19 +10,19 @@ use super::qos::find_channel;
 use super::scan::{Candidates, Criteria, off_runtime};
 use crate::core::access::{Need, Principal};
 use crate::transport::Net;
-use crate::types::{CloudDefaults, Code, EventIdentity, Name, Rejection, Right, Seq, limits};
+use crate::types::{CloudDefaults, Code, EventIdentity, Name, Rejection, Seq, limits};
 use crate::wire::admin::{IdentityPage, RetainedEvent};
 
 /// Longer texts are cut, so that a list stays small.
 const TEXT_BYTES_MAX: usize = 256;
 
 impl<N: Net> AdminContext<N> {
-    /// Identifies as many of these events as one page reads, if `principal` may read events.
+    /// Identifies those of these events that `principal` may read.
     pub(crate) async fn identities(
         &self,
         principal: &Principal,
         name: &Name,
-        seqs: Vec<Seq>,
+        mut seqs: Vec<Seq>,
     ) -> Result<IdentityPage, Rejection> {
         let max = limits::JOBS_PER_REQUEST_MAX;
         if seqs.len() as u64 > max {
@@ -30,8 +30,28 @@ impl<N: Net> AdminContext<N> {
             return Err(Rejection::new(Code::BadRequest, message)
                 .hint(format!("name at most {max} at once")));
         }
+        if !principal.meets(Need::to_read(name, None)) {
+            self.replica().read(|machine| {
+                let channel = machine.channel_by_name(name);
+                seqs.retain(|seq| {
+                    let letter = channel.and_then(|channel| channel.dead_letter(*seq));
+                    letter.is_some_and(|of| {
+                        principal.meets(Need::to_read_letters(name, &of.proxy_name))
+                    })
+                });
+            });
+        }
+        self.read_identities(name, seqs).await
+    }
+
+    /// Identifies as many of these events as one page reads.
+    pub(super) async fn read_identities(
+        &self,
+        name: &Name,
+        seqs: Vec<Seq>,
+    ) -> Result<IdentityPage, Rejection> {
         let mut page = IdentityPage::default();
-        if seqs.is_empty() || !principal.meets(Need::AnyOf(&[Right::Consume], name)) {
+        if seqs.is_empty() {
             return Ok(page);
         }
         let seqs = BTreeSet::from_iter(seqs);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::no_longer_leader;
-use crate::core::access::Principal;
+use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Command, Machine, Proxy, RecordedOutcome};
 use crate::transport::Net;
@@ -41,9 +41,9 @@ impl<N: Net> AdminContext<N> {
             job.lease_ends_us = job.lease_ends_us.map(date);
             job.next_try_us = job.next_try_us.map(date);
         }
-        if query.identify {
+        if query.identify && principal.meets(Need::to_read(channel, Some(name))) {
             let seqs = page.jobs.iter().map(|job| job.seq).collect();
-            let read = self.identities(principal, channel, seqs).await?;
+            let read = self.read_identities(channel, seqs).await?;
             page.jobs.retain(|job| read.next.is_none_or(|next| job.seq < next));
             page.next = read.next.or(page.next);
             let mut identities = BTreeMap::from_iter(read.events);

@@ -30,11 +30,34 @@ impl<N: Net> AdminContext<N> {
         name: Name,
         change: UserChange,
     ) -> Result<UserReport, Rejection> {
-        let UserChange { publish, consume, manage, role, max_connections, hosts, .. } = change;
+        let UserChange {
+            publish,
+            consume,
+            manage,
+            role,
+            max_connections,
+            hosts,
+            consume_proxies,
+            ..
+        } = change;
         let change = RightsChange { publish, consume, manage, role, max_connections };
-        let command = match hosts {
-            Some(hosts) => Command::ChangeUserWithHosts { name: name.clone(), change, hosts },
-            None => Command::ChangeUser { name: name.clone(), change },
+        let proxies = match consume_proxies {
+            // Older members can read the command if there is no proxy to grant or to withdraw.
+            Some(none) if none.is_empty() => {
+                self.linearize().await?;
+                let user = self.replica().read(|machine| machine.user(&name).cloned());
+                user.is_some_and(|user| !user.rights.consume_proxies.is_empty()).then_some(none)
+            }
+            other => other,
+        };
+        let command = match (proxies, hosts) {
+            (Some(proxies), hosts) => {
+                Command::ChangeUserWithProxies { name: name.clone(), change, hosts, proxies }
+            }
+            (None, Some(hosts)) => {
+                Command::ChangeUserWithHosts { name: name.clone(), change, hosts }
+            }
+            (None, None) => Command::ChangeUser { name: name.clone(), change },
         };
         self.propose_for_user(command).await?;
         self.user(&name)

@@ -534,6 +534,7 @@ impl Model {
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
             Command::RecordJobs { proxy, jobs, .. } => self.record_jobs(*proxy, jobs),
             Command::RecordLeases { .. } => unreachable!("leases have tests of their own"),
+            Command::ChangeUserWithProxies { .. } => unreachable!("`stored.rs` tests it"),
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
             | Command::SilenceHosts { .. }

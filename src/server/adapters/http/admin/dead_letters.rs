@@ -96,7 +96,9 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     let dead = admin.channel(&if is_dead { channel } else { channel.dead_letter() }).await?.value;
     let mut no_events = EventQuery::default();
     no_events.from = Start::New;
-    let page = if_supported(admin.events(&dead.name, &no_events).await)?;
+    // A right on a proxy does not allow this request, which returns no event.
+    let root = caller.account().admin_as_root();
+    let page = if_supported(root.events(&dead.name, &no_events).await)?;
     let predecessors = page.map(|page| page.predecessors).unwrap_or_default();
     let origin =
         Origin::restored(caller.api().options().cluster, &dead.name, dead.id, &predecessors);

@@ -15,7 +15,7 @@ use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
 use crate::core::machine::unknown_user;
-use crate::types::{ChannelSet, Code, Name, Rights, UserRole};
+use crate::types::{ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
 use crate::wire::admin::{
     AccessKeyList, AccessKeyReport, Answer, CallerReport, ConnectionList, ConnectionReport,
     UserChange, UserList, UserReport,
@@ -79,7 +79,8 @@ fn refusal(name: &Name, error: AdminError) -> ApiError {
 struct UserRequest {
     name: Name,
     publish: Option<ChannelSet>,
-    consume: Option<ChannelSet>,
+    consume: Option<ConsumeSet>,
+    consume_proxies: Option<ProxySet>,
     manage: Option<ChannelSet>,
     /// The hosts that an agent with this token may report.
     hosts: Option<ChannelSet>,
@@ -125,11 +126,21 @@ fn issued(
 async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     let mut rights = Rights::default();
     rights.publish = body.publish.unwrap_or_default();
-    rights.consume = body.consume.unwrap_or_default();
+    rights.consume_proxies =
+        proxies(body.consume.as_ref(), body.consume_proxies).unwrap_or_default();
+    rights.consume = body.consume.unwrap_or_default().channels;
     rights.manage = body.manage.unwrap_or_default();
     rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
     issued(&caller, &body.name, true, caller.admin().add_user(&body.name, &rights).await)
+}
+
+/// The proxies in the fields `consume` and `consume_proxies`. A `consume` without any says nothing about
+/// them, because its sender may not know of the other field.
+fn proxies(consume: Option<&ConsumeSet>, given: Option<ProxySet>) -> Option<ProxySet> {
+    let Some(consume) = consume.filter(|set| !set.proxies.is_empty()) else { return given };
+    let given = given.unwrap_or_default();
+    Some(consume.proxies.patterns().chain(given.patterns()).cloned().collect())
 }
 
 /// A field that is left out stays as it is. `null` clears it.
@@ -141,8 +152,11 @@ struct RightsRequest {
     #[schema(value_type = Option<ChannelSet>)]
     publish: Option<Option<ChannelSet>>,
     #[serde(default, deserialize_with = "present")]
-    #[schema(value_type = Option<ChannelSet>)]
-    consume: Option<Option<ChannelSet>>,
+    #[schema(value_type = Option<ConsumeSet>)]
+    consume: Option<Option<ConsumeSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ProxySet>)]
+    consume_proxies: Option<Option<ProxySet>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<ChannelSet>)]
     manage: Option<Option<ChannelSet>>,
@@ -176,7 +190,10 @@ async fn change_user(
 ) -> Reply {
     let mut change = UserChange::default();
     change.publish = body.publish.map(Option::unwrap_or_default);
-    change.consume = body.consume.map(Option::unwrap_or_default);
+    let consume = body.consume.map(Option::unwrap_or_default);
+    change.consume_proxies =
+        proxies(consume.as_ref(), body.consume_proxies.map(Option::unwrap_or_default));
+    change.consume = consume.map(|set| set.channels);
     change.manage = body.manage.map(Option::unwrap_or_default);
     change.hosts = body.hosts.map(Option::unwrap_or_default);
     (change.role, change.max_connections) = (body.role, body.max_connections);

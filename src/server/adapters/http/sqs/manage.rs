@@ -127,7 +127,7 @@ async fn make(
     if let Some(target) =
         proxy.get(&QosKey::DEAD_LETTER_CHANNEL.to_string()).filter(|of| *of != "inherit")
     {
-        call.caller.require(Need::Data(Right::Consume, name)).await?;
+        call.caller.require(Need::Consume(name, &address.proxy)).await?;
         call.caller.require(Need::Data(Right::Publish, &Name::made(target.clone()))).await?;
     }
     labels.extend(tags.into_iter().chain([stamp(address, CREATED), stamp(address, MODIFIED)]));

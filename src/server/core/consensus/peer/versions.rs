@@ -118,6 +118,10 @@ fn feature(command: &Command) -> &'static str {
     match command {
         Command::SetFilter { .. } => "filters",
         Command::Seek { .. } => "seeks",
+        Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {
+            "rights on proxies"
+        }
+        Command::ChangeUserWithProxies { .. } => "rights on proxies",
         Command::AddUser { .. }
         | Command::ChangeUser { .. }
         | Command::ChangeUserWithHosts { .. }

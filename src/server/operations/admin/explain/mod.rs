@@ -30,7 +30,7 @@ use crate::core::dispatch::Explanation;
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, EventBytes, Name, Rejection, Right, Seq, Timestamp};
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, Timestamp};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 impl<N: Net> AdminContext<N> {
@@ -42,23 +42,22 @@ impl<N: Net> AdminContext<N> {
         seq: Option<Seq>,
         only: Option<&Name>,
     ) -> Result<ExplainReport, Rejection> {
-        let reads_events = principal.meets(Need::AnyOf(&[Right::Consume], name));
-        let mut report = self.explanation(name, seq, only, reads_events).await?;
+        let mut report = self.explanation(principal, name, seq, only).await?;
         self.name_full_outputs(principal, &mut report).await;
         report.summary += &self.explain_schedules(principal, name, seq).await?;
         if let Some(seq) = seq {
-            self.follow_replays(&mut report, seq).await?;
+            self.follow_replays(principal, &mut report, seq).await?;
         }
         Ok(report)
     }
 
-    /// The report, which names workers and errors only for a caller that `reads_events`.
+    /// The report, which names workers and errors only if `principal` may read the events.
     async fn explanation(
         &self,
+        principal: &Principal,
         name: &Name,
         seq: Option<Seq>,
         only: Option<&Name>,
-        reads_events: bool,
     ) -> Result<ExplainReport, Rejection> {
         if seq == Some(0) {
             return Err(Rejection::new(Code::BadRequest, "there is no event 0")
@@ -70,7 +69,7 @@ impl<N: Net> AdminContext<N> {
         })?;
         // Soft state comes first: an event that is settled in between is then explained as settled.
         let mut live = self.delivery().explain(ids, seq).await;
-        if !reads_events {
+        if !principal.meets(Need::to_read(name, only)) {
             live.values_mut().for_each(Explanation::hide_users_text);
         }
         let now = self.replica().now();
@@ -87,8 +86,12 @@ impl<N: Net> AdminContext<N> {
             ))
         })?;
         let event = self.event_to_evaluate(&channel, &proxies).await;
+        let reads_channel = principal.meets(Need::to_read(name, None));
         let mut report = off_runtime(move || {
-            let selections = selection::evaluate(&proxies, &origin, seq.unwrap_or(0), &event);
+            let mut selections = selection::evaluate(&proxies, &origin, seq.unwrap_or(0), &event);
+            if !reads_channel {
+                selections.iter_mut().for_each(Selection::hide_values);
+            }
             let explain = |(proxy, selection): (&ProxyFacts, &Selection)| {
                 Case { channel: &channel, proxy, selection, live: live.get(&proxy.id) }.explain(seq)
             };

@@ -2,6 +2,7 @@
 
 use super::facts::{Standing, standing};
 use super::find;
+use crate::core::access::Principal;
 use crate::core::delivery::MachinePair;
 use crate::core::machine::RecordedOutcome;
 use crate::operations::admin::context::AdminContext;
@@ -13,6 +14,7 @@ impl<N: Net> AdminContext<N> {
     /// Where the event `seq` became a dead letter that was replayed, says what became of the replay.
     pub(super) async fn follow_replays(
         &self,
+        principal: &Principal,
         report: &mut ExplainReport,
         seq: Seq,
     ) -> Result<(), Rejection> {
@@ -25,7 +27,8 @@ impl<N: Net> AdminContext<N> {
         for proxy in &mut report.proxies {
             let found = replays.iter().find(|(name, _)| *name == proxy.name && lacks_letter(proxy));
             let Some(&(_, replay)) = found else { continue };
-            let later = self.explanation(&report.channel, Some(replay), Some(&proxy.name), true);
+            let later =
+                self.explanation(principal, &report.channel, Some(replay), Some(&proxy.name));
             let Some(later) = later.await?.proxies.pop() else { continue };
             proxy.reason = format!(
                 "The event became a dead letter, and was replayed as event {replay}. {}",

@@ -21,6 +21,16 @@ pub(super) enum Selection {
     Unknown(String),
 }
 
+impl Selection {
+    /// An exclusion quotes an event that the proxy's consumers do not get.
+    pub(super) fn hide_values(&mut self) {
+        if matches!(self, Selection::Excluded(_)) {
+            let why = "the details need the right `consume` on the whole channel";
+            *self = Selection::Unknown(why.into());
+        }
+    }
+}
+
 /// Evaluates the event for each proxy. `event` is the event, or a clause that says why it is missing.
 pub(super) fn evaluate(
     proxies: &[ProxyFacts],

@@ -45,9 +45,32 @@ export function may(right, channel) {
   return isOperator() || patterns.some(covers);
 }
 
-/** Whether the user has `right` on any channel. */
-export function mayAnywhere(right) {
-  return isOperator() || session.user.rights[right].length > 0;
+/** Whether the user may consume from this proxy, or without `proxy` from some proxy of the channel. */
+export function mayConsumeProxy(channel, proxy) {
+  const covers = (pattern) => {
+    const [channels, proxies] = pattern.split("/");
+    const hasChannel =
+      channel === SYSTEM_CHANNEL
+        ? channels === channel
+        : isDeadLetterChannel(channels) === isDeadLetterChannel(channel) && matches(channels, channel);
+    return hasChannel && (proxy === undefined || matches(proxies, proxy));
+  };
+  return may("consume", channel) || (session.user.rights.consume_proxies ?? []).some(covers);
 }
 
-export const mayReadDeadLetters = (channel) => may("consume", channel) || may("manage", channel);
+/** The patterns of one of `rights`. Those of `consume` include proxies. */
+export function patternsOf(rights, right) {
+  const proxies = right === "consume" ? rights.consume_proxies : null;
+  return [...(rights[right] ?? []), ...(proxies ?? [])];
+}
+
+/** Whether the user has `right` on any channel or proxy. */
+export function mayAnywhere(right) {
+  return isOperator() || patternsOf(session.user.rights, right).length > 0;
+}
+
+/** Whether the user may see the events in the dead letters of this proxy, or of some proxy. */
+export const mayOpenDeadLetters = (channel, proxy) =>
+  may("consume", channel) || mayConsumeProxy(originOf(channel), proxy);
+
+export const mayReadDeadLetters = (channel) => mayOpenDeadLetters(channel) || may("manage", channel);

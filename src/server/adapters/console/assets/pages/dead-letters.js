@@ -3,7 +3,7 @@
 import { api, path } from "../lib/api.js";
 import { getWithEvents } from "../lib/events.js";
 import { ago, bytes, clock, count, plural, visible } from "../lib/format.js";
-import { may } from "../lib/rights.js";
+import { may, mayOpenDeadLetters } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
@@ -80,10 +80,11 @@ async function dropCounted(channel, deadChannel, selection, onDone) {
 
 async function letterDetails(channel, seq, close) {
   // The right manage alone shows why a letter is there, but not its event.
-  const mayRead = may("consume", channel);
-  const letter = mayRead
-    ? await getWithEvents(`${lettersPath(channel)}/${seq}`)
+  const listed = may("consume", channel)
+    ? null
     : (await api.get(lettersPath(channel), { from: seq, max: 1 })).letters[0];
+  const mayRead = mayOpenDeadLetters(channel, listed?.proxy);
+  const letter = mayRead ? await getWithEvents(`${lettersPath(channel)}/${seq}`) : listed;
   if (letter?.seq !== seq) throw new Error(`there is no dead letter ${seq}`);
 
   const { origin_seq, proxy, proxy_gone } = letter;
@@ -104,7 +105,7 @@ async function letterDetails(channel, seq, close) {
         ["Given up", clock(letter.given_up_us / 1000)],
         [
           "Origin",
-          mayRead && letter.channel
+          may("consume", channel) && letter.channel
             ? link(origin, ["channels", letter.channel, "events"], { seq: origin_seq })
             : origin,
         ],
@@ -125,7 +126,7 @@ function select(channel, { proxy, reason }) {
     title: "Select dead letters",
     fields: [
       textField("Proxy", "proxy", { value: proxy, help: "Empty: of all proxies." }),
-      may("consume", channel) && textField("Reason", "reason", { value: reason, help: "A part of it. Empty: any." }),
+      mayOpenDeadLetters(channel) && textField("Reason", "reason", { value: reason, help: "A part of it. Empty: any." }),
     ],
     verb: "Select",
     run: (selection) => go(["channels", channel, "dead-letters"], selection),
@@ -183,7 +184,7 @@ export function deadLettersTab(channel, { query, signal }) {
       ),
       columns: [
         ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],
-        may("consume", channel) && ["Id", identity, panel.seq === null ? "wrapped event-id" : "wrapped"],
+        mayOpenDeadLetters(channel) && ["Id", identity, panel.seq === null ? "wrapped event-id" : "wrapped"],
         ["Proxy", ({ proxy }) => proxy, "tight"],
         ["Reason", ({ reason }) => visible(reason), "clipped"],
         panel.seq === null && ["Event", ({ origin_seq }) => origin_seq, "number"],

@@ -2,7 +2,7 @@
 
 import { api } from "../lib/api.js";
 import { count, duration, plural, visible } from "../lib/format.js";
-import { may, mayReadDeadLetters } from "../lib/rights.js";
+import { may, mayConsumeProxy, mayReadDeadLetters } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { textField } from "../ui/fields.js";
@@ -97,11 +97,11 @@ function jobActions(proxy, job) {
 
 export function jobsCard(proxy, { activity, jobs, next }, query) {
   const { channel, name } = proxy;
-  const mayRead = may("consume", channel);
+  const mayRead = mayConsumeProxy(channel, name);
   const from = wholeNumber(query.from);
   const states = [["", "All"], ...STATES.map((state) => [state, `${count(activity[state])} ${state}`])];
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
-  const event = ({ seq }) => (mayRead ? link(seq, ["channels", channel, "events"], { seq }) : seq);
+  const event = ({ seq }) => (may("consume", channel) ? link(seq, ["channels", channel, "events"], { seq }) : seq);
   return card(
     { title: "Jobs", aside: segmented("State", states, chosenState(query), choose) },
     table({

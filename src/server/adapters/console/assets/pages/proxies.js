@@ -4,7 +4,7 @@ import { api, path } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
 import { bytes, count, duration, plural, rate, shortTypes } from "../lib/format.js";
 import { proxyTrouble } from "../lib/health.js";
-import { may } from "../lib/rights.js";
+import { may, mayConsumeProxy } from "../lib/rights.js";
 import { Rates, Samples } from "../lib/samples.js";
 import { latestRate, trafficCharts } from "../ui/chart.js";
 import { h } from "../ui/dom.js";
@@ -60,7 +60,7 @@ function proxiesCard(channel, proxies, rates, offset) {
     rates[`${name}/failed`] > 0 && detail(`${rate(rates[`${name}/failed`])}/s`),
   ];
   const oldest = ({ activity }) => (activity?.oldest_due_ms > 0 ? duration(activity.oldest_due_ms) : muted("–"));
-  const mayCreate = may("manage", channel) || may("consume", channel);
+  const mayCreate = may("manage", channel) || mayConsumeProxy(channel);
   const aside =
     mayCreate && button("New proxy", () => createProxy(channel), { symbol: "plus", kind: "small" });
   return card(

@@ -2,7 +2,7 @@
 
 import { api, path } from "../lib/api.js";
 import { clock, splitList } from "../lib/format.js";
-import { isOperator } from "../lib/rights.js";
+import { isOperator, patternsOf } from "../lib/rights.js";
 import { replaceToken, session } from "../lib/session.js";
 import { ask, showSecret } from "../ui/dialog.js";
 import { fieldRow, listField, nameField, selectField, textField } from "../ui/fields.js";
@@ -29,7 +29,12 @@ function rightsFields(rights = {}) {
       rights.publish,
       "Channel names or patterns, such as orders, shop.*",
     ),
-    listField("Consume", "consume", rights.consume),
+    listField(
+      "Consume",
+      "consume",
+      patternsOf(rights, "consume"),
+      "Channels, or single proxies such as orders/billing",
+    ),
     listField("Manage", "manage", rights.manage),
     listField(
       "Hosts",
@@ -84,7 +89,9 @@ function editUser({ name, rights }) {
     fields: rightsFields(rights),
     verb: "Save",
     async run(values) {
-      await api.patch(path`users/${name}`, rightsOf(values));
+      // The field Consume has all proxies that are to stay.
+      const proxies = rights.consume_proxies && { consume_proxies: [] };
+      await api.patch(path`users/${name}`, { ...rightsOf(values), ...proxies });
       return `User ${name} was changed.`;
     },
   });
@@ -133,7 +140,7 @@ function describe({ users }) {
   const granted =
     (list) =>
     ({ rights }) =>
-      chips(rights[list] ?? [], rights.role === "operator" ? "all" : "–");
+      chips(patternsOf(rights, list), rights.role === "operator" ? "all" : "–");
   const nameCell = ({ name, previous_token_until_ms: until }) => [
     name,
     until && detail(`old token works until ${clock(until)}`),
@@ -162,12 +169,12 @@ function describe({ users }) {
 }
 
 export function usersPage(visit) {
-  const words = ({ name, rights }) => [name, rights.role, ...LISTS.map((list) => rights[list])];
+  const words = ({ name, rights }) => [name, rights.role, ...LISTS.map((list) => patternsOf(rights, list))];
   return [
     pageHead(
       {
         title: "Users",
-        about: "Each has a token and rights by channel. The built-in user root is not listed.",
+        about: "Each has a token and rights by channel or proxy. The built-in user root is not listed.",
       },
       isOperator() && button("New user", addUser, { kind: "primary", symbol: "plus" }),
     ),
