@@ -73,7 +73,7 @@ async fn a_right_on_a_proxy_reaches_its_events_and_no_others() {
 
     let letters = ann.get(&path("dead-letters")).await.json(200);
     assert_eq!(letters["matched"], 1, "{letters}");
-    assert_eq!(letters["letters"][0]["reason"], "mine", "{letters}");
+    assert_eq!(letters["letters"][0]["reason"], "terminated by consumer: mine", "{letters}");
     assert_eq!(letters["letters"][0]["type"], "salary", "{letters}");
     assert_eq!(ann.get(&path("dead-letters/2")).await.json(200)["event"]["data"], 7);
     let explained = ann.get(&path("explain?seq=1&proxy=mine")).await.json(200);
@@ -89,12 +89,6 @@ async fn a_right_on_a_proxy_reaches_its_events_and_no_others() {
         assert_eq!(answer.contains("salary"), shows_type, "{rest}: {answer}");
     }
     ann.json("POST", "/v1/transactions", transaction("mine", &mine)).await.json(200);
-
-    let sqs = ann.header("x-amz-target", "AmazonSQS.ReceiveMessage");
-    for (proxy, status) in [("mine", 200), ("theirs", 403)] {
-        let queue = json!({"QueueUrl": format!("http://any/default/{proxy}")});
-        assert_eq!(sqs.json("POST", "/", queue).await.status, status, "{proxy}");
-    }
 
     let addr = &cluster.local.servers()[0];
     let admin = Admin::open(addr, &token).await.expect("connect");

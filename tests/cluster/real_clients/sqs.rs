@@ -23,8 +23,10 @@ impl Setup {
     async fn new(cluster: Cluster, file: &str, queues: &str) -> Setup {
         std::fs::copy(sources().join(file), cluster.path(file)).unwrap();
         let publish = format!("{queues},other");
+        // A right on the proxies of the queues is enough.
+        let consume = format!("{queues}/sqs");
         cluster
-            .add_user("app", &["--publish", &publish, "--consume", queues, "--manage", queues])
+            .add_user("app", &["--publish", &publish, "--consume", &consume, "--manage", queues])
             .await;
         let added = cluster.lines(&["user", "key", "add", "app"]).await.remove(0);
         let key =

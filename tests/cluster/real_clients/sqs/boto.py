@@ -50,6 +50,7 @@ def strangers_are_refused(url: str) -> None:
     assert refusal(first.create_queue, QueueName="foreign") == "AccessDenied"
     assert "--manage foreign" in refusal(first.create_queue, "Message", QueueName="foreign")
     assert refusal(first.receive_message, QueueUrl="other") == "AccessDenied"
+    assert refusal(first.receive_message, QueueUrl="jobs/theirs") == "AccessDenied"
     assert attributes(url)["ApproximateNumberOfMessages"] == "0"
 
 
