@@ -209,4 +209,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &*machine.quota_specs),
         read: |machine, rest| take(rest).map(|read| machine.quota_specs = Arc::new(read)),
     },
+    // The rights of users may name proxies. They are stored with the users, so the section is empty.
+    Section {
+        version: 31,
+        is_needed: |machine| machine.users().any(|user| !user.rights.consume_proxies.is_empty()),
+        write: |_, _| {},
+        read: |_, _| Ok(()),
+    },
 ];
