@@ -355,6 +355,19 @@ tests:
             exp_annotations:
               summary: "orders uses over 80 % of its limit max_queue_length"
               runbook: docs/operate/alerts.md#aqueductchannelnearlimit
+  - name: AqueductClusterNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_cluster_limit_usage{job="aqueduct",instance="n1",limit="lanes"}', values: 0.9x60}
+      - {series: 'aqueduct_cluster_limit_usage{job="aqueduct-quiet",instance="n1",limit="lanes"}', values: 0.7x60}
+    alert_rule_test:
+      - alertname: AqueductClusterNearLimit
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, limit: lanes}
+            exp_annotations:
+              summary: "The cluster uses over 80 % of its limit on lanes"
+              runbook: docs/operate/alerts.md#aqueductclusternearlimit
   - name: AqueductChannelNearlyFull
     interval: 1m
     input_series:

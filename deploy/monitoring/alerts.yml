@@ -195,6 +195,13 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} uses over 80 % of its limit {{ $labels.limit }}"
           runbook: docs/operate/alerts.md#aqueductchannelnearlimit
+      - alert: AqueductClusterNearLimit
+        expr: max by (job, limit) (aqueduct_cluster_limit_usage) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster uses over 80 % of its limit on {{ $labels.limit }}"
+          runbook: docs/operate/alerts.md#aqueductclusternearlimit
       - alert: AqueductChannelNearlyFull
         expr: max by (job, channel) ((aqueduct_pending_bytes - aqueduct_replay_allowance_bytes or aqueduct_pending_bytes) / aqueduct_max_queue_bytes) > 0.8
         for: 5m

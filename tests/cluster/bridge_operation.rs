@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::bridge::{add, caught_up, each_once, until_bridge};
-use crate::support::{Cluster, both, cluster, clusters, finish};
+use crate::support::{Cluster, SOON, both, cluster, clusters, finish};
 
 async fn until_accepted(cluster: &Cluster, count: u64) {
     cluster.until("the events arrive", |s| s["channels"][0]["accepted"] == count).await;
@@ -95,6 +95,38 @@ async fn a_member_changes_and_removes_its_import_and_is_told_what_it_drops() {
         (&json!(1), &json!([]))
     );
     hub.until("the proxy is gone", |s| s["channels"][0]["proxies"] == json!([])).await;
+}
+
+#[tokio::test]
+async fn a_removed_bridge_and_a_finished_pub_leave_nothing_at_the_hub() {
+    let [site, hub] = clusters([1; 2]).await;
+    hub.lines(&["clusters", "add", "eu"]).await;
+    let token = rotate(&hub, "eu").await;
+    let legs = ["--export", "default", "--import", "default", "--peer-token-file", &token];
+    add(&site, &hub.servers(), &legs).await;
+    until_bridge(&site, "the bridge runs", caught_up).await;
+    for cluster in [&site, &hub] {
+        cluster.lines(&["pub", "default", "x"]).await;
+    }
+    until_accepted(&hub, 2).await;
+    let until_traces = async |wanted: bool| {
+        let deadline = Instant::now() + SOON;
+        loop {
+            let admins = both(&hub.run(&["admin", "ls", "default"]).await);
+            let members = hub.lines(&["clusters"]).await.remove(0);
+            let listed = hub.lines(&["proxy", "ls", "default"]).await.remove(0);
+            let has_lanes = listed["lanes"].as_array().unwrap().iter().any(|row| row["lanes"] != 0);
+            let has_report = !members["clusters"][0]["last_seen_ms"].is_null();
+            if [admins.contains("cluster.eu"), has_report, has_lanes] == [wanted; 3] {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{admins}\n{members}\n{listed}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    until_traces(true).await;
+    site.lines(&["bridge", "rm", "hq"]).await;
+    until_traces(false).await;
 }
 
 #[tokio::test]

@@ -11,6 +11,8 @@ use aqueduct::client::{
 use aqueduct::types::{Code, Name, NodeId, Rejection};
 use aqueduct::wire::admin::{ConnectionList, ConnectionReport};
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, cluster, secured_cluster};
 
@@ -243,4 +245,23 @@ async fn a_delivery_token_serves_only_its_user() {
     assert_eq!((ack(&cluster, &anna, 0).await, ack(&cluster, CLIENT_TOKEN, 1).await), (1, 1));
     cluster.replace_leader().await;
     assert_eq!(ack(&cluster, &anna, 2).await, 1);
+}
+
+#[tokio::test]
+async fn an_http_client_is_listed_with_its_address_and_can_be_closed() {
+    let cluster = cluster(1, &[]).await;
+    let root = admin(&cluster, 1, "", "operator");
+    let mut socket = TcpStream::connect(&cluster.local.nodes[0].ready.http_addr).await.unwrap();
+    let request = "GET /v1/channels/default/events HTTP/1.1\r\nHost: localhost\r\n\
+        User-Agent: leaky\r\nAccept: text/event-stream\r\n\r\n";
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let has_http = |list: &ConnectionList| list.connections.iter().any(|open| open.name == "leaky");
+    let listed = list(&root, has_http).await;
+    let open = named(&listed, "leaky");
+    assert_eq!(open.addr, socket.local_addr().unwrap().to_string());
+    assert_eq!([&open.kind, &open.user], ["http", "root"]);
+
+    cluster.lines(&["connections", "close", &open.id]).await;
+    soon(socket.read_to_end(&mut Vec::new())).await.unwrap();
+    list(&root, |list| !has_http(list)).await;
 }

@@ -28,7 +28,12 @@ async fn suppliers_inherit_wait_while_suspended_and_end_with_their_admin() {
     let probe = ["--lane", "probe", "--admin", "sensors"];
     let say = |body: &'static str| [&["pub", "default", body][..], &probe].concat();
     cluster.lines(&say("one")).await;
-    cluster.lines(&["pub", "default", "plain"]).await;
+    // Unlike that of `pub`, this lane is not closed.
+    let plain = Client::connect(Options::new(cluster.local.servers())).await.expect("connect");
+    let unnamed =
+        plain.publisher(Name::default_channel(), LaneChoice::Fresh).await.expect("a lane");
+    unnamed.publish(&aqueduct::types::Event::of_body("plain")).await.expect("accepted");
+    plain.close();
     let words = ["qos", "set", "default", "--lane", "probe", "priority=9"];
     cluster.lines(&words).await;
     let client = Client::connect(Options::new(cluster.local.servers())).await.expect("connect");

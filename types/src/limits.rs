@@ -128,8 +128,8 @@ pub const REASON_BYTES_MAX: usize = 512;
 
 /// Channels per cluster. One more is refused with `too_many_channels`.
 pub const CHANNELS_MAX: usize = 10_000;
-/// Lanes per cluster. One more is refused with `too_many_lanes`, unless idle lanes can be evicted:
-/// see [`LANE_SPARE_MS`].
+/// Lanes per cluster, of which the last tenth is for users that have few. One more is refused with
+/// `too_many_lanes`, unless idle lanes can be evicted: see [`LANE_SPARE_MS`].
 pub const LANES_MAX: usize = 100_000;
 /// Durable proxies per channel. One more is refused with `too_many_proxies`.
 pub const PROXIES_PER_CHANNEL_MAX: usize = 1_000;

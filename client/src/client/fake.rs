@@ -279,6 +279,7 @@ impl FakeSession {
                 vec![cluster.open(open).map_or_else(failed, Into::into)]
             }
             ClientMessage::Publish(publish) => vec![cluster.publish(publish).into()],
+            ClientMessage::CloseLane(_) => unreachable!("it is tested on real nodes"),
             ClientMessage::Skip(skip) => vec![cluster.skip(skip)],
             ClientMessage::Attach(attach) => self.attach(cluster, attach),
             ClientMessage::Credit(Credit { consumer, events, .. }) => {

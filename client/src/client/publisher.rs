@@ -407,6 +407,22 @@ impl Publisher {
         });
         flushed.await;
     }
+
+    /// Waits like [`Publisher::flush`], and then ends the lane, also for the clones of this publisher.
+    ///
+    /// The cluster forgets a lane without a name or settings at once, so a short-lived program that
+    /// calls this leaves nothing behind. If the connection is down, or the cluster speaks less than
+    /// protocol version 16, the lane expires as usual.
+    pub async fn close(self) {
+        self.flush().await;
+        let shared = &self.client_guard.shared;
+        shared.lock().conversation.close_lane(self.key);
+        shared.wake.notify_one();
+        let answered = shared.wait(&self.notify, |state| {
+            (!state.conversation.is_closing_lane(self.key)).then_some(())
+        });
+        answered.await;
+    }
 }
 
 fn encode(event: &Event) -> Result<EventBytes, PublishError> {

@@ -36,6 +36,7 @@ messages! {
         0x25 PullNamed head,
         0x26 SettleReported head,
         0x27 Transact tail,
+        0x15 CloseLane head,
     }
 }
 
@@ -84,6 +85,28 @@ pub struct Publish {
     /// The unvalidated events, which follow the head as raw bytes. See [`EventsBlock::check`].
     #[serde(skip)]
     pub events: Bytes,
+}
+
+/// Lets the cluster forget a lane whose publishes are all answered, unless it has a name or settings.
+/// Answered by `Done` or `Failed`. Requires version 16.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CloseLane {
+    /// The request id.
+    pub request: u32,
+    /// The lane.
+    pub lane: LaneId,
+    /// The lane's epoch.
+    pub epoch: u32,
+}
+
+impl CloseLane {
+    pub(crate) const SINCE: u16 = 16;
+
+    /// The request to close `lane`, which this connection has opened in `epoch`.
+    pub fn new(request: u32, lane: LaneId, epoch: u32) -> CloseLane {
+        CloseLane { request, lane, epoch }
+    }
 }
 
 /// Skips lane sequences that will not be published. Answered by `Done` or `Failed`.

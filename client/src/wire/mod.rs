@@ -43,8 +43,8 @@ mod transact;
 
 pub use block::{EventsBlock, EventsBlockBuilder};
 pub use client::{
-    Attach, AttachTarget, ClientMessage, Credit, Detach, FlowMode, LaneTarget, Nack, OpenLane,
-    Ping, Polled, Publish, Pull, Serve, Settle, SettleDelivery, Skip, Terminate,
+    Attach, AttachTarget, ClientMessage, CloseLane, Credit, Detach, FlowMode, LaneTarget, Nack,
+    OpenLane, Ping, Polled, Publish, Pull, Serve, Settle, SettleDelivery, Skip, Terminate,
 };
 pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};

@@ -9,6 +9,7 @@ mod waiting;
 
 use std::io::{BufRead, Cursor, Read};
 use std::pin::pin;
+use std::time::Duration;
 
 use base64::prelude::*;
 use futures::FutureExt;
@@ -30,6 +31,8 @@ use crate::types::{EventBytes, limits};
 const CHUNK: usize = 512;
 /// Size of generated bodies unless `--size` says otherwise.
 const GENERATED_BYTES: usize = 64;
+/// The longest wait for the cluster to forget the lane, which otherwise expires.
+const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs `pub`: publishes, and prints each event's outcome.
 pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
@@ -70,10 +73,14 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
-    Ok(report.end(pumped.map_err(|failure| match flags.file {
+    let exit = report.end(pumped.map_err(|failure| match flags.file {
         Some(_) => as_usage(failure),
         None => failure,
-    })))
+    }));
+    if flags.lane.is_none() {
+        let _ = tokio::time::timeout(CLOSE_WAIT, publisher.close()).await;
+    }
+    Ok(exit)
 }
 
 async fn keeps_last(common: &Common, flags: &Publish) -> bool {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
+use super::capacity::commonest_prefix;
 use crate::types::{Code, HOSTS_MAX, HostState, Name, Rejection, Timestamp, is_host_of_node};
 
 /// What a leader last found out about a host.
@@ -70,7 +71,8 @@ impl Machine {
                 .hint("give the agent another one with --name"));
         }
         if self.hosts.len() >= HOSTS_MAX && self.host(name).is_none() {
-            let message = format!("the cluster has {HOSTS_MAX} hosts, which is the limit");
+            let most = commonest_prefix(self.hosts.keys());
+            let message = format!("the cluster has {HOSTS_MAX} hosts, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint("remove those that are gone with `aqueduct hosts forget`"));
         }

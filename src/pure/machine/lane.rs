@@ -170,8 +170,12 @@ impl Lane {
     /// Whether it may be evicted early when lanes run short: it has no name to reopen it by, and a
     /// connected supplier would have used it by `now`.
     pub(super) fn is_spare(&self, now: Timestamp) -> bool {
-        let unset = self.qos.is_empty() && !self.suspended;
-        unset && self.name.is_none() && self.last_used.plus_millis(limits::LANE_SPARE_MS) <= now
+        self.is_plain() && self.last_used.plus_millis(limits::LANE_SPARE_MS) <= now
+    }
+
+    /// Whether it has neither a name nor settings.
+    pub(super) fn is_plain(&self) -> bool {
+        self.name.is_none() && self.qos.is_empty() && !self.suspended
     }
 
     /// `opener` opens it again under `epoch`, a later one: everybody else is fenced.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::channel::subjects::uses_subjects;
 use super::{Channel, Command, FilterResults, Machine, Settle};
-use crate::types::{Outcome, Start};
+use crate::types::{Outcome, Start, limits};
 
 /// With fewer proxies in a channel, revising all of them costs far less than the commit.
 const MANY_PROXIES: usize = 64;
@@ -24,7 +24,8 @@ pub enum ProtocolLevel {
     /// Replayed history takes no room from suppliers, and dead letters keep their provenance. The state
     /// hash includes this level, and none of the lower ones.
     V15,
-    /// Subjects, transactions and schedules follow the rules of version 16. The state hash includes it.
+    /// Subjects, transactions and schedules follow the rules of version 16, and the last lanes are
+    /// reserved for users that have few. The state hash includes it.
     V16,
 }
 
@@ -76,7 +77,16 @@ impl Command {
 
     /// Whether [`Machine::begin_before`] can have an answer. It spares other commands a read of the state.
     pub fn changes_with_level(&self) -> bool {
-        self.changes_with_version_15() || self.changes_with_version_16()
+        self.changes_with_version_15() || self.changes_with_version_16() || self.opens_lane()
+    }
+
+    fn opens_lane(&self) -> bool {
+        matches!(
+            self,
+            Command::OpenLane { .. }
+                | Command::OpenSeatedLane { .. }
+                | Command::OpenOwnedLane { .. }
+        )
     }
 
     /// Whether its effect can depend on [`ProtocolLevel::V16`].
@@ -147,7 +157,8 @@ impl Machine {
 
     /// The command that should precede `command`, so that it has its newest effect.
     pub fn begin_before(&self, command: &Command) -> Option<Command> {
-        if command.changes_with_version_16() {
+        let nears_reserve = command.opens_lane() && self.lanes.len() >= limits::LANES_MAX / 2;
+        if nears_reserve || command.changes_with_version_16() {
             return (self.level < ProtocolLevel::V16).then_some(Command::BeginProtocol16);
         }
         (command.changes_with_version_15() && self.gains_from_version_15(command))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::access_keys::AccessKeys;
+use super::capacity::LaneCounts;
 use super::cron::Schedules;
 use super::federation::members::MemberExtras;
 use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unknown_lane};
@@ -48,6 +49,8 @@ pub struct Machine {
     /// The running and the latest move tasks, oldest first.
     pub(super) move_tasks: Arc<Vec<MoveTask>>,
     pub(super) level: ProtocolLevel,
+    /// Derived. The machine for best-effort events opens no lanes, and counts none.
+    pub(super) lane_counts: LaneCounts,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -93,6 +96,7 @@ impl Machine {
             spared: BTreeMap::new(),
             move_tasks: Arc::default(),
             level: ProtocolLevel::V12,
+            lane_counts: LaneCounts::default(),
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,

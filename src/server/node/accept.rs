@@ -35,6 +35,7 @@ use super::handshakes::{HANDSHAKE_TIME_MAX, Place};
 use super::listeners::Serves;
 use super::ports::Ports;
 use crate::adapters::interface::Socket;
+use crate::core::access::Kind;
 use crate::support::env::Watch;
 use crate::support::log::{debug, warn};
 use crate::support::tls::{AcceptError, Port};
@@ -270,7 +271,8 @@ impl Acceptor {
             if config.name != PEER && config.ports.is_out_of_descriptors() {
                 return Err(Rejection::new(Code::Overloaded, OUT_OF_DESCRIPTORS));
             }
-            let slot = self.slots.clone().try_acquire_owned().map_err(|_| over_limit(config))?;
+            let slot =
+                self.slots.clone().try_acquire_owned().map_err(|_| over_limit(config, &hello))?;
             Ok((hello, origin.filter(|_| config.name == PEER), slot))
         });
         match admitted {
@@ -307,9 +309,15 @@ fn malformed(error: &FrameError) -> Rejection {
         .hint("speak the Aqueduct protocol; health checks belong to the http port")
 }
 
-fn over_limit(config: &ListenerConfig) -> Rejection {
+fn over_limit(config: &ListenerConfig, hello: &Hello) -> Rejection {
+    // A user's token is not verified yet, and a stranger must learn no names.
+    let most = if hello.member.is_none() {
+        config.ports.access.connections.largest_share(Kind::Data)
+    } else {
+        String::new()
+    };
     let message = format!(
-        "the {} port is at its limit of {} connections",
+        "the {} port is at its limit of {} connections{most}",
         config.name, config.connections_max
     );
     Rejection::new(Code::Overloaded, message).hint("use another node")

@@ -99,6 +99,7 @@ pub fn run(
         sqs_network: network(api::sqs::NAME),
         sqs_account: context.settings.effective_sqs_account().into(),
         log: services.access.log.clone(),
+        connections: services.access.connections.clone(),
         cluster: services.identity.cluster,
         version_max: config.protocol_version_max,
         event_bytes_max: services.sessions.event_bytes_max,

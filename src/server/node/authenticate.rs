@@ -26,6 +26,7 @@ pub async fn review_periodically<N: Net>(services: Arc<Services<N>>) {
     loop {
         services.env.sleep(REVIEW_EVERY).await;
         access.connections.review(&|token| services.admin_context.principal(token));
+        access.connections.set_shared(services.replica.read(|machine| machine.is_shared()));
         access.log.flush();
     }
 }

@@ -1,6 +1,7 @@
 //! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
 mod bridges;
+mod capacity;
 mod filters;
 mod limits;
 mod proxies;
@@ -207,6 +208,7 @@ impl<N: Net> HealthSource for Health<N> {
                 timing_metrics(&services.replica, &mut sample);
                 super::clock::metrics(&services.admin_context, &mut sample);
                 self.0.comparison.metrics(&mut sample);
+                capacity::connection_metrics(&self.0.ports, services.sessions_max, &mut sample);
                 services.gather(&mut sample).await;
                 state = Some(State::of(&services).await);
             }

@@ -106,7 +106,10 @@ impl HttpServer {
             () = connection.peer.admitted() => {}
             () = self.limit_anonymous(&connection, place) => return,
         }
-        served.await;
+        tokio::select! { biased;
+            () = served => {}
+            () = connection.peer.closed() => {}
+        }
     }
 
     /// Completes when a connection that is not admitted must be dropped.

@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::accept::{Acceptor, Handler, ListenerConfig};
+use crate::core::access::Client;
 use crate::transport::{Dialer, Dialing, Network, Stream};
 
 /// The server for the options of a local client, and its own address in logs and listings.
-pub const ADDRESS: &str = "in-process";
+pub const ADDRESS: &str = Client::IN_PROCESS;
 /// Bytes that each direction of a connection holds before its writer waits.
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -65,6 +65,11 @@ impl Ports {
 
     /// Whether the client, admin and HTTP ports have used up their file descriptors.
     pub fn is_out_of_descriptors(&self) -> bool {
+        self.used_descriptors() > self.descriptors
+    }
+
+    /// The file descriptors that those ports use.
+    pub fn used_descriptors(&self) -> usize {
         let each = |port, adapter| match (port, adapter) {
             (PEER, _) => 0,
             // A follower needs a second one to relay.
@@ -73,7 +78,7 @@ impl Ports {
         };
         let open = self.open.lock();
         let used: u64 = open.iter().map(|((port, by), count)| each(*port, *by) * count).sum();
-        used > self.descriptors as u64
+        used as usize
     }
 
     /// The places for the unfinished handshakes of one port.

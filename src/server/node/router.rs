@@ -198,7 +198,8 @@ impl<N: Net> Services<N> {
     fn overload(&self) -> Option<Rejection> {
         let sessions = self.connections.sessions.load(Ordering::Relaxed);
         (sessions >= self.sessions_max as u64).then(|| {
-            let message = format!("the leader has {} clients", self.sessions_max);
+            let most = self.access.connections.largest_share(Kind::Data);
+            let message = format!("the leader has {} clients{most}", self.sessions_max);
             Rejection::new(Code::Overloaded, message).hint("share connections between clients")
         })
     }

@@ -79,7 +79,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         &["proxy", "create", "default", "hook", "--webhook", &format!("http://{addr}/")],
         &["proxy", "create", "default", "work"],
         &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
-        &["pub", "default", r#"{"n": 1}"#],
+        &["pub", "default", r#"{"n": 1}"#, "--lane", "till"],
         &["channel", "create", "ticks"],
         &["proxy", "create", "ticks", "idle"],
         &["cron", "set", "ticks", "tick", "@every 1s", "--no-overlap"],

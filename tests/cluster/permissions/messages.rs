@@ -5,8 +5,8 @@
 
 use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
-    Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
-    LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
+    Attach, AttachTarget, Claim, ClientMessage, CloseLane, Credit, Detach, Hangup, LaneOpened,
+    LaneTarget, LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
     ServerMessage as Answer, SettleDelivery, SettleReported, Skip, TouchDelivery, Transact,
     WatchMembers,
 };
@@ -102,6 +102,7 @@ pub fn table() -> Vec<Row> {
         "Skip", Lane,
             |Ids { lane, .. }| Skip { request: 2, lane: lane.lane, epoch: lane.epoch, through: 5 },
             Done, PUBLISH;
+        "CloseLane", Lane, |Ids { lane, .. }| CloseLane::new(2, lane.lane, lane.epoch), Done, PUBLISH;
         "Serve", Lane, |ids| serve(&ids.lane), Poll, PUBLISH;
         "Polled", Source,
             |Ids { lane, .. }| Polled { lane: lane.lane, epoch: lane.epoch, poll: 1, count: u32::MAX },

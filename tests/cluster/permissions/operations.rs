@@ -191,6 +191,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("MemberDetails", none(), MONITOR),
         ("RotateCluster", json!({"name": "missing", "token": token, "overlap_ms": 0}), OPERATE),
         ("PermitRelay", json!({"name": "missing", "relay": true}), OPERATE),
+        ("ForgetBridge", json!({"tag": 1}), ANYBODY),
         ("PeerLegs", json!({"legs": []}), ANYBODY),
         ("UpdateImport", orders(json!({"proxy": "bridge.missing", "update": {}})), IMPORT),
         ("RemoveImport", orders(json!({"proxy": "bridge.missing"})), IMPORT),

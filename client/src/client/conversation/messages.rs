@@ -10,10 +10,11 @@ use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
-    Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, Failed, Gap,
-    LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish, PublishAck,
-    PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
-    ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip, TouchDelivery,
+    Attach, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach, ExpiredOnArrival, Failed,
+    Gap, LEASES_SINCE, LaneOpened, LaneTarget, LeaseRule, OpenLane, Poll, Polled, Publish,
+    PublishAck, PullDone, PullLeased, PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE,
+    ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, SettleReported, Skip,
+    TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -39,6 +40,26 @@ impl Conversation {
         self.last_request = self.last_request.wrapping_add(1);
         self.asked.insert(self.last_request, asked);
         self.last_request
+    }
+
+    /// Ends a lane, and asks the server to forget it if the connection allows that.
+    pub(in crate::client) fn close_lane(&mut self, key: Key) {
+        let can_ask = self.welcome().is_some_and(|welcome| welcome.version >= CloseLane::SINCE);
+        let Some(own) = self.lanes.get_mut(&key) else { return };
+        if own.failed().is_none() {
+            own.fail(Rejection::new(Code::ShuttingDown, "the publisher was closed"));
+        }
+        self.news.insert(key);
+        if let Some(LaneIdentity { lane, epoch }) = own.identity().filter(|_| can_ask) {
+            let request = self.request(RequestPurpose::CloseLane(key));
+            self.ready.push_back(CloseLane::new(request, lane, epoch).into());
+        }
+    }
+
+    /// Whether the answer to [`Self::close_lane`] may still come.
+    pub(in crate::client) fn is_closing_lane(&self, key: Key) -> bool {
+        self.ended().is_none()
+            && self.asked.values().any(|asked| *asked == RequestPurpose::CloseLane(key))
     }
 
     /// Verdicts go first, so that settled events are not redelivered.
@@ -209,7 +230,9 @@ impl Conversation {
             ServerMessage::LaneOpened(answer) => self.lane_opened(answer),
             ServerMessage::PublishAck(answer) => self.publish_ack(answer, now),
             ServerMessage::Done(answer) => {
-                self.asked.remove(&answer.request);
+                if let Some(RequestPurpose::CloseLane(key)) = self.asked.remove(&answer.request) {
+                    self.news.insert(key);
+                }
                 Ok(())
             }
             ServerMessage::Failed(answer) => self.failed(answer, now),
@@ -350,6 +373,8 @@ impl Conversation {
             RequestPurpose::Lane(key) => self.lane_refused(key, rejection, now),
             // The publishes after a failed skip are refused too, with the expected sequence.
             RequestPurpose::Skip(_) => {}
+            // The lane expires instead.
+            RequestPurpose::CloseLane(key) => _ = self.news.insert(key),
             RequestPurpose::AbandonedPull => {}
             // The lane was removed or taken over.
             RequestPurpose::Serve(key) => self.fail_lane(key, rejection),

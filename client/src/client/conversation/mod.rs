@@ -69,6 +69,7 @@ pub struct Key(pub u32);
 enum RequestPurpose {
     Lane(Key),
     Skip(Key),
+    CloseLane(Key),
     /// Answered only when the lane ends.
     Serve(Key),
     Attach(Key),

@@ -47,7 +47,8 @@ pub struct ConnectionReport {
     pub addr: String,
     /// How the client is connected, such as `tcp` or `tls`.
     pub adapter: String,
-    /// `data` for a client that publishes or consumes, `admin` for an admin client.
+    /// `data` for a client that publishes or consumes, `admin` for an admin client, and `http` for a
+    /// connection to the HTTP port.
     pub kind: String,
     /// The node that serves the connection. For `data` this is the leader.
     pub node: NodeId,

@@ -653,4 +653,11 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn identities(&channel: Name, seqs: Vec<Seq>) -> Answer<IdentityPage> = Identities {
         kind: Read, on: Leader, since: Some((16, "the identities of events")), needs: View(channel)
     }
+
+    /// Removes the lanes of another cluster's bridge, as far as the caller may use them. `leaving` is that
+    /// cluster, if it has no other bridge to this one: its report and its unused admins then go too.
+    #[doc(hidden)]
+    pub fn forget_bridge(tag: u64, leaving: Option<ClusterId>) -> () = ForgetBridge {
+        kind: Idempotent, on: Leader, since: Some((16, "the removal of a bridge's lanes")), needs: Nothing
+    }
 }}}

@@ -108,6 +108,7 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
         ),
         ("open lane, existing", lane(LaneTarget::Existing(LANE)).into()),
         ("publish", Publish::new(LANE, 1, 1000, block()).into()),
+        ("close lane", CloseLane::new(3, LANE, 1).into()),
         ("skip", Skip { request: 3, lane: LANE, epoch: 1, through: 12 }.into()),
         ("serve", Serve { request: 4, lane: LANE, epoch: 1 }.into()),
         ("polled", Polled { lane: LANE, epoch: 1, poll: 2, count: 300 }.into()),

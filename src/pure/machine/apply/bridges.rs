@@ -8,6 +8,7 @@ use super::qos::check_qos;
 use super::settle::offered;
 use super::step::Answer;
 use super::subscribe::check_types;
+use crate::machine::capacity::commonest_prefix;
 use crate::machine::federation::bridge::{bridge_of, export_proxy, is_of_bridge};
 use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Bridge, ImportBinding, Machine, Proxy, Reply, Settle};
@@ -26,8 +27,9 @@ impl Machine {
                 .hint("remove it first, or choose another name"));
         }
         if self.bridges.len() >= limits::BRIDGES_MAX {
+            let most = commonest_prefix(self.bridges.keys());
             let message =
-                format!("the cluster has {} bridges, which is the limit", self.bridges.len());
+                format!("the cluster has {} bridges, which is the limit{most}", self.bridges.len());
             return Err(Rejection::new(Code::TooManyBridges, message));
         }
         let spec = match &spec.standby_for {

@@ -2,6 +2,7 @@
 
 use super::append::{check_ordinary, default_supply};
 use super::step::{Answer, LogPosition};
+use crate::machine::capacity::largest_share;
 use crate::machine::rejections::{channel_full, unknown_channel};
 use crate::machine::{
     Channel, Firing, Machine, Overdue, Publish, Reply, Schedule, ScheduleDefinition,
@@ -75,9 +76,14 @@ impl Machine {
         let count = sizes.clone().count() + 1;
         let bytes = sizes.sum::<usize>() + new.template.len();
         if count > SCHEDULES_MAX || bytes > SCHEDULES_BYTES_MAX {
+            let shares = self.schedules().map(|(channel, _, of)| {
+                let share = if count > SCHEDULES_MAX { 1 } else { of.definition.template.len() };
+                (channel.name().as_str(), share)
+            });
+            let most = largest_share("channel", shares);
             let message = format!(
                 "the cluster would have {count} schedules with {bytes} bytes of events, and the \
-                 limits are {SCHEDULES_MAX} and {SCHEDULES_BYTES_MAX}"
+                 limits are {SCHEDULES_MAX} and {SCHEDULES_BYTES_MAX}{most}"
             );
             return Err(Rejection::new(Code::NotAllowed, message).hint("remove schedules first"));
         }

@@ -6,6 +6,7 @@ use super::qos::check_qos;
 use super::step::Answer;
 use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
+use crate::machine::capacity::commonest_prefix;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply};
 use crate::types::{
@@ -39,11 +40,12 @@ impl Machine {
             let message = format!("channel '{name}' exists already");
             return Err(Rejection::new(Code::ChannelExists, message));
         }
-        let channels = self.channels.len() - usize::from(self.system_channel().is_some());
+        let channels = self.counted_channels();
         if channels >= limits::CHANNELS_MAX {
+            let most = commonest_prefix(self.names.keys());
             return Err(Rejection::new(
                 Code::TooManyChannels,
-                format!("the cluster has {channels} channels, which is the limit"),
+                format!("the cluster has {channels} channels, which is the limit{most}"),
             )
             .hint("delete channels that nobody uses"));
         }
@@ -77,7 +79,9 @@ impl Machine {
         self.proxies.retain(|_, proxy| proxy.channel() != id);
         self.spared.retain(|id, _| self.proxies.contains_key(id));
         self.webhooks.retain(|id, _| self.proxies.contains_key(id));
-        self.lanes.retain(|_, lane| lane.channel() != id);
+        let lanes = self.lanes().filter(|lane| lane.channel() == id);
+        let lanes: Vec<_> = lanes.map(|lane| lane.id()).collect();
+        self.forget_lanes(&lanes);
         self.touched.insert(id);
     }
 

@@ -1,10 +1,13 @@
-//! Opening, skipping on and expiring lanes.
+//! Opening, skipping on, closing and expiring lanes.
 
 use std::sync::Arc;
 
 use super::step::{Answer, LogPosition};
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane};
-use crate::machine::{Admin, Channel, Lane, LaneTarget, Machine, Reply};
+use crate::machine::{
+    Admin, Channel, Lane, LaneTarget, Machine, ProtocolLevel, Reply, is_reserved_for_others,
+    largest_share,
+};
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, LaneId, LaneQos, Name, Opener, QosKey, Rejection, Side, limits,
@@ -63,23 +66,53 @@ impl Machine {
         asked: &Opening,
     ) -> Answer {
         let admin = asked.admin.cloned().unwrap_or_else(Name::default_admin);
-        self.evict_spare_lanes();
-        self.check_lanes(channel, &admin, asked.limit_checked)?;
         let id = LaneId { index: place.index, position: place.command };
+        let mut lane = Lane::new(id, (channel, admin), name.cloned(), asked.opener, self.stamp);
+        lane.owner = asked.user.map(|user| user.name.clone());
+        self.make_room_for(&lane)?;
+        self.check_lanes(channel, lane.admin(), asked.limit_checked)?;
         if let Some(channel) = self.channels.get_mut(&channel) {
             Arc::make_mut(channel).add_lane(id, name);
         }
-        let mut lane = Lane::new(id, (channel, admin), name.cloned(), asked.opener, self.stamp);
-        lane.owner = asked.user.map(|user| user.name.clone());
+        self.lane_counts.add(&lane);
         let reply = opened(&lane);
         self.lanes.insert(id, Arc::new(lane));
         Ok(reply)
     }
 
+    fn has_room_for(&self, lane: &Lane) -> bool {
+        let all = self.lanes.len();
+        let is_reserved = self.level >= ProtocolLevel::V16
+            && self.is_shared()
+            && is_reserved_for_others(self.lane_counts.of_user(lane), all, limits::LANES_MAX);
+        all < limits::LANES_MAX && !is_reserved
+    }
+
+    /// Refuses a new lane for which the cluster has no room, even after an eviction.
+    fn make_room_for(&mut self, lane: &Lane) -> Result<(), Rejection> {
+        if !self.has_room_for(lane) {
+            self.evict_spare_lanes();
+        }
+        if self.has_room_for(lane) {
+            return Ok(());
+        }
+        let all = self.lanes.len();
+        let why = if all < limits::LANES_MAX {
+            "and the rest is for users that have few"
+        } else {
+            "which is the limit"
+        };
+        let most = largest_share("user", self.lanes_by_user());
+        let message = format!("the cluster has {all} lanes, {why}{most}");
+        let hint = "reuse or close publishers; an unused lane makes room after an hour, or after a \
+                    day if it has a name";
+        Err(Rejection::new(Code::TooManyLanes, message).hint(hint))
+    }
+
     /// At the cluster's lane limit, evicts spare lanes before their idle time is over, least
     /// recently used first. A program that publishes once and exits leaves such a lane each time.
     fn evict_spare_lanes(&mut self) {
-        if self.lanes.len() < limits::LANES_MAX || self.stamp < self.no_spare_before {
+        if self.stamp < self.no_spare_before {
             return;
         }
         // Publishes on best-effort lanes are not replicated, so their last use is unknown.
@@ -92,24 +125,18 @@ impl Machine {
         // No remaining lane can become spare before this time. An earlier scan would find nothing,
         // so replicas agree whether or not they cached it.
         let nameless = self.lanes.values().filter(|lane| lane.name().is_none());
+        let nameless = nameless.filter(|lane| !self.best_effort.contains(&lane.channel()));
         let oldest = nameless.map(|lane| lane.last_used()).min().unwrap_or(self.stamp);
         self.no_spare_before = oldest.plus_millis(limits::LANE_SPARE_MS);
     }
 
-    /// Refuses one more lane than the cluster, a channel or a supplier admin may have.
+    /// Refuses one more lane than a channel or a supplier admin may have.
     fn check_lanes(
         &self,
         id: ChannelId,
         admin: &Name,
         limit_checked: bool,
     ) -> Result<(), Rejection> {
-        if self.lanes.len() >= limits::LANES_MAX {
-            return Err(Rejection::new(
-                Code::TooManyLanes,
-                format!("the cluster has {} lanes, which is the limit", self.lanes.len()),
-            )
-            .hint("reuse named lanes; unused ones expire after a day"));
-        }
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let set = channel.admins.get(Side::Supplier, admin);
         let set = set.ok_or_else(|| unknown_admin(channel, Side::Supplier, admin))?;
@@ -187,7 +214,9 @@ impl Machine {
         let lane = Arc::make_mut(lane);
         lane.reopen(epoch, opener, self.stamp);
         if let Some(user) = asked.user {
+            self.lane_counts.remove(lane);
             lane.owner = Some(user.name.clone());
+            self.lane_counts.add(lane);
         }
         if planted(Bug::LaneReopensOneBack) {
             lane.forget_last();
@@ -209,6 +238,13 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    pub(super) fn close_lane(&mut self, id: LaneId, epoch: u32) -> Answer {
+        if self.lane(id).is_some_and(|lane| lane.epoch() == epoch && lane.is_plain()) {
+            self.forget_lanes(&[id]);
+        }
+        Ok(Reply::Done)
+    }
+
     pub(super) fn expire_lanes(&mut self, lanes: &[LaneId]) -> Answer {
         let now = self.stamp;
         let idle = |id: &&LaneId| self.lane(**id).is_some_and(|lane| lane.is_idle(now));
@@ -220,6 +256,7 @@ impl Machine {
     /// Removes lanes. Their ids are never reused, so nobody can publish on them again.
     pub(super) fn forget_lanes(&mut self, gone: &[LaneId]) {
         for lane in gone.iter().filter_map(|id| self.lanes.remove(id)) {
+            self.lane_counts.remove(&lane);
             if let Some(channel) = self.channels.get_mut(&lane.channel()) {
                 Arc::make_mut(channel).remove_lane(lane.id(), lane.name());
             }

@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::step::Answer;
 use super::users::check_overlap;
+use crate::machine::capacity::commonest_prefix;
 use crate::machine::federation::members::MemberExtras;
-use crate::machine::{ClusterReportRecord, Machine, Reply, ReporterId};
+use crate::machine::{Admin, ClusterReportRecord, Machine, Reply, ReporterId};
 use crate::types::{
-    ChannelSet, ClusterId, Code, MemberCluster, Name, Rejection, TokenDigest, limits,
+    ChannelSet, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Side, TokenDigest, limits,
 };
 
 impl Machine {
@@ -30,7 +31,9 @@ impl Machine {
         let fits = member.publish.fits() && member.consume.fits();
         if !fits || self.member_clusters.len() >= limits::MEMBER_CLUSTERS_MAX {
             let (clusters, patterns) = (limits::MEMBER_CLUSTERS_MAX, limits::PATTERNS_MAX);
-            let message = format!("member cluster '{name}' exceeds a limit");
+            let most =
+                if fits { commonest_prefix(self.member_clusters.keys()) } else { String::new() };
+            let message = format!("member cluster '{name}' exceeds a limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message).hint(format!(
                 "use at most {clusters} member clusters with {patterns} channel patterns each"
             )));
@@ -106,6 +109,40 @@ impl Machine {
             true => Ok(Reply::Done),
             false => Err(unknown_cluster(name)),
         }
+    }
+
+    pub(super) fn forget_bridge(
+        &mut self,
+        lanes: &[LaneId],
+        reporter: Option<&ReporterId>,
+    ) -> Answer {
+        self.forget_lanes(lanes);
+        let Some(reporter) = reporter else { return Ok(Reply::Done) };
+        self.cluster_reports.remove(reporter);
+        match reporter.0.and_then(|token| self.member_cluster(&token)).map(|member| member.admin())
+        {
+            Some(admin) => self.delete_unused_admins(&admin),
+            None => Ok(Reply::Done),
+        }
+    }
+
+    /// Deletes the admins of this name that are empty. What an operator has set on one stays.
+    fn delete_unused_admins(&mut self, name: &Name) -> Answer {
+        let mut unused = Vec::new();
+        for channel in self.channels() {
+            let id = channel.id();
+            let is_unset = |side| channel.admins().get(side, name) == Some(Admin::default());
+            if is_unset(Side::Consumer) && self.proxies(id).all(|proxy| proxy.admin() != name) {
+                unused.push((id, Side::Consumer));
+            }
+            if is_unset(Side::Supplier) && self.lanes_of(id).all(|lane| lane.admin() != name) {
+                unused.push((id, Side::Supplier));
+            }
+        }
+        for (channel, side) in unused {
+            self.delete_admin(channel, side, name)?;
+        }
+        Ok(Reply::Done)
     }
 
     /// Stores a cluster's report. Beyond the limit the oldest report is dropped, those of members

@@ -127,6 +127,10 @@ impl Machine {
                 )
             }
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
+            Command::CloseLane { lane, epoch } => self.close_lane(*lane, *epoch),
+            Command::ForgetBridge { lanes, reporter } => {
+                self.forget_bridge(lanes, reporter.as_ref())
+            }
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
             Command::Announce(publish) => self.announce(place.payload_key(), publish),
             Command::Transact(transact) => {

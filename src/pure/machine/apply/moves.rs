@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::publish::limit_rejection;
 use super::step::Answer;
+use crate::machine::capacity::{MOVE_TASKS_RUNNING_MAX, commonest_prefix};
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::state_hash::{self, HashKind};
 use crate::machine::{Channel, Machine, Proxy, Reply};
@@ -17,8 +18,6 @@ use crate::types::{
     SeqRanges, Timestamp,
 };
 
-/// Move tasks that run at a time. A further one is refused.
-const MOVE_TASKS_RUNNING_MAX: usize = 100;
 /// Move tasks that a cluster remembers. Beyond that it forgets the oldest that has ended.
 const MOVE_TASKS_MAX: usize = 1000;
 /// Hours after which a move task fails.
@@ -70,8 +69,10 @@ impl Machine {
         }
         if self.move_tasks.iter().filter(|task| is_running(task)).count() >= MOVE_TASKS_RUNNING_MAX
         {
-            let message =
-                format!("{MOVE_TASKS_RUNNING_MAX} move tasks are running, which is the limit");
+            let most = commonest_prefix(self.moving_channels());
+            let message = format!(
+                "{MOVE_TASKS_RUNNING_MAX} move tasks are running, which is the limit{most}"
+            );
             return refuse(&message, "wait for the end of one");
         }
         if self.move_task_index(channel, spec.id).is_some() {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use crate::machine::capacity::commonest_prefix;
 use crate::machine::rejections::unknown_user;
 use crate::machine::{
     Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
@@ -23,7 +24,8 @@ impl Machine {
         check_rights(name, rights)?;
         self.check_token_is_unused(&token)?;
         if self.users.iter().len() >= USERS_MAX {
-            let message = format!("the cluster has {USERS_MAX} users, which is the limit");
+            let most = commonest_prefix(self.users().map(|user| &user.name));
+            let message = format!("the cluster has {USERS_MAX} users, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint("remove one with `aqueduct user rm`"));
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::define::ProxyRequest;
 use super::step::Answer;
+use crate::machine::capacity::largest_share;
 use crate::machine::rejections::{no_webhook, unknown_channel, unknown_proxy};
 use crate::machine::{
     Machine, Proxy, Reply, WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate, is_of_bridge,
@@ -67,7 +68,10 @@ impl Machine {
             return Err(Rejection::new(Code::NotAllowed, message).hint("create another proxy"));
         }
         if self.webhooks.len() >= WEBHOOKS_MAX {
-            let message = format!("the cluster has {WEBHOOKS_MAX} webhooks, which is the limit");
+            let channels = self.webhooks().filter_map(|(proxy, _)| self.channel(proxy.channel()));
+            let most = largest_share("channel", channels.map(|of| (of.name().as_str(), 1)));
+            let message =
+                format!("the cluster has {WEBHOOKS_MAX} webhooks, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint("remove one with `aqueduct proxy rm` or `aqueduct webhook clear`"));
         }

@@ -523,6 +523,17 @@ pub enum Command {
         proxy: ProxyId,
         used: Timestamp,
     },
+    /// Removes a lane whose supplier has finished, unless it has a name, settings or another epoch.
+    CloseLane {
+        lane: LaneId,
+        epoch: u32,
+    },
+    /// Removes the lanes of another cluster's bridge. If that was its last bridge to this cluster,
+    /// `reporter` names the cluster, whose report and unused admins go too.
+    ForgetBridge {
+        lanes: Vec<LaneId>,
+        reporter: Option<ReporterId>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

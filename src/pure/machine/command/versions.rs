@@ -71,6 +71,8 @@ impl Command {
             | Command::RecordRate { .. }
             | Command::BeginProtocol16
             | Command::RecordJobs { .. }
+            | Command::CloseLane { .. }
+            | Command::ForgetBridge { .. }
             | Command::CancelPending { .. }
             | Command::StartEvents { .. }
             | Command::SetScheduleWithDeadline { .. }

@@ -133,7 +133,12 @@ impl Bridge {
     /// reuse it.
     pub fn lane_name(&self, leg: &Leg) -> Name {
         let number = self.lane_number(leg).unwrap_or_default();
-        Name::made(format!("{PROXY_PREFIX}{:016x}.{number}", self.spec.tag))
+        Name::made(format!("{}{number}", Bridge::lane_prefix(self.spec.tag)))
+    }
+
+    /// How the names of all lanes of the bridge with this tag begin.
+    pub fn lane_prefix(tag: u64) -> String {
+        format!("{PROXY_PREFIX}{tag:016x}.")
     }
 
     /// The name of its proxy in each exported channel.

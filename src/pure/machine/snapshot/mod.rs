@@ -161,6 +161,7 @@ impl Machine {
             }
         }
         for lane in self.lanes.values() {
+            self.lane_counts.add(lane);
             if let Some(channel) = self.channels.get_mut(&lane.channel()) {
                 Arc::make_mut(channel).add_lane(lane.id(), lane.name());
             }

@@ -2,6 +2,7 @@
 
 mod allowance;
 mod bridges;
+mod capacity;
 mod codec;
 mod cron;
 mod early_start;

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::{Options, limits};
 use crate::client::{self, AdminClient, AdminOptions, Client};
-use crate::core::access::{Principal, unknown_user};
+use crate::core::access::{self, Principal, unknown_user};
 use crate::support::env::TokioRuntime;
 use crate::transport::Network;
 use crate::types::limits::CONSUMERS_PER_SESSION_MAX;
@@ -22,7 +22,7 @@ const UNUSED_MAX: Duration = Duration::from_secs(600);
 /// Consumers per client. The rest is left for consumers whose detachment is not confirmed yet.
 const CONSUMERS_MAX: usize = CONSUMERS_PER_SESSION_MAX / 2;
 /// The address of an account's clients in logs and listings.
-const ADDRESS: &str = "in-process";
+const ADDRESS: &str = access::Client::IN_PROCESS;
 
 /// The accounts of a node, by the digest of their token. Root's has none.
 pub struct Accounts {
@@ -41,6 +41,11 @@ struct Entry {
 impl Accounts {
     pub fn new(options: Arc<Options>, name: &'static str, network: Network) -> Accounts {
         Accounts { options, clients: (name, network), open: Mutex::default() }
+    }
+
+    /// The name of their adapter in logs and listings.
+    pub fn name(&self) -> &'static str {
+        self.clients.0
     }
 
     /// The account of an authenticated request.

@@ -91,7 +91,8 @@ impl Caller {
                     true => {}
                     false => log.refused(None, &peer.addr, "use the HTTP API", why),
                 })?;
-        peer.admit(&api.0.places, &principal).inspect_err(|why| {
+        let places = (&options.connections, options.connections_max);
+        peer.admit(places, &principal, accounts.name(), &parts.headers).inspect_err(|why| {
             log.refused(Some(principal.name().as_str()), &peer.addr, "connect", &why.message);
         })?;
         let account = accounts.of(&principal, token);

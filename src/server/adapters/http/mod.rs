@@ -71,9 +71,8 @@ pub use self::cors::{AllowedOrigins, share_with};
 pub use self::error::ApiError;
 pub(crate) use self::long_answer::in_pieces;
 pub use self::peer::Peer;
-use self::peer::Places;
 pub use self::query::shown_path;
-use crate::core::access::{AccessLog, Principal};
+use crate::core::access::{AccessLog, Connections, Principal};
 use crate::core::machine::KeyRecord;
 use crate::support::env::OneAtATime;
 use crate::transport::Network;
@@ -110,6 +109,7 @@ pub struct Options {
     /// The account in the URLs and ARNs of queues.
     pub sqs_account: String,
     pub log: AccessLog,
+    pub connections: Connections,
     pub cluster: ClusterId,
     /// The newest protocol version that the node speaks.
     pub version_max: u16,
@@ -140,7 +140,6 @@ struct Shared {
     options: Arc<Options>,
     accounts: Accounts,
     sqs_accounts: Accounts,
-    places: Places,
     long_answers: OneAtATime,
     unpacking: OneAtATime,
     /// A permit for each byte of request bodies that may be in memory.
@@ -177,7 +176,6 @@ impl Api {
         Api(Arc::new(Shared {
             accounts: Accounts::new(options.clone(), "http", options.network.clone()),
             sqs_accounts: Accounts::new(options.clone(), sqs::NAME, options.sqs_network.clone()),
-            places: Places::new(options.connections_max),
             long_answers: OneAtATime::default(),
             unpacking: OneAtATime::default(),
             body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),

@@ -1,21 +1,22 @@
-//! HTTP connections, and their limits per node and per user.
+//! HTTP connections, and their places in the node's registry.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use axum::http::StatusCode;
-use parking_lot::Mutex;
+use axum::http::header::USER_AGENT;
+use axum::http::{HeaderMap, StatusCode};
 use tokio::sync::{Notify, SetOnce};
 
 use super::ApiError;
-use crate::core::access::Principal;
-use crate::types::Name;
+use crate::core::access::{Client, Connections, Kind, Principal, Registration};
+
+/// How much of `User-Agent` is the name of a connection.
+const NAME_CHARS_MAX: usize = 64;
 
 /// One HTTP connection. It is *admitted* by its first authenticated request, and counts for that user.
 pub struct Peer {
     /// The remote address.
     pub addr: String,
-    place: OnceLock<Place>,
+    place: OnceLock<Registration>,
     admission: Notify,
     input_ended: SetOnce<()>,
 }
@@ -45,70 +46,47 @@ impl Peer {
         self.input_ended.wait().await;
     }
 
-    pub(super) fn admit(&self, places: &Places, principal: &Principal) -> Result<(), ApiError> {
-        if !self.is_admitted() {
-            drop(self.place.set(places.take(principal)?));
-            self.admission.notify_one();
+    /// Completes when an operator has closed the connection, which must have been admitted.
+    pub async fn closed(&self) {
+        match self.place.get() {
+            Some(place) => drop(place.closed().await),
+            None => std::future::pending().await,
         }
-        Ok(())
-    }
-}
-
-/// The admitted connections of a node.
-pub(super) struct Places {
-    most: usize,
-    counts: Arc<Mutex<Counts>>,
-}
-
-#[derive(Default)]
-struct Counts {
-    all: usize,
-    by_user: BTreeMap<Name, usize>,
-}
-
-struct Place {
-    counts: Arc<Mutex<Counts>>,
-    user: Name,
-}
-
-impl Places {
-    pub fn new(most: usize) -> Places {
-        Places { most, counts: Arc::default() }
     }
 
-    fn take(&self, principal: &Principal) -> Result<Place, ApiError> {
-        let own_max = match principal {
-            Principal::User(user) => {
-                user.rights.max_connections.map_or(self.most / 2, |own| own as usize)
-            }
-            _ => self.most,
+    /// Registers the connection at its first authenticated request, as one of at most `max`.
+    pub(super) fn admit(
+        &self,
+        (connections, max): (&Connections, usize),
+        principal: &Principal,
+        adapter: &str,
+        headers: &HeaderMap,
+    ) -> Result<(), ApiError> {
+        if self.is_admitted() {
+            return Ok(());
+        }
+        let agent = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
+        let client = Client {
+            principal: principal.clone(),
+            // Each request has its own token, so the end of one token does not close the connection.
+            token: None,
+            name: agent.unwrap_or(adapter).chars().take(NAME_CHARS_MAX).collect(),
+            addr: self.addr.clone(),
+            adapter: adapter.into(),
+            via: None,
         };
-        let (user, mut counts) = (principal.name(), self.counts.lock());
-        if counts.all >= self.most {
-            let message = format!("the http port is at its limit of {} connections", self.most);
-            let refusal = ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, message);
-            return Err(refusal.hint("use another node"));
-        }
-        if counts.by_user.get(&user).copied().unwrap_or(0) >= own_max {
-            let message =
-                format!("{principal} has reached its limit of {own_max} HTTP connections");
-            return Err(ApiError::overloaded(StatusCode::TOO_MANY_REQUESTS, message)
-                .hint("reuse connections, or raise the limit with `user set --max-connections`"));
-        }
-        counts.all += 1;
-        *counts.by_user.entry(user.clone()).or_default() += 1;
-        Ok(Place { counts: self.counts.clone(), user })
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        let mut counts = self.counts.lock();
-        counts.all -= 1;
-        match counts.by_user.get_mut(&self.user) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(counts.by_user.remove(&self.user)),
-        }
+        let place = connections.register(client, Kind::Http, max).map_err(|why| {
+            if connections.total(Kind::Http) >= max {
+                return ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, why.message)
+                    .hint("use another node");
+            }
+            ApiError::overloaded(StatusCode::TOO_MANY_REQUESTS, why.message).hint(
+                "reuse connections; a user's own limit is raised with `user set --max-connections`",
+            )
+        })?;
+        drop(self.place.set(place));
+        self.admission.notify_one();
+        Ok(())
     }
 }
 
@@ -118,12 +96,15 @@ mod tests {
 
     #[test]
     fn a_place_is_free_again_when_its_connection_ends() {
-        let places = Places::new(1);
+        let connections = Connections::default();
+        let admit = |peer: &Peer| {
+            peer.admit((&connections, 1), &Principal::Root, "http", &HeaderMap::new())
+        };
         let [first, second] = ["a:1", "a:2"].map(|addr| Peer::new(addr.into()));
-        first.admit(&places, &Principal::Root).unwrap();
-        first.admit(&places, &Principal::Root).unwrap();
-        assert_eq!(second.admit(&places, &Principal::Root).unwrap_err().status, 503);
+        admit(&first).unwrap();
+        admit(&first).unwrap();
+        assert_eq!(admit(&second).unwrap_err().status, 503);
         drop(first);
-        second.admit(&places, &Principal::Root).unwrap();
+        admit(&second).unwrap();
     }
 }

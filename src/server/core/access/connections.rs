@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::{Principal, unknown_user};
+use crate::core::machine::{is_reserved_for_others, largest_share};
 use crate::support::env::{Watch, WatchSender, watch};
 use crate::types::{Code, Name, NodeId, Rejection, TokenDigest, limits};
 
@@ -26,6 +27,11 @@ pub struct Client {
     pub via: Option<NodeId>,
 }
 
+impl Client {
+    /// The address of a client that runs inside the node.
+    pub const IN_PROCESS: &str = "in-process";
+}
+
 /// What a node does for a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -36,6 +42,26 @@ pub enum Kind {
     Relay,
     /// It executes one admin request that another node has forwarded.
     Forwarded,
+    /// It answers HTTP requests. It counts for the user of the first one.
+    Http,
+}
+
+/// The connections that share a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pool {
+    Native,
+    Forwarded,
+    Http,
+}
+
+impl Kind {
+    fn pool(self) -> Pool {
+        match self {
+            Kind::Data | Kind::Admin | Kind::Relay => Pool::Native,
+            Kind::Forwarded => Pool::Forwarded,
+            Kind::Http => Pool::Http,
+        }
+    }
 }
 
 /// An open connection.
@@ -57,9 +83,47 @@ pub struct Connections(Arc<Mutex<Registry>>);
 #[derive(Debug, Default)]
 struct Registry {
     open: BTreeMap<u64, Entry>,
-    /// Open connections by user, and by whether they are forwarded requests.
-    counts: BTreeMap<(Name, bool), usize>,
+    /// Open connections by user.
+    counts: BTreeMap<(Name, Pool), usize>,
+    totals: BTreeMap<Pool, usize>,
+    /// Root's admin connections. They count apart, so that an operator gets in to end root's flood.
+    root_admins: usize,
+    /// Whether the cluster has users besides root.
+    is_shared: bool,
     latest: u64,
+}
+
+impl Registry {
+    fn total(&self, kind: Kind) -> usize {
+        self.totals.get(&kind.pool()).copied().unwrap_or(0)
+    }
+
+    fn largest_share(&self, kind: Kind) -> String {
+        let counts = self.counts.iter().filter(|((_, pool), _)| *pool == kind.pool());
+        largest_share("user", counts.map(|((user, _), count)| (user.as_str(), *count)))
+    }
+
+    /// Refuses a connection for which the node has no room, while its user has `own` of that kind.
+    /// The native ports count their own connections, so only their reserve is checked here.
+    fn check_room(&self, entry: &Entry, own: usize, max: usize) -> Result<(), Rejection> {
+        let all = self.total(entry.kind);
+        let own = if entry.is_root_admin() { self.root_admins } else { own };
+        let message = if entry.kind == Kind::Http && all >= max {
+            format!("the http port is at its limit of {max} connections")
+        } else if self.is_shared
+            && is_reserved_for_others(own, all, max)
+            && !entry.may_use_reserve()
+        {
+            format!(
+                "the node has {all} of {max} connections, and the rest is for users that have few"
+            )
+        } else {
+            return Ok(());
+        };
+        let most = self.largest_share(entry.kind);
+        Err(Rejection::new(Code::Overloaded, format!("{message}{most}"))
+            .hint("reuse connections; `aqueduct connections ls` lists them"))
+    }
 }
 
 struct Entry {
@@ -96,8 +160,19 @@ impl Entry {
         *before = now.clone();
     }
 
-    fn count_key(&self) -> (Name, bool) {
-        (self.client.principal.name(), self.kind == Kind::Forwarded)
+    /// The node's own clients, such as bridges and webhooks, must go on during a flood.
+    fn may_use_reserve(&self) -> bool {
+        let is_own =
+            self.client.principal == Principal::Root && self.client.addr == Client::IN_PROCESS;
+        is_own || self.kind == Kind::Forwarded
+    }
+
+    fn is_root_admin(&self) -> bool {
+        self.kind == Kind::Admin && self.client.principal == Principal::Root
+    }
+
+    fn count_key(&self) -> (Name, Pool) {
+        (self.client.principal.name(), self.kind.pool())
     }
 }
 
@@ -115,11 +190,29 @@ impl Connections {
         let mut registry = self.0.lock();
         let count = registry.counts.get(&entry.count_key()).copied().unwrap_or(0);
         check_limit(&client.principal, kind, count, node_max)?;
+        registry.check_room(&entry, count, node_max)?;
+        *registry.totals.entry(kind.pool()).or_default() += 1;
         registry.counts.insert(entry.count_key(), count + 1);
+        registry.root_admins += usize::from(entry.is_root_admin());
         registry.latest += 1;
         let number = registry.latest;
         registry.open.insert(number, entry);
         Ok(Registration { connections: self.clone(), number, client, closing })
+    }
+
+    /// Says whether the cluster has users besides root, for whom the last connections are reserved.
+    pub fn set_shared(&self, is_shared: bool) {
+        self.0.lock().is_shared = is_shared;
+    }
+
+    /// The number of connections that share a limit with those of this kind.
+    pub fn total(&self, kind: Kind) -> usize {
+        self.0.lock().total(kind)
+    }
+
+    /// The end of a refusal, which names the user with the most of those connections.
+    pub fn largest_share(&self, kind: Kind) -> String {
+        self.0.lock().largest_share(kind)
     }
 
     /// All open connections, oldest first.
@@ -166,11 +259,13 @@ fn check_limit(
         Principal::User(user) => user.rights.max_connections,
         Principal::Cluster(_) => None,
     };
+    let own = own.map_or(node_max / 2, |own| own as usize);
     let (most, what) = match kind {
+        Kind::Http => (own, "HTTP connections"),
         Kind::Forwarded => (limits::FORWARDED_PER_USER_MAX, "forwarded requests"),
         // A client that retries until its timeout shows only the message, so the advice is there.
         _ => (
-            own.map_or(node_max / 2, |own| own as usize),
+            own,
             "connections; `aqueduct connections ls` lists them, and `user set --max-connections` \
              raises the limit",
         ),
@@ -230,9 +325,10 @@ impl std::fmt::Debug for Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         let mut registry = self.connections.0.lock();
-        let Some(key) = registry.open.remove(&self.number).map(|entry| entry.count_key()) else {
-            return;
-        };
+        let Some(entry) = registry.open.remove(&self.number) else { return };
+        let key = entry.count_key();
+        registry.root_admins -= usize::from(entry.is_root_admin());
+        registry.totals.entry(key.1).and_modify(|total| *total -= 1);
         match registry.counts.get_mut(&key) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(registry.counts.remove(&key)),

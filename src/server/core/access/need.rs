@@ -69,6 +69,7 @@ impl<'a> Need<'a> {
             ClientMessage::Transact(_) => Need::AnyUser,
             ClientMessage::Publish(_)
             | ClientMessage::Skip(_)
+            | ClientMessage::CloseLane(_)
             | ClientMessage::Serve(_)
             | ClientMessage::Polled(_)
             | ClientMessage::Credit(_)

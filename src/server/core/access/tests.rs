@@ -46,6 +46,27 @@ fn a_user_gets_its_own_limit_or_half_of_the_node() {
 }
 
 #[test]
+fn the_last_connections_are_for_users_that_have_few() {
+    for kind in [Kind::Data, Kind::Relay, Kind::Http] {
+        let connections = Connections::default();
+        connections.set_shared(true);
+        let open =
+            |principal: &Principal| connections.register(client(principal.clone()), kind, 100);
+        let flood = |principal: Principal| -> Vec<_> {
+            (0..100).map_while(|_| open(&principal).ok()).collect()
+        };
+        let held = [user("a", "", None), Principal::Root, user("b", "", None)].map(flood);
+        assert_eq!(held.each_ref().map(Vec::len), [50, 40, 6], "{kind:?}");
+        let refusal = open(&Principal::Root).unwrap_err();
+        assert!(refusal.message.ends_with("user 'a' has the most: 50"), "{refusal}");
+        assert!(open(&user("shop", "", None)).is_ok());
+        assert!(connections.register(client(Principal::Root), Kind::Admin, 100).is_ok());
+        drop(held);
+        assert_eq!(connections.total(kind), 0);
+    }
+}
+
+#[test]
 fn a_review_closes_what_has_lost_a_right_or_its_token() {
     let (one, two) = (Some(user("a", "x", None)), Some(user("a", "x,y", None)));
     for (kind, reviews, closed) in [

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::MachinePair;
-use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events};
+use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events, largest_share};
 use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
@@ -236,7 +236,8 @@ impl Memory {
             self.free_unreferenced();
         }
         if is_full(self) {
-            return refuse("best-effort channels have reached their memory limit");
+            let most = largest_share("channel", self.machine.memory_by_channel());
+            return refuse(&format!("best-effort channels have reached their memory limit{most}"));
         }
         Ok(())
     }
@@ -264,8 +265,7 @@ impl Memory {
 
     /// Memory used by the live payloads.
     fn needed_bytes(&self) -> u64 {
-        let retained = self.machine.channels().map(|channel| channel.retained());
-        retained.map(|t| t.bytes + t.events * limits::BEST_EFFORT_EVENT_OVERHEAD).sum()
+        self.machine.memory_by_channel().map(|(_, bytes)| bytes as u64).sum()
     }
 
     fn free_unreferenced(&mut self) {

@@ -181,6 +181,7 @@ impl Session {
                 self.step(Step::Transact(Box::new(transact), principal.clone()))
             }
             ClientMessage::Skip(skip) => self.skip(skip),
+            ClientMessage::CloseLane(close) => self.close_lane(close),
             ClientMessage::Serve(serve) => self.serve_source(serve),
             ClientMessage::Polled(polled) => self.polled(polled),
             ClientMessage::Attach(mut attach) => {

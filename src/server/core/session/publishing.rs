@@ -231,6 +231,15 @@ impl Session {
         self.propose(Command::SkipSequences { lane, epoch, through }, Pending::Skip { request });
     }
 
+    pub(super) fn close_lane(&mut self, close: wire::CloseLane) {
+        let wire::CloseLane { request, lane, epoch, .. } = close;
+        match self.check_epoch(lane, epoch) {
+            // It is answered as a skip is.
+            Ok(()) => self.propose(Command::CloseLane { lane, epoch }, Pending::Skip { request }),
+            Err(rejection) => self.fail(request, rejection),
+        }
+    }
+
     pub(super) fn skipped(&mut self, request: u32, reply: Result<Reply, Rejection>) {
         match reply {
             Ok(_) => self.send(Done { request }),

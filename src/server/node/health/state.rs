@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::limits::{self, Clients};
 use super::proxies::{Backlogs, Selection};
-use super::{bridges, filters};
+use super::{bridges, capacity, filters};
 use crate::adapters::webhook;
 use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Proxy};
@@ -63,6 +63,7 @@ impl State {
 
     pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
         let machines = self.copy.machines();
+        capacity::state_metrics(&machines, sample);
         hosts::metrics(&self.hosts, sample);
         schedules::metrics(&self.stalls, sample);
         self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));

@@ -10,6 +10,7 @@ use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members, running_im
 use crate::client::{AdminClient, AdminError};
 use crate::core::machine::{Bridge, Command, Reply};
 use crate::support::env::Runtime;
+use crate::support::log::warn;
 use crate::transport::{Net, Network};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Rejection, Subscription,
@@ -234,6 +235,28 @@ impl<N: Net> AdminContext<N> {
         join_all(removals).await.into_iter().flatten().collect()
     }
 
+    /// Has the peer remove the bridge's lanes, and this cluster's report unless another bridge sends it.
+    async fn forget_at_peer(&self, bridge: &Bridge) {
+        let Some(bond) = bridge.pinned_clusters().filter(|_| self.is_original(bridge)) else {
+            return;
+        };
+        let is_member = |of: &Bridge| TokenDigest::of(&of.spec().token).is_some();
+        let reports_too = |other: &Bridge| {
+            other.id() != bridge.id()
+                && other.pinned_clusters() == Some(bond)
+                && is_member(other) == is_member(bridge)
+        };
+        let stays = self.replica().read(|machine| machine.bridges().any(reports_too));
+        let peer = self.admin_of_peer(bridge);
+        let request = peer.forget_bridge(bridge.spec().tag, (!stays).then_some(bond.home));
+        let error = match tokio::time::timeout(PEER_WAIT, request).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        warn!(bridge = %bridge.name(), %error, "the other cluster may keep this cluster's report; `aqueduct clusters rm` there removes it");
+    }
+
     /// Removes the proxies at the peer first and the definition last. If this leader dies in
     /// between, the definition still names those proxies.
     async fn tear_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
@@ -247,6 +270,10 @@ impl<N: Net> AdminContext<N> {
         self.execute(Command::PauseBridge { bridge, paused: true }).await?;
         self.bridge_handle().notify_changed();
         let left_at_peer = self.remove_proxies_at_peer(&defined, &defined.spec().legs).await;
+        // While a proxy collects events there, the peer's alert about a silent member is right.
+        if left_at_peer.is_empty() {
+            self.forget_at_peer(&defined).await;
+        }
         self.execute(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
             let message = format!(
                 "bridge '{name}' was paused, and its removal was not confirmed: {}",

@@ -42,7 +42,8 @@ impl<N: Net> AdminContext<N> {
             let members = machine.member_clusters().cloned().collect();
             (members, machine.cluster_reports().filter_map(decode).collect())
         });
-        let (mut latest, now) = (self.reports().merged_with(replicated), self.replica().now());
+        let now = self.replica().now();
+        let mut latest = self.reports().merged_with(replicated, now);
         let ago = |at: Timestamp| now.millis_since(at);
         let mut clusters: Vec<ClusterEntry> = Vec::new();
         for member in members {
@@ -198,7 +199,8 @@ impl<N: Net> AdminContext<N> {
             let age = self.replica().now().millis_since(at);
             age < limits::CLUSTER_REPORT_EVERY_MS && !differ(&known, report)
         });
-        if is_known || self.replica().protocol_version() < ROUTES_SINCE {
+        let is_late = self.reports().has_left(reporter, self.replica().now());
+        if is_known || is_late || self.replica().protocol_version() < ROUTES_SINCE {
             return;
         }
         let report = serde_json::to_vec(report).unwrap_or_default().into();

@@ -1,7 +1,7 @@
 //! Lists and closes the connections of clients.
 //!
 //! The node that serves a connection reports it: the leader a data connection, also a relayed one,
-//! and any node its own admin connections.
+//! and any node its own admin and HTTP connections.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ impl<N: Net> AdminContext<N> {
     /// The connections of clients, without those that pass requests from node to node.
     fn served_connections(&self) -> impl Iterator<Item = ConnectionInfo> {
         let all = self.access().connections.list().into_iter();
-        all.filter(|open| matches!(open.kind, Kind::Data | Kind::Admin))
+        all.filter(|open| matches!(open.kind, Kind::Data | Kind::Admin | Kind::Http))
     }
 
     fn connection_id(&self, open: &ConnectionInfo) -> ConnectionId {
@@ -163,7 +163,12 @@ fn client_report(id: ConnectionId, open: ConnectionInfo) -> ConnectionReport {
     (report.id, report.node, report.via) = (id.to_string(), id.node, client.via);
     (report.user, report.name) = (client.principal.name().to_string(), client.name);
     (report.addr, report.adapter) = (client.addr, client.adapter);
-    report.kind = if kind == Kind::Data { "data" } else { "admin" }.into();
+    report.kind = match kind {
+        Kind::Data => "data",
+        Kind::Http => "http",
+        _ => "admin",
+    }
+    .into();
     report.age_ms = age.as_millis() as u64;
     report
 }

@@ -184,6 +184,7 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.peer_legs(call.principal, &legs, known_as.as_ref())).await,
             UpdateImport { channel, proxy, update, known_as } =>
                 admin.update_import(call.principal, (channel, proxy), update, known_as.as_ref()).await,
+            ForgetBridge { tag, leaving } => admin.forget_bridge(call.principal, tag, leaving).await,
             RemoveImport { channel, proxy } =>
                 admin.remove_import(call.principal, &channel, &proxy).await,
             SetTime { dry_run } => call.changed(admin.set_time(dry_run).await),

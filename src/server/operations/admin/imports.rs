@@ -9,10 +9,13 @@ use super::context::AdminContext;
 use super::rejections::{find_proxy, unknown_channel};
 use crate::core::access::{Need, Principal};
 use crate::core::filter::Filter;
-use crate::core::machine::{Command, Machine, Proxy, Target, is_of_bridge};
+use crate::core::machine::{
+    Bridge, Command, Lane, Machine, Proxy, ReporterId, Target, is_of_bridge,
+};
 use crate::transport::Net;
 use crate::types::{
-    ClusterId, Code, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right, limits,
+    ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right,
+    limits,
 };
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
@@ -113,6 +116,48 @@ impl<N: Net> AdminContext<N> {
             .replica()
             .read(|machine| find_import(machine, principal, channel, proxy).map(Proxy::id))?;
         self.execute(Command::DeleteProxy { proxy }).await.map(drop)
+    }
+
+    /// Removes what a bridge has left here besides its proxies.
+    pub(crate) async fn forget_bridge(
+        &self,
+        principal: &Principal,
+        tag: u64,
+        leaving: Option<ClusterId>,
+    ) -> Result<(), Rejection> {
+        let lanes = self.replica().read(|machine| lanes_of_bridge(machine, principal, tag));
+        let reporter = leaving.and_then(|cluster| reporter_of(principal, cluster));
+        if let Some(reporter) = &reporter {
+            self.reports().leave(reporter, self.replica().now());
+        } else if lanes.is_empty() {
+            return Ok(());
+        }
+        self.execute(Command::ForgetBridge { lanes, reporter }).await.map(drop)
+    }
+}
+
+/// The lanes of the bridge with this tag that the principal could take over, also those of former legs.
+fn lanes_of_bridge(machine: &Machine, principal: &Principal, tag: u64) -> Vec<LaneId> {
+    let prefix = match principal {
+        Principal::Cluster(member) => format!("{}.{}", member.admin(), Bridge::lane_prefix(tag)),
+        _ => Bridge::lane_prefix(tag),
+    };
+    machine
+        .channels()
+        .filter(|channel| principal.meets(Need::Bridge(Right::Publish, channel.name())))
+        .flat_map(|channel| machine.lanes_of(channel.id()))
+        .filter(|lane| lane.name().is_some_and(|name| name.as_str().starts_with(&prefix)))
+        .map(Lane::id)
+        .collect()
+}
+
+/// The key of the report of `cluster`, if the principal may report for it.
+fn reporter_of(principal: &Principal, cluster: ClusterId) -> Option<ReporterId> {
+    match principal {
+        Principal::Cluster(member) => {
+            (member.cluster == Some(cluster)).then(|| (Some(member.token), member.name.clone()))
+        }
+        _ => principal.meets(Need::Report).then(|| (None, Name::made(cluster.to_string()))),
     }
 }
 

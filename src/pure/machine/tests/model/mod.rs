@@ -554,6 +554,7 @@ impl Model {
             Command::SkipSequences { lane, epoch, through } => self.skip(*lane, *epoch, *through),
             Command::Settle(settle) => self.settle_by_consumer(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
+            Command::CloseLane { .. } => unreachable!("`capacity.rs` tests it"),
             Command::OpenSeatedLane { .. } => unreachable!("seats are tested with sessions"),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
             Command::RecordRate { proxy, used } => {
@@ -579,6 +580,7 @@ impl Model {
             | Command::ConfirmImportUpdate { .. }
             | Command::RotateCluster { .. }
             | Command::PermitRelay { .. }
+            | Command::ForgetBridge { .. }
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::SetDeadLetterChannel { proxy, channel, settings } => {

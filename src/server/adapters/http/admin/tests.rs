@@ -49,7 +49,10 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "`aqueduct backup` checks and writes the files",
     ),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),
-    ("PeerLegs UpdateImport RemoveImport", "only the bridges of other clusters make them"),
+    (
+        "PeerLegs UpdateImport RemoveImport ForgetBridge",
+        "only the bridges of other clusters make them",
+    ),
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("FindProxies", "the listings of SQS make it"),
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),

@@ -157,7 +157,11 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
         }
-        if matches!(command, Command::BeginProtocol16) && !self.may_log(ProtocolLevel::V16) {
+        if matches!(
+            command,
+            Command::BeginProtocol16 | Command::CloseLane { .. } | Command::ForgetBridge { .. }
+        ) && !self.may_log(ProtocolLevel::V16)
+        {
             let message = "the leader does not know every member's version";
             return done(Ok(Reply::Rejected(Rejection::new(Code::VersionMismatch, message))));
         }
