@@ -669,4 +669,11 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn quotas() -> Answer<QuotaList> = Quotas {
         kind: Read, on: Leader, since: QUOTAS, needs: AnyUser
     }
+
+    /// Removes the lanes of another cluster's bridge, as far as the caller may use them. `leaving` is that
+    /// cluster, if it has no other bridge to this one: its report and its unused admins then go too.
+    #[doc(hidden)]
+    pub fn forget_bridge(tag: u64, leaving: Option<ClusterId>) -> () = ForgetBridge {
+        kind: Idempotent, on: Leader, since: Some((16, "the removal of a bridge's lanes")), needs: Nothing
+    }
 }}}

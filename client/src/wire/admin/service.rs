@@ -8,8 +8,8 @@ use tracing::instrument::WithSubscriber;
 use super::server::{AdminStream, RequestHandler};
 use super::*;
 use crate::types::{
-    AccessKey, BridgeSpec, BridgeUpdate, Code, HostLoad, JobPage, JobQuery, MoveSpec, MoveTask,
-    Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec, Rejection, Rights, Seq,
+    AccessKey, BridgeSpec, BridgeUpdate, ClusterId, Code, HostLoad, JobPage, JobQuery, MoveSpec,
+    MoveTask, Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec, Rejection, Rights, Seq,
     SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
 };
 

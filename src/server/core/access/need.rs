@@ -81,6 +81,7 @@ impl<'a> Need<'a> {
             ClientMessage::SettleAndPull(_) => Need::Nothing,
             ClientMessage::Publish(_)
             | ClientMessage::Skip(_)
+            | ClientMessage::CloseLane(_)
             | ClientMessage::Serve(_)
             | ClientMessage::Polled(_)
             | ClientMessage::Credit(_)

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::MachinePair;
 use super::quotas::{Charge, Rates};
-use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events};
+use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events, largest_share};
 use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
@@ -261,7 +261,8 @@ impl Memory {
             self.free_unreferenced();
         }
         if is_full(self) {
-            return refuse("best-effort channels have reached their memory limit");
+            let most = largest_share("channel", self.machine.memory_by_channel());
+            return refuse(&format!("best-effort channels have reached their memory limit{most}"));
         }
         Ok(())
     }
@@ -289,8 +290,7 @@ impl Memory {
 
     /// Memory used by the live payloads.
     fn needed_bytes(&self) -> u64 {
-        let retained = self.machine.channels().map(|channel| channel.retained());
-        retained.map(|t| t.bytes + t.events * limits::BEST_EFFORT_EVENT_OVERHEAD).sum()
+        self.machine.memory_by_channel().map(|(_, bytes)| bytes as u64).sum()
     }
 
     fn free_unreferenced(&mut self) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::limits::{self, Clients};
 use super::proxies::{Backlogs, Selection};
-use super::{bridges, filters, quotas};
+use super::{bridges, capacity, filters, quotas};
 use crate::adapters::webhook;
 use crate::core::access::Principal;
 use crate::core::delivery::{MachinePair, StateCopy};
@@ -68,6 +68,7 @@ impl State {
 
     pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
         let machines = self.copy.machines();
+        capacity::state_metrics(&machines, sample);
         hosts::metrics(&self.hosts, sample);
         schedules::metrics(&self.stalls, sample);
         quotas::metrics(&self.quotas, sample);
