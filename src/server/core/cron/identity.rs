@@ -26,6 +26,19 @@ pub(crate) struct Clashes {
 }
 
 impl Clashes {
+    /// Finds out only whether this schedule clashes, without decoding the events of all others.
+    pub fn of_one(machine: &Machine, name: &Name, schedule: &Schedule) -> Clashes {
+        let source = own_source(schedule);
+        let clashes = source.is_some()
+            && machine.schedules().any(|(_, other_name, other)| {
+                other_name == name
+                    && other.revision != schedule.revision
+                    && own_source(other) == source
+            });
+        let revisions = BTreeSet::from_iter(clashes.then_some(schedule.revision));
+        Clashes { revisions, ..Clashes::default() }
+    }
+
     /// Finds them again if a schedule was set or removed.
     pub fn update(&mut self, machine: &Machine) {
         let now = machine

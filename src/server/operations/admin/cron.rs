@@ -128,8 +128,7 @@ impl<N: Net> AdminContext<N> {
                 .replica()
                 .read(|machine| find_channel(machine, channel).map(|found| self.origin(found)))?;
             let time = schedule.next.unwrap_or_else(|| self.date());
-            let mut clashes = Clashes::default();
-            self.replica().read(|machine| clashes.update(machine));
+            let clashes = self.replica().read(|machine| Clashes::of_one(machine, name, &schedule));
             let id_suffix = clashes.id_suffix(channel, &schedule);
             let event = cron::event(name, &schedule.definition, time, &id_suffix)?;
             let defaults = CloudDefaults::in_channel(&event, 0, origin.source(Seq::MAX));
