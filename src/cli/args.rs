@@ -10,6 +10,7 @@ mod clusters;
 mod compat;
 mod cron;
 mod dead;
+mod definitions;
 mod events;
 mod filter;
 mod hosts;
@@ -31,8 +32,8 @@ use serde::Serialize;
 
 pub use self::compat::Letters;
 pub(crate) use self::{
-    agent::*, bench::*, cron::*, dead::*, events::*, filter::*, hosts::*, jobs::*, node::*,
-    receive::*, shell::*, subjects::*, users::*, webhook::*,
+    agent::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*, hosts::*, jobs::*,
+    node::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -151,6 +152,20 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Show scheduling policies and the wait times of proxies and lanes
     #[command(subcommand)]
     Scheduler(Scheduler),
+    /// Print the definitions of the cluster as TOML, without secrets
+    #[command(after_help = "Examples:
+  aqueduct export > cluster.toml
+  aqueduct export --channels 'shop.*' > shop.toml
+
+A user without a role gets the channels that it manages.")]
+    Export(DefinitionScope),
+    /// Make the cluster match a file of definitions
+    #[command(after_help = "Examples:
+  aqueduct apply cluster.toml --dry-run
+  aqueduct apply shop.toml --prune --channels 'shop.*'
+
+`aqueduct export` writes such a file. The whole file is checked before anything changes.")]
+    Apply(Apply),
     /// Manage bridges, which export events to and import events from other clusters
     #[command(subcommand)]
     Bridge(Bridge),

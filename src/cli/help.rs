@@ -11,6 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Get started", &["demo", "node", "status"]),
     ("Publish and receive", &["pub", "sub", "pull", "ack", "nack", "touch", "cron", "serve"]),
     ("Set up channels and consumers", &["channel", "proxy", "filter", "webhook", "qos", "admin"]),
+    ("Keep definitions in a file", &["export", "apply"]),
     ("Inspect events and jobs", &["explain", "jobs", "dead", "events", "subjects", "scheduler"]),
     ("Operate a cluster", &["cluster", "config", "health", "audit", "drill", "bench"]),
     ("Control access", &["user", "cert", "connections"]),

@@ -30,9 +30,9 @@ use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
-    admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, cron, dead, dump,
-    events, explain, filter, hosts, jobs, proxies, publish, qos, receive, recover, scheduler,
-    serve, shell, status, subjects, users, webhook,
+    admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, cron, dead,
+    definitions, dump, events, explain, filter, hosts, jobs, proxies, publish, qos, receive,
+    recover, scheduler, serve, shell, status, subjects, users, webhook,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
@@ -197,6 +197,8 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Dead(command) => dead::run(common, command).boxed_local(),
         Command::Cron(command) => cron::run(common, command).boxed_local(),
         Command::Bridge(command) => bridge::run(common, command).boxed_local(),
+        Command::Export(flags) => definitions::export(common, flags).boxed_local(),
+        Command::Apply(flags) => definitions::apply(common, flags).boxed_local(),
         Command::Pub(flags) => publish::run(common, flags).boxed_local(),
         Command::Serve(flags) => serve::run(common, flags).boxed_local(),
         Command::Sub(flags) => receive::subscribe(common, flags).boxed_local(),

@@ -23,7 +23,7 @@ pub mod consensus {
 }
 
 pub mod cron {
-    pub use crate::core::cron::set_command;
+    pub use crate::core::cron::{definition, set_command};
     pub use crate::core::machine::Schedule;
 }
 
@@ -47,7 +47,7 @@ pub mod http {
 pub mod machine {
     pub use crate::core::machine::{
         Batch, Bridge, Channel, Command, Machine, Proxy, RecordedOutcome, Reply, SubjectKey,
-        Target, USERS_MAX, WEBHOOKS_MAX,
+        Target, USERS_MAX, WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate, is_of_bridge,
     };
 
     /// Whether some chunk has dropped the slots that nobody waits for.

@@ -22,6 +22,7 @@ mod consuming;
 mod datagrams;
 mod dead_letters;
 mod dedup;
+mod definitions;
 mod delivery;
 mod deploy;
 mod disaster;

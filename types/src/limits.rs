@@ -40,6 +40,8 @@ pub const LABELS_MAX: usize = 128;
 pub const LABEL_KEY_BYTES_MAX: usize = 512;
 /// The keys and values of all labels of a channel together.
 pub const LABEL_BYTES_MAX: usize = 32 << 10;
+/// The size of a file for `aqueduct apply`. A larger one is refused.
+pub const DEFINITIONS_BYTES_MAX: usize = 16 << 20;
 /// Schedules per cluster. One more is refused with `not_allowed`.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// The events of all schedules together, which every snapshot holds. More is refused with `not_allowed`.

@@ -1,6 +1,6 @@
 //! `bridge`: manages the bridges that transfer events between clusters.
 
-mod comparison;
+pub(super) mod comparison;
 mod definition;
 mod text;
 
@@ -158,7 +158,7 @@ async fn find(admin: &Admin, name: &Name) -> Result<Answer<BridgeReport>, Failur
 }
 
 /// Says what keeps a bridge that was just defined or changed from working as meant.
-async fn warn(admin: &Admin, name: &Name, servers: &[String], has_token: bool) {
+pub(super) async fn warn(admin: &Admin, name: &Name, servers: &[String], has_token: bool) {
     if let Some(server) = connect::first_exposed(servers, false).filter(|_| has_token) {
         eprintln!("note: the bridge sends its token to {server} unencrypted; use tls://");
     }

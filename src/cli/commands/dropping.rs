@@ -109,7 +109,7 @@ fn backlogs(proxies: &[&ProxyReport]) -> String {
 
 /// Whether settings at `level` shorten the proxy's timeout or expiry, or lower a limit that discards
 /// below its backlog.
-fn tightens_limit(
+pub fn tightens_limit(
     channel: &ChannelReport,
     proxy: &ProxyReport,
     level: Level,

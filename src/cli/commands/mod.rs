@@ -12,6 +12,7 @@ pub mod connections;
 pub(crate) mod cron;
 pub mod dead;
 pub mod dedup;
+pub(crate) mod definitions;
 mod dropping;
 pub mod dump;
 pub mod events;

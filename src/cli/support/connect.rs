@@ -17,7 +17,7 @@ use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options}
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
-use crate::types::{Name, Right, TokenDigest};
+use crate::types::{ClusterId, Name, Right, TokenDigest};
 use crate::wire::admin::ConnectionReport;
 
 /// The admin client of all commands, which dials the addresses of every adapter.
@@ -183,7 +183,28 @@ async fn note_closes(mut events: mpsc::Receiver<ConnectionEvent>) {
 /// Creates an admin client, which connects on its first request.
 pub fn admin(common: &Common) -> Result<Admin, Failure> {
     note_if_unreachable(common);
-    let mut options = AdminOptions::new(servers(common));
+    admin_with(common, AdminOptions::new(servers(common)))
+}
+
+/// Creates an admin client for many requests, and returns it with the id of its cluster. A follower
+/// forwards each request over a new connection, so if the members are dialled at their own addresses,
+/// the client tries the leader first.
+pub async fn admin_at_leader(common: &Common) -> Result<(Admin, ClusterId), Failure> {
+    let info = admin(common)?.cluster_info().await?;
+    let given = servers(common);
+    let scheme = given.iter().find_map(|server| {
+        let address = split_scheme(server).1;
+        let is_member = info.members.iter().any(|member| member.client_addr == address);
+        server.strip_suffix(address).filter(|_| is_member)
+    });
+    let leader = scheme.zip(info.leader).map(|(scheme, of)| format!("{scheme}{}", of.client_addr));
+    let others = given.iter().filter(|server| Some(*server) != leader.as_ref());
+    let mut options = AdminOptions::new(leader.iter().chain(others));
+    options.cluster = Some(info.cluster_id);
+    Ok((admin_with(common, options)?, info.cluster_id))
+}
+
+fn admin_with(common: &Common, mut options: AdminOptions) -> Result<Admin, Failure> {
     (options.token, options.patience) = (token(common)?, timeout(common)?);
     Ok(AdminClient::over(network(common)?, options))
 }

@@ -63,6 +63,7 @@ fn the_page_of_limits_is_current() {
             LABELS_MAX,
             LABEL_KEY_BYTES_MAX,
             LABEL_BYTES_MAX,
+            DEFINITIONS_BYTES_MAX,
             BEST_EFFORT_BYTES_MAX,
             BEST_EFFORT_EVENTS_MAX,
             BEST_EFFORT_MEMORY_BYTES

@@ -9,7 +9,7 @@ use crate::types::{BridgeSpec, BridgeUpdate, Direction, Leg, Name, QosKey};
 use crate::wire::admin::{BridgeFilters, BridgeReport, LegReport};
 
 /// The legs of a bridge with their filters. The exports of a standby are its primary's.
-fn own_legs(bridge: &BridgeReport, filters: &BridgeFilters) -> Vec<Leg> {
+pub fn own_legs(bridge: &BridgeReport, filters: &BridgeFilters) -> Vec<Leg> {
     let is_own = |leg: &&LegReport| leg.way == Direction::Import || bridge.standby_for.is_none();
     let with_filter = |leg: &LegReport| {
         let filter = filters.of(&bridge.name, leg).and_then(|leg| leg.filter.as_deref());

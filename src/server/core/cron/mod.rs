@@ -31,7 +31,7 @@ use crate::wire::admin::ScheduleSpec;
 const DEADLINES_MS: RangeInclusive<u64> = 1000..=366 * 86_400_000;
 
 /// The form in which a schedule is stored and compared.
-pub(crate) fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Rejection> {
+pub fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Rejection> {
     if let Some(ms) = spec.deadline_ms.filter(|ms| !DEADLINES_MS.contains(ms)) {
         return Err(Rejection::new(Code::BadRequest, format!("a deadline cannot be {ms} ms"))
             .hint("give one from 1s to 366d, or none"));

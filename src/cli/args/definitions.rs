@@ -1,0 +1,36 @@
+//! The arguments of `export` and `apply`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::types::ChannelSet;
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct DefinitionScope {
+    /// Only these channels, and no quotas, users, member clusters or bridges; repeatable.
+    #[arg(long, value_name = "PATTERN")]
+    pub channels: Vec<ChannelSet>,
+    /// Only quotas, users, member clusters and bridges.
+    #[arg(long, conflicts_with = "channels")]
+    pub no_channels: bool,
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct Apply {
+    /// The TOML file, or - for stdin.
+    pub file: PathBuf,
+    /// Check the file and show the difference, but change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also remove what the file does not name, as far as the caller manages it.
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not ask before events are dropped or tokens are revoked.
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub scope: DefinitionScope,
+}

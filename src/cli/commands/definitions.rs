@@ -1,0 +1,180 @@
+//! `export` and `apply`: the definitions of a cluster as a TOML file. Both use only admin operations,
+//! with the caller's rights.
+//!
+//! | step | files |
+//! |---|---|
+//! | what is defined | `model`, `schedule` |
+//! | from a file | `source`, `entry`, `parse`, `secrets` |
+//! | from a cluster | `read`, `webhooks` |
+//! | what must change, and whether it can (pure) | `plan`, `delta`, `check`, `trial` |
+//! | as text (pure) | `render`, `diff` |
+//! | carrying it out | `losses`, `execute` |
+
+mod check;
+mod delta;
+mod diff;
+mod entry;
+mod execute;
+mod losses;
+mod model;
+mod parse;
+mod plan;
+mod read;
+mod render;
+mod schedule;
+mod secrets;
+mod source;
+#[cfg(test)]
+mod tests;
+mod trial;
+mod webhooks;
+
+use std::io::Write;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::json;
+
+use self::model::Scope;
+use self::plan::Change;
+use self::secrets::Secrets;
+use self::source::Source;
+use crate::args::{Apply, Common, DefinitionScope, Format};
+use crate::support::exit::{Exit, Failure};
+use crate::support::{confirm, connect, output};
+use crate::types::{ChannelSet, Name, Timestamp, limits};
+
+/// The requests that are in flight at a time. The rest of the limit is for the client's own probes.
+const IN_FLIGHT: usize = limits::ADMIN_REQUESTS_MAX - 2;
+
+/// Runs `export`.
+pub async fn export(common: &Common, flags: &DefinitionScope) -> Result<Exit, Failure> {
+    let scope = scope(flags);
+    let (admin, id) = connect::admin_at_leader(common).await?;
+    let mut cluster = read::overview(&admin).await?;
+    let is_wanted = |name: &Name| {
+        scope.has_channel(name) && (cluster.rights.role.is_some() || cluster.manages(name))
+    };
+    let mut names = Vec::new();
+    for channel in cluster.channels.values().filter(|channel| is_wanted(&channel.name)) {
+        if !model::is_automatic(&channel.name) {
+            names.push(channel.name.clone());
+        } else if channel.proxies > 0 {
+            let message = format!("the proxies of '{}' are left out", channel.name);
+            output::warn(&message, "dead_letter_channel names a channel that a file can define");
+        }
+    }
+    if names.is_empty() && !flags.no_channels {
+        output::warn("no channel is exported", "check --channels, and the right `manage`");
+    }
+    read::channels(&admin, id, &names, &mut cluster).await?;
+    cluster.definitions.retain(|key, _| {
+        scope.has(key) && (key.channel.is_some() || cluster.rights.role.is_some())
+    });
+    let text = render::file(&cluster.definitions);
+    if text.len() > limits::DEFINITIONS_BYTES_MAX {
+        output::warn("this export is too large for `apply`", "split it with --channels");
+    }
+    if common.output == Format::Table {
+        output::is_still_read(std::io::stdout().write_all(text.as_bytes()))?;
+    } else {
+        output::result(common.output, &json!({"toml": text}), |_| String::new());
+    }
+    Ok(Exit::Ok)
+}
+
+/// Runs `apply`.
+pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
+    let scope = scope(&flags.scope);
+    let source = Source::read(&flags.file)?;
+    let located = |fault| source.failure(fault);
+    let mut file = parse::file(&source.text).map_err(located)?;
+    source.warn(&file.warnings);
+    check::scope(&file, &scope).map_err(located)?;
+    secrets::read_urls(&mut file, &source.directory).map_err(located)?;
+
+    let (admin, id) = connect::admin_at_leader(common).await?;
+    let mut cluster = read::overview(&admin).await?;
+    let pruned = flags.prune.then_some(&scope);
+    let names = plan::channels_to_read(&file, &cluster, pruned);
+    read::channels(&admin, id, &names, &mut cluster).await?;
+    webhooks::compare_credentials(&admin, &file, &mut cluster).await?;
+
+    let mut plan = plan::plan(&file, &cluster, pruned);
+    check::plan(&file, &cluster, &plan).map_err(located)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    trial::run(&file, &cluster, &plan, Timestamp(now.as_micros() as u64)).map_err(located)?;
+    let secrets = Secrets::prepare(&file, &source.directory, &plan.changes).map_err(located)?;
+    if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &plan.changes).await? {
+        return Err(source.failure(file.refusal(key, refusal)));
+    }
+    losses::note(&admin, &cluster, &mut plan.changes).await?;
+
+    let planned = Vec::from_iter(&plan.changes);
+    if common.output == Format::Table && !planned.is_empty() {
+        output::say(diff::text(&planned));
+    }
+    if flags.dry_run || planned.is_empty() {
+        return Ok(report(common.output, &planned, flags.dry_run));
+    }
+    if !flags.yes {
+        ask(&planned, file.definitions.is_empty()).await?;
+    }
+    secrets.write()?;
+    let (done, failure) = execute::all(&admin, &plan.changes, &secrets).await?;
+    Ok(match failure {
+        None => report(common.output, &done, false),
+        Some(failure) => report_failure(common.output, &done, planned.len(), failure),
+    })
+}
+
+fn scope(flags: &DefinitionScope) -> Scope {
+    if flags.no_channels {
+        Scope::NoChannels
+    } else if flags.channels.is_empty() {
+        Scope::All
+    } else {
+        Scope::Channels(flags.channels.iter().flat_map(ChannelSet::patterns).cloned().collect())
+    }
+}
+
+/// Asks before anything is lost, and fails if nobody can answer.
+async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
+    let mut losses =
+        changes.iter().filter_map(|of| Some(format!("{}: {}", of.key, of.loss.as_ref()?)));
+    // An empty file is often the output of a command that failed.
+    let emptied = is_file_empty.then(|| "the file is empty, so --prune keeps nothing".to_string());
+    let Some(first) = emptied.or_else(|| losses.next()) else { return Ok(()) };
+    let stake = match losses.count() {
+        0 => first,
+        more => format!("{first} (and {more} more with a warning)"),
+    };
+    if confirm::is_wanted(false) {
+        return confirm::ask(&format!("{stake}. Apply the file?"), "nothing was changed").await;
+    }
+    Err(Failure::from(anyhow::anyhow!("{stake}; nothing was changed"))
+        .hint("read the warnings of --dry-run, then pass --yes"))
+}
+
+fn report(format: Format, changes: &[&Change], dry_run: bool) -> Exit {
+    let document = json!({"changes": diff::json(changes), "dry_run": dry_run});
+    output::result(format, &document, |_| diff::summary(changes, dry_run));
+    Exit::Ok
+}
+
+fn report_failure(format: Format, done: &[&Change], planned: usize, mut failure: Failure) -> Exit {
+    let hint = format!(
+        "{}\n{} of {planned} changes were made; a second run makes the rest",
+        failure.hint,
+        done.len()
+    );
+    failure.hint = hint.trim_start().into();
+    if format == Format::Table {
+        done.iter().for_each(|of| output::say(format_args!("{}d {}", of.action(), of.key)));
+        failure.print(format);
+    } else {
+        let mut document = failure.to_json();
+        document["changes"] = diff::json(done);
+        output::say(document);
+    }
+    failure.exit
+}

@@ -1,0 +1,221 @@
+//! Finds the changes that cannot be made in this cluster, or by this caller.
+
+use std::collections::BTreeSet;
+
+use super::delta;
+use super::model::{Cluster, Definition, Key, Kind, Scope, Settings};
+use super::parse::File;
+use super::plan::{Change, Plan};
+use super::source::Fault;
+use crate::types::{Code, Direction, Name, QosKey, QuotaResource, Rejection, Right, UserRole};
+
+pub fn scope(file: &File, scope: &Scope) -> Result<(), Fault> {
+    let Some(key) = file.definitions.keys().find(|key| !scope.has(key)) else { return Ok(()) };
+    let flag = if matches!(scope, Scope::NoChannels) { "--no-channels" } else { "--channels" };
+    Err(file.fault(key, &format!("{flag} excludes it"), "move it to another file"))
+}
+
+pub fn plan(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
+    for change in &plan.changes {
+        rights(cluster, change)
+            .and_then(|()| version(cluster, change))
+            .and_then(|()| possible(cluster, change))
+            .and_then(|()| protection(cluster, plan, change))
+            .map_err(|refusal| file.refusal(&change.key, refusal))?;
+    }
+    references(file, plan)?;
+    quotas(file, cluster, plan)
+}
+
+fn refusal(message: &str, hint: &str) -> Rejection {
+    Rejection::new(Code::NotAllowed, message).hint(hint)
+}
+
+fn dead_letter_channel(definition: Option<&Definition>) -> Option<&Name> {
+    definition?.settings()?.qos.dead_letter_channel()
+}
+
+fn rights(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
+    let Change { key, old, new, .. } = change;
+    let lacks = |what: &str| {
+        let message = format!("user '{}' needs {what} to {} it", cluster.caller, change.action());
+        Err(refusal(&message, "ask an operator; `aqueduct user whoami` shows your rights"))
+    };
+    let Some(channel) = &key.channel else {
+        return if cluster.is_operator() { Ok(()) } else { lacks("the role `operator`") };
+    };
+    let mut needs = Vec::new();
+    let is_new_proxy = key.kind == Kind::Proxy && old.is_none();
+    let consumes = cluster.rights.allow(Right::Consume, channel)
+        || cluster.rights.allow_proxy(channel, &key.name);
+    if !is_new_proxy || !consumes {
+        needs.push((Right::Manage, channel));
+    }
+    if change.webhook_to_set().is_some() {
+        needs.extend([(Right::Manage, channel), (Right::Consume, channel)]);
+    }
+    if key.kind == Kind::Schedule && new.is_some() {
+        needs.push((Right::Publish, channel));
+    }
+    if let Some(target) = dead_letter_channel(new.as_ref())
+        && Some(target) != dead_letter_channel(old.as_ref())
+    {
+        needs.extend((!consumes).then_some((Right::Consume, channel)));
+        needs.push((Right::Publish, target));
+    }
+    match needs.into_iter().find(|(right, of)| !cluster.rights.allow(*right, of)) {
+        Some((right, of)) => lacks(&format!("the right `{right}` on '{of}'")),
+        None => Ok(()),
+    }
+}
+
+/// Refuses what came with protocol 16, if the cluster is older.
+fn version(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
+    let feature = match &change.new {
+        _ if cluster.quotas.is_some() => None,
+        Some(Definition::Quota(_)) => Some((16, "quotas")),
+        Some(Definition::User(of)) if !of.consume_proxies.is_empty() => {
+            Some((16, "rights on proxies"))
+        }
+        Some(Definition::Schedule(of)) if of.spec.deadline_ms.is_some() => Some((16, "deadline")),
+        Some(Definition::Settings(of)) => of.qos.newest_property(),
+        Some(Definition::Bridge(of)) => of.qos.newest_property(),
+        _ => None,
+    };
+    let Some((16.., feature)) = feature else { return Ok(()) };
+    Err(Rejection::new(Code::VersionMismatch, format!("the cluster is too old for {feature}"))
+        .hint("upgrade all nodes, or leave that out"))
+}
+
+fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
+    use Definition::{Bridge, Schedule, User};
+    let fixed = |what: &str| {
+        let hint = "keep it as it is, and define the new one under another name";
+        Err(refusal(&format!("its {what} cannot change"), hint))
+    };
+    if let [old, Some(new)] = change.webhooks()
+        && new.whole_url().is_none()
+        && old.is_none_or(|old| old.shown_url() != new.shown_url())
+    {
+        let hint = "write the whole URL into the file that webhook.url_file names";
+        return Err(refusal("the export has left out a part of its webhook's URL", hint));
+    }
+    let reliability = |of: &Settings| QosKey::EVENT_RELIABILITY.resolve(&[&of.qos]);
+    match (&change.old, &change.new) {
+        (Some(Definition::Settings(old)), Some(Definition::Settings(new))) => {
+            if old.admin != new.admin {
+                return fixed("admin");
+            }
+            // The default channel cannot be created with its reliability.
+            let is_unused = change.key.is_built_in()
+                && cluster
+                    .channels
+                    .get(&change.key.name)
+                    .is_none_or(|of| of.last_seq + of.proxies == 0);
+            if reliability(old) != reliability(new) && !is_unused {
+                return fixed("event_reliability");
+            }
+            Ok(())
+        }
+        (Some(Bridge(old)), Some(Bridge(new)))
+            if old.standby_for != new.standby_for && old.standby_for.is_some() =>
+        {
+            fixed("standby_for")
+        }
+        (Some(Bridge(old)), Some(Bridge(new)))
+            if old.known_as.is_some() && new.known_as.is_none() =>
+        {
+            Err(refusal("its known_as cannot be removed", "keep it, or give another name"))
+        }
+        (_, Some(Schedule(new))) if new.event.is_none() => Err(refusal(
+            "its event is unknown",
+            "replace event_hidden with the event, or export it with the right `consume`",
+        )),
+        (_, Some(User(new))) if new.role == Some(UserRole::Operator) => Ok(()),
+        (Some(User(_)), _) if change.key.name.as_str() == cluster.caller => Err(refusal(
+            "it applies this file, so it must stay an operator",
+            "keep it in the file, or use another operator's token",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn protection(cluster: &Cluster, plan: &Plan, change: &Change) -> Result<(), Rejection> {
+    let channels = match (&change.old, &change.new) {
+        (Some(Definition::Bridge(old)), new) => {
+            let removed = match new {
+                Some(Definition::Bridge(new)) => delta::bridge(old, new).removed,
+                _ => delta::bridge(old, &Default::default()).removed,
+            };
+            removed.into_iter().filter(|leg| leg.0 == Direction::Export).map(|leg| leg.1).collect()
+        }
+        (_, None) if matches!(change.key.kind, Kind::Channel | Kind::Proxy) => {
+            vec![change.key.channel().clone()]
+        }
+        _ => Vec::new(),
+    };
+    for key in channels.iter().map(Key::of_channel) {
+        let channel = plan.result.get(&key).or(cluster.definitions.get(&key));
+        let qos = channel.and_then(Definition::settings).map(|of| &of.qos);
+        if QosKey::DELETION_PROTECTION.resolve(qos.as_slice()) != 0 {
+            let hint = "keep it in the file, or first apply a file that turns the protection off";
+            return Err(refusal(
+                &format!("the deletion_protection of {key} forbids a removal"),
+                hint,
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the removal of a channel that a proxy or a bridge still uses.
+fn references(file: &File, plan: &Plan) -> Result<(), Fault> {
+    let removed = plan.changes.iter().filter(|of| of.key.kind == Kind::Channel && of.new.is_none());
+    let removed = BTreeSet::from_iter(removed.map(|of| &of.key.name));
+    for (key, definition) in &plan.result {
+        let used = match definition {
+            Definition::Bridge(spec) => spec.legs.iter().map(|leg| &leg.local).collect(),
+            other => Vec::from_iter(dead_letter_channel(Some(other))),
+        };
+        if let Some(channel) = used.into_iter().find(|channel| removed.contains(channel)) {
+            let message = format!("it uses channel '{channel}', which --prune would remove");
+            return Err(file.refusal(key, refusal(&message, "add that channel to the file")));
+        }
+    }
+    Ok(())
+}
+
+/// Counts what is created against the quotas that hold at that time.
+fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
+    for quota in cluster.quotas.iter().flatten() {
+        let key = Key::global(Kind::Quota, &quota.name);
+        let Some(Definition::Quota(spec)) = plan.result.get(&key) else { continue };
+        for &resource in QuotaResource::ALL {
+            let Some(max) = spec.limit(resource) else { continue };
+            // The reported use is that of the old patterns.
+            let is_known = spec.channels.includes(&quota.spec.channels);
+            let used = if is_known { quota.used.of(resource) } else { 0 };
+            let room = usize::try_from(max.saturating_sub(used)).unwrap_or(usize::MAX);
+            let mut added = plan
+                .changes
+                .iter()
+                .filter(|of| adds(of, resource) && spec.covers(of.key.channel()));
+            if let Some(change) = added.nth(room) {
+                let message = format!("{key} allows {max} {resource}, of which {used} are in use");
+                let hint = "remove others in an earlier run, or ask an operator to raise the quota";
+                return Err(file.refusal(&change.key, refusal(&message, hint)));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn adds(change: &Change, resource: QuotaResource) -> bool {
+    match (resource, change.key.kind) {
+        (QuotaResource::Channels, Kind::Channel)
+        | (QuotaResource::Proxies, Kind::Proxy)
+        | (QuotaResource::Schedules, Kind::Schedule) => change.old.is_none(),
+        (QuotaResource::Webhooks, _) => matches!(change.webhooks(), [None, Some(_)]),
+        _ => false,
+    }
+}

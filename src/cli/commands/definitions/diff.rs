@@ -1,0 +1,72 @@
+//! Shows changes: as a diff of the file for people, and as JSON.
+
+use serde_json::{Value, json};
+
+use super::model::Kind;
+use super::plan::Change;
+use super::render;
+
+/// A key with its old and its new value, both in TOML.
+type Difference = (String, Option<String>, Option<String>);
+
+fn differences(change: &Change) -> Vec<Difference> {
+    let old = change.old.iter().flat_map(render::fields);
+    let mut all: Vec<Difference> = old.map(|(name, value)| (name, Some(value), None)).collect();
+    for (name, value) in change.new.iter().flat_map(render::fields) {
+        match all.iter_mut().find(|(known, ..)| *known == name) {
+            Some((.., new)) => *new = Some(value),
+            None => all.push((name, None, Some(value))),
+        }
+    }
+    all.retain(|(_, old, new)| old != new);
+    all
+}
+
+pub fn text(changes: &[&Change]) -> String {
+    let mut lines = Vec::new();
+    for change in changes {
+        let (sign, note) = match (&change.old, &change.new) {
+            (None, _) => ('+', ""),
+            (_, None) if change.key.kind == Kind::Channel => ('-', " # and all that is in it"),
+            (_, None) => ('-', ""),
+            _ => (' ', ""),
+        };
+        lines.push(format!("{sign} [{}]{note}", render::heading(&change.key)));
+        for (name, old, new) in differences(change) {
+            lines.extend(old.map(|value| format!("- {name} = {value}")));
+            lines.extend(new.map(|value| format!("+ {name} = {value}")));
+        }
+        lines.extend(change.loss.iter().map(|loss| format!("! {loss}")));
+        lines.push(String::new());
+    }
+    lines.join("\n")
+}
+
+pub fn json(changes: &[&Change]) -> Value {
+    let field = |(name, old, new): Difference| json!({"key": name, "old": old, "new": new});
+    let entries = changes.iter().map(|change| {
+        json!({
+            "action": change.action(),
+            "kind": change.key.kind.words().0.replace(' ', "_"),
+            "channel": change.key.channel,
+            "name": change.key.name,
+            "fields": Value::from_iter(differences(change).into_iter().map(field)),
+            "warning": change.loss,
+        })
+    });
+    entries.collect()
+}
+
+pub fn summary(changes: &[&Change], dry_run: bool) -> String {
+    let count = |action: &str| changes.iter().filter(|change| change.action() == action).count();
+    let [created, changed, removed] = ["create", "change", "remove"].map(count);
+    if changes.is_empty() {
+        "no changes: the cluster matches the file".into()
+    } else if dry_run {
+        format!(
+            "{created} to create, {changed} to change, {removed} to remove; nothing was changed"
+        )
+    } else {
+        format!("{created} created, {changed} changed, {removed} removed")
+    }
+}

@@ -1,0 +1,172 @@
+//! Reads the definitions of a cluster. It asks only for what the caller may see, because the nodes
+//! log every refusal.
+
+use std::collections::BTreeMap;
+
+use futures::future::LocalBoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+
+use super::IN_FLIGHT;
+use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Member, Settings, Webhook};
+use super::schedule::Schedule;
+use crate::client::AdminError;
+use crate::commands::bridge::comparison::own_legs;
+use crate::server::filter::Origin;
+use crate::server::reports::{filters_of, if_supported};
+use crate::support::connect::Admin;
+use crate::types::{
+    BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Rights, Seq, User,
+    UserRole,
+};
+use crate::wire::admin::{CallerReport, ChannelReport, WebhookReport};
+
+/// Reads the caller, the list of channels, and all that belongs to no channel.
+pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
+    let channels = admin.channels().await?.value.channels;
+    let quotas = if_supported(admin.quotas().await)?.map(|list| list.quotas);
+    let caller = match admin.whoami().await {
+        // A cluster from before users lets every client do everything.
+        Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
+            let mut rights = Rights::default();
+            rights.role = Some(UserRole::Operator);
+            CallerReport::new(User::ROOT.into(), User::ROOT.into(), rights)
+        }
+        caller => caller?,
+    };
+    let mut definitions = Definitions::new();
+    for quota in quotas.iter().flatten() {
+        definitions
+            .insert(Key::global(Kind::Quota, &quota.name), Definition::Quota(quota.spec.clone()));
+    }
+    if caller.rights.role.is_some() {
+        add_principals_and_bridges(admin, &mut definitions).await?;
+    }
+    Ok(Cluster {
+        caller: caller.name,
+        rights: caller.rights,
+        definitions,
+        channels: channels.into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
+        reports: BTreeMap::new(),
+        quotas,
+    })
+}
+
+async fn add_principals_and_bridges(
+    admin: &Admin,
+    all: &mut Definitions,
+) -> Result<(), AdminError> {
+    for user in if_supported(admin.users().await)?.unwrap_or_default().users {
+        all.insert(Key::global(Kind::User, &user.name), Definition::User(user.rights));
+    }
+    let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+    for entry in admin.clusters().await?.value.clusters.into_iter().filter(|entry| entry.member) {
+        let relay = details.members.get(&entry.name).is_some_and(|of| of.relay);
+        let member = Member { publish: entry.publish, consume: entry.consume, relay };
+        all.insert(Key::global(Kind::Member, &entry.name), Definition::Member(member));
+    }
+    let filters = if_supported(admin.bridge_filters().await)?.unwrap_or_default();
+    for bridge in admin.bridges().await?.value.bridges {
+        let priorities = bridge.priorities.iter();
+        let spec = BridgeSpec {
+            legs: own_legs(&bridge, &filters),
+            priorities: priorities
+                .filter_map(|(from, to)| Some((from.parse().ok()?, *to)))
+                .collect(),
+            servers: bridge.servers,
+            qos: bridge.qos,
+            known_as: bridge.known_as,
+            standby_for: bridge.standby_for,
+            ..BridgeSpec::default()
+        };
+        all.insert(Key::global(Kind::Bridge, &bridge.name), Definition::Bridge(spec));
+    }
+    Ok(())
+}
+
+/// Adds these channels, with all that is in them.
+pub async fn channels(
+    admin: &Admin,
+    id: ClusterId,
+    names: &[Name],
+    cluster: &mut Cluster,
+) -> Result<(), AdminError> {
+    let reads = names.iter().map(|name| channel(admin, name).boxed_local()).collect();
+    for (report, definitions) in gather(reads).await? {
+        cluster.definitions.extend(definitions);
+        cluster.reports.insert(report.name.clone(), report);
+    }
+    // The list lacks the events.
+    let listed = if_supported(admin.schedules(None).await)?.unwrap_or_default().schedules;
+    let wanted = listed.iter().filter(|of| cluster.reports.contains_key(&of.channel));
+    let reads = wanted.map(|of| admin.schedule(&of.channel, &of.name).boxed_local()).collect();
+    for answer in gather(reads).await? {
+        let key = Key::inside(&answer.value.channel, Kind::Schedule, &answer.value.name);
+        let Some(channel) = cluster.reports.get(key.channel()) else { continue };
+        let origin = Origin::new(id, &channel.name, channel.id);
+        let source = [origin.source(Seq::MAX), CloudDefaults::OWN_ID_SUFFIX].concat();
+        let schedule = Schedule::of_report(answer.value, &source).map_err(AdminError::Refused)?;
+        cluster.definitions.insert(key, Definition::Schedule(Box::new(schedule)));
+    }
+    Ok(())
+}
+
+/// Runs reads side by side, and leaves out the channels that were removed since they were listed.
+pub async fn gather<T>(
+    reads: Vec<LocalBoxFuture<'_, Result<T, AdminError>>>,
+) -> Result<Vec<T>, AdminError> {
+    let mut answers = stream::iter(reads).buffer_unordered(IN_FLIGHT);
+    let mut all = Vec::new();
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Err(AdminError::Refused(why)) if why.code == Code::UnknownChannel => {}
+            answer => all.push(answer?),
+        }
+    }
+    Ok(all)
+}
+
+async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitions), AdminError> {
+    let report = admin.channel(name).await?.value;
+    let filters = filters_of(admin, name).await?;
+    let labels = if_supported(admin.labels(name).await)?.map(|of| of.labels).unwrap_or_default();
+    let mut webhooks: Vec<WebhookReport> = Vec::new();
+    if !report.proxies.is_empty() {
+        webhooks.extend(
+            if_supported(admin.webhooks(name).await)?.into_iter().flat_map(|of| of.webhooks),
+        );
+    }
+
+    let mut all = Definitions::new();
+    let mut add = |key: Key, settings: Settings| {
+        let is_blank = key.is_built_in() && settings == Settings::default();
+        if !key.is_reserved() && !is_blank {
+            all.insert(key, Definition::Settings(settings));
+        }
+    };
+    add(Key::of_channel(name), Settings { qos: report.qos.clone(), labels, ..Settings::default() });
+    for of in &report.admins {
+        let filter = filters.admin(of.side, &of.name).and_then(|found| found.filter.as_deref());
+        let types = of.types.clone().with_filter(filter);
+        let settings = Settings { qos: of.qos.clone(), types, ..Settings::default() };
+        add(Key::inside(name, Kind::Admin(of.side), &of.name), settings);
+    }
+    for of in report.proxies.iter().filter(|of| !MemberCluster::has_admin(&of.admin)) {
+        let filter = filters.proxy(&of.name).and_then(|found| found.filter.as_deref());
+        let webhook = webhooks.iter().find(|found| found.proxy == of.name);
+        let settings = Settings {
+            qos: of.qos.clone(),
+            types: of.types.clone().with_filter(filter),
+            admin: (of.admin != Name::default_admin()).then(|| of.admin.clone()),
+            webhook: webhook.map(|found| Webhook::new(found.url.parse().ok(), found.mode)),
+            ..Settings::default()
+        };
+        add(Key::inside(name, Kind::Proxy, &of.name), settings);
+    }
+    // If a webhook's defaults were unset, the export must say so, or `apply` would bring them back.
+    for key in webhooks.iter().map(|of| Key::inside(name, Kind::Proxy, &of.proxy)) {
+        for property in [QosKey::REDELIVERY_DELAY, QosKey::ORDER_BY_KEY] {
+            model::fill_webhook_default(&mut all, &key, property, property.definition().default);
+        }
+    }
+    Ok((report, all))
+}

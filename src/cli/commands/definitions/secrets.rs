@@ -1,0 +1,156 @@
+//! The files with the secrets of new users, member clusters, webhooks and bridges.
+//!
+//! A file that exists is read, and never replaced. A missing one is written before the cluster
+//! changes, so no failure leaves a secret that only the cluster knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use super::model::{Definition, Key, Kind};
+use super::parse::File;
+use super::plan::Change;
+use super::render;
+use super::source::{Fault, Source};
+use crate::support::exit::Failure;
+use crate::support::{output, token};
+use crate::types::limits::TOKEN_BYTES_MAX;
+use crate::types::{TokenDigest, WebhookSecret, WebhookUrl};
+
+/// The secrets of a plan. Each change that needs one has an entry.
+#[derive(Default)]
+pub struct Secrets {
+    pub digests: BTreeMap<Key, TokenDigest>,
+    pub of_webhooks: BTreeMap<Key, WebhookSecret>,
+    pub of_bridges: BTreeMap<Key, String>,
+    used: BTreeSet<TokenDigest>,
+    unwritten: BTreeMap<PathBuf, String>,
+}
+
+impl Secrets {
+    /// Reads or makes the secrets, and writes nothing.
+    pub fn prepare(file: &File, directory: &Path, changes: &[Change]) -> Result<Secrets, Fault> {
+        let mut secrets = Secrets::default();
+        for change in changes {
+            let key = &change.key;
+            let named = file.secret_files.get(key);
+            let is_needed = match key.kind {
+                Kind::User | Kind::Member => change.old.is_none(),
+                Kind::Bridge => change.old.is_none() && named.is_some(),
+                _ => matches!(change.webhooks(), [None, Some(_)]),
+            };
+            if is_needed {
+                let path =
+                    directory.join(named.cloned().unwrap_or_else(|| render::secret_file(key)));
+                secrets.add(key, &path).map_err(|why| file.fault(key, &why.message, &why.hint))?;
+            }
+        }
+        Ok(secrets)
+    }
+
+    fn add(&mut self, key: &Key, path: &Path) -> Result<(), Failure> {
+        let text = if key.kind == Kind::Bridge || path.exists() {
+            read(path)?
+        } else {
+            let random = token::random()?;
+            let made = match key.kind {
+                Kind::User => TokenDigest::of_new_user(random).0,
+                Kind::Member => TokenDigest::of_new(random).0,
+                _ => WebhookSecret::from_key(random).expose(),
+            };
+            self.unwritten.entry(path.into()).or_insert(made).clone()
+        };
+        let wrong = |why: &str| {
+            Failure::usage(format!("{}: {why}", path.display()))
+                .hint("correct that file, or name another")
+        };
+        match key.kind {
+            Kind::Proxy => {
+                let secret =
+                    text.parse::<WebhookSecret>().map_err(|why| wrong(&why.to_string()))?;
+                self.of_webhooks.insert(key.clone(), secret);
+            }
+            _ if text.len() > TOKEN_BYTES_MAX => return Err(wrong("it is too long for a token")),
+            Kind::Bridge => {
+                self.of_bridges.insert(key.clone(), text);
+            }
+            kind => {
+                let digest = if kind == Kind::User {
+                    TokenDigest::of_user(&text)
+                } else {
+                    TokenDigest::of(&text)
+                };
+                // A placeholder such as `aqu_TODO` must not become a valid token.
+                let is_whole = text.get(4..).is_some_and(|digits| digits.len() == 64);
+                let digest = digest.filter(|_| is_whole).ok_or_else(|| {
+                    wrong(&format!("it is not the token of a {}", kind.words().0))
+                })?;
+                if !self.used.insert(digest) {
+                    return Err(wrong("another definition has the same token"));
+                }
+                self.digests.insert(key.clone(), digest);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the secrets that were made, for their owner only.
+    pub fn write(&self) -> anyhow::Result<()> {
+        let failed = |path: &Path| format!("nothing was changed: cannot write {}", path.display());
+        for (path, text) in &self.unwritten {
+            create(path, text).with_context(|| failed(path))?;
+        }
+        // Syncing afterwards lets the file system commit many files at once.
+        for path in self.unwritten.keys() {
+            fs::File::open(path).and_then(|file| file.sync_all()).with_context(|| failed(path))?;
+            eprintln!("note: wrote a new secret to {}", output::escape(&path.to_string_lossy()));
+        }
+        Ok(())
+    }
+}
+
+/// Gives webhooks the URLs in their `url_file`. That may be missing where an export's `url` stands in.
+pub fn read_urls(file: &mut File, directory: &Path) -> Result<(), Fault> {
+    for (key, name) in std::mem::take(&mut file.url_files) {
+        let path = directory.join(name);
+        let given =
+            file.definitions.get(&key).and_then(Definition::webhook).filter(|of| of.url.is_some());
+        if given.is_some_and(|of| of.whole_url().is_none()) && !path.exists() {
+            continue;
+        }
+        let text = read(&path).map_err(|why| file.fault(&key, &why.message, &why.hint))?;
+        let hint = format!("correct {}", path.display());
+        let url =
+            text.parse::<WebhookUrl>().map_err(|why| file.fault(&key, &why.to_string(), &hint))?;
+        if given.is_some_and(|of| of.shown_url() != url.to_string()) {
+            return Err(file.fault(&key, "its url and its url_file differ", "remove one of them"));
+        }
+        if let Some(Definition::Settings(settings)) = file.definitions.get_mut(&key)
+            && let Some(webhook) = &mut settings.webhook
+        {
+            webhook.url = Some(url);
+        }
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let text = Source::read(path)?.text.trim().to_string();
+    if text.lines().count() == 1 {
+        return Ok(text);
+    }
+    Err(Failure::usage(format!("{} does not have exactly one line", path.display()))
+        .hint("the file must contain only the secret"))
+}
+
+fn create(path: &Path, text: &str) -> io::Result<()> {
+    if let Some(directory) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    }
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    writeln!(file, "{text}").inspect_err(|_| drop(fs::remove_file(path)))
+}

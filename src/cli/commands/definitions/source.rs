@@ -1,0 +1,123 @@
+//! The text of a file, however it was saved, and errors that name a line of it.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use crate::support::exit::Failure;
+use crate::support::output;
+use crate::types::limits::DEFINITIONS_BYTES_MAX;
+use crate::types::{Code, Rejection};
+
+/// The most warnings that are printed.
+const WARNINGS_MAX: usize = 20;
+/// The longest line that an error quotes.
+const QUOTED_BYTES_MAX: usize = 200;
+
+/// Something that is wrong with a file.
+#[derive(Debug)]
+pub struct Fault {
+    /// The offset in the text.
+    pub at: Option<usize>,
+    pub message: String,
+    pub hint: String,
+    /// The code, if it is the cluster that would refuse.
+    pub code: Option<Code>,
+}
+
+impl Fault {
+    pub fn new(at: Option<usize>, message: &str, hint: &str) -> Fault {
+        Fault { at, message: message.into(), hint: hint.into(), code: None }
+    }
+}
+
+pub struct Source {
+    name: String,
+    pub text: String,
+    /// What the paths in the file are relative to.
+    pub directory: PathBuf,
+}
+
+impl Source {
+    /// Reads a file, or stdin for `-`.
+    pub fn read(path: &Path) -> Result<Source, Failure> {
+        if path == Path::new("-") {
+            return Source::of(Path::new("stdin"), &mut std::io::stdin());
+        }
+        let mut file = File::open(path).map_err(|error| Failure::unreadable(path, &error))?;
+        let mut source = Source::of(path, &mut file)?;
+        // A pipe has no directory of its own.
+        if path.is_file() && path != Path::new("/dev/stdin") {
+            source.directory.extend(path.parent());
+        }
+        Ok(source)
+    }
+
+    pub fn of(path: &Path, reader: &mut dyn Read) -> Result<Source, Failure> {
+        let name = path.display().to_string();
+        let max = DEFINITIONS_BYTES_MAX as u64;
+        let mut bytes = Vec::new();
+        let read = Read::take(reader, max + 1).read_to_end(&mut bytes);
+        if read.map_err(|error| Failure::unreadable(path, &error))? > DEFINITIONS_BYTES_MAX {
+            return Err(Failure::usage(format!("{name} is larger than {}", output::bytes(max)))
+                .hint("split it into several files, such as one for each team"));
+        }
+        let (text, is_whole) = decode(&bytes);
+        // Files that were joined have a byte order mark each.
+        let text = text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
+        let text = text.trim_start_matches('\u{feff}').to_string();
+        let source = Source { name, text, directory: PathBuf::new() };
+        if is_whole {
+            return Ok(source);
+        }
+        let message = "this is neither UTF-8 nor UTF-16 text";
+        Err(source.failure(Fault::new(Some(source.text.len()), message, "save the file as UTF-8")))
+    }
+
+    pub fn failure(&self, fault: Fault) -> Failure {
+        let Fault { at, message, hint, code } = fault;
+        let before = at.and_then(|at| self.text.get(..at));
+        let line = before.map(|before| format!(", line {}", before.matches('\n').count() + 1));
+        let message = format!("{}{}: {message}", self.name, line.unwrap_or_default());
+        let mut failure = match code {
+            Some(code) => Failure::from(Rejection::new(code, message)),
+            None => Failure::usage(message),
+        };
+        failure.pointer = before.and_then(|before| self.pointer(before));
+        failure.hint(hint)
+    }
+
+    pub fn warn(&self, warnings: &[Fault]) {
+        for Fault { at, message, hint, .. } in warnings.iter().take(WARNINGS_MAX) {
+            output::warn(&self.failure(Fault::new(*at, message, hint)).message, hint);
+        }
+        if warnings.len() > WARNINGS_MAX {
+            eprintln!("note: {} more warnings are not shown", warnings.len() - WARNINGS_MAX);
+        }
+    }
+
+    /// The line in which `before` ends, with a caret below it, unless it may have a secret.
+    fn pointer(&self, before: &str) -> Option<String> {
+        let start = before.rfind('\n').map_or(0, |at| at + 1);
+        let line = self.text[start..].lines().next()?.replace('\t', " ");
+        let is_secret = ["token", "secret", "url", "://"].iter().any(|word| line.contains(word));
+        (!is_secret && line.len() <= QUOTED_BYTES_MAX)
+            .then(|| format!("{line}\n{}^", " ".repeat(before[start..].chars().count())))
+    }
+}
+
+/// The text up to the first invalid byte, and whether that is all of it.
+fn decode(bytes: &[u8]) -> (String, bool) {
+    let unit: fn([u8; 2]) -> u16 = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => u16::from_be_bytes,
+        _ => {
+            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            return (valid.into(), valid.len() == bytes.len());
+        }
+    };
+    let units = bytes.as_chunks::<2>().0.iter().copied().map(unit);
+    let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
+    let is_whole = text.encode_utf16().count() * 2 == bytes.len();
+    (text, is_whole)
+}

@@ -1,0 +1,189 @@
+//! Tests of all that needs no cluster.
+
+use std::path::Path;
+
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings};
+use super::source::{Fault, Source};
+use super::{check, delta, diff, parse, plan, render, trial};
+use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole};
+
+const EVERYTHING: &str = include_str!("tests/everything.toml");
+
+fn source(mut bytes: &[u8]) -> Source {
+    Source::of(Path::new("file"), &mut bytes).unwrap()
+}
+
+fn cluster(text: &str) -> Cluster {
+    let mut cluster = Cluster {
+        caller: "me".into(),
+        definitions: parse::file(text).unwrap().definitions,
+        quotas: Some(Vec::new()),
+        ..Cluster::default()
+    };
+    match cluster.definitions.get(&Key::global(Kind::User, &Name::new("me").unwrap())) {
+        Some(Definition::User(rights)) => cluster.rights = rights.clone(),
+        _ => cluster.rights.role = Some(UserRole::Operator),
+    }
+    cluster
+}
+
+fn dry_run(cluster: &Cluster, text: &str, prune: bool) -> Result<String, Fault> {
+    let file = parse::file(text)?;
+    let plan = plan::plan(&file, cluster, prune.then_some(&Scope::All));
+    check::plan(&file, cluster, &plan)?;
+    trial::run(&file, cluster, &plan, Timestamp(1_800_000_000_000_000))?;
+    Ok(diff::text(&Vec::from_iter(&plan.changes)))
+}
+
+#[test]
+fn each_case_gives_its_diff_or_its_error() {
+    let mut wrong = Vec::new();
+    for case in include_str!("tests/plans.txt").split("=== ").skip(1) {
+        let (title, rest) = case.split_once('\n').unwrap();
+        let parts: Vec<&str> = rest.split("---\n").collect();
+        let outcome = dry_run(&cluster(parts[0]), parts[1], title.contains("--prune"));
+        let text = outcome.unwrap_or_else(|fault| {
+            let failure = source(parts[1].as_bytes()).failure(fault);
+            format!("error {} {}", failure.message, failure.hint)
+        });
+        let is_right = if parts[2].starts_with("error") {
+            parts[2].trim().split(" | ").all(|part| text.contains(part))
+        } else {
+            text == parts[2]
+        };
+        if !is_right {
+            wrong.push(format!("{title}:\n{text}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn an_export_reads_back_the_same_however_it_is_saved() {
+    let windows = format!("\u{feff}{}", EVERYTHING.replace('\n', "\r\n"));
+    let forms: [Vec<u8>; 7] = [
+        EVERYTHING.into(),
+        EVERYTHING.replace('\n', "\r").into(),
+        EVERYTHING.replace('\n', " \n\t").trim_end().into(),
+        EVERYTHING.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        windows.into(),
+    ];
+    for bytes in forms {
+        assert_eq!(render::file(&cluster(&source(&bytes).text).definitions), EVERYTHING);
+    }
+}
+
+#[test]
+fn endless_input_and_other_encodings_are_refused() {
+    let endless = Source::of(Path::new("file"), &mut std::io::repeat(b' ')).err().unwrap();
+    assert!(endless.message.contains("larger than 16"), "{endless:?}");
+    let mut latin: &[u8] = b"[channels.a]\nlabels.owner = 'Zo\xeb'";
+    let refused = Source::of(Path::new("file"), &mut latin).err().unwrap();
+    assert!(refused.message.contains("line 2"), "{refused:?}");
+}
+
+#[test]
+fn an_older_cluster_refuses_only_what_it_lacks() {
+    let old = Cluster { quotas: None, ..cluster("") };
+    dry_run(&old, "users.u.consume = 'a'\nchannels.a.qos.rate_limit = 5", true).unwrap();
+    for text in
+        ["quotas.q.channels = 'a'", "users.u.consume = 'a/b'", "channels.a.qos.rate_limit = '5/m'"]
+    {
+        assert!(dry_run(&old, text, false).unwrap_err().message.contains("too old"), "{text}");
+    }
+}
+
+/// Any properties of a level, with values in their domains.
+fn any_qos(level: Level) -> BoxedStrategy<Qos> {
+    let keys: Vec<QosKey> = QosKey::at(level).collect();
+    let setting = (0..keys.len(), 0..2000i64, 0..4usize).prop_map(move |(place, number, unit)| {
+        let value = match keys[place].definition().domain {
+            Domain::Number { min, max, .. } => {
+                (number * [1, -1, 1024, 60_000][unit]).clamp(min, max)
+            }
+            Domain::Flag => number % 2,
+            Domain::Word(words) => number % words.len() as i64,
+            Domain::Backoff => keys[place].parse_value(&format!("{number}/5s")).unwrap().unwrap(),
+        };
+        (keys[place], Some(value))
+    });
+    vec(setting, 0..30).prop_map(Qos::from_iter).boxed()
+}
+
+fn any_text() -> BoxedStrategy<String> {
+    vec(any::<char>(), 0..6).prop_map(String::from_iter).boxed()
+}
+
+fn any_definitions() -> BoxedStrategy<Definitions> {
+    let name = |place: usize| Name::new(["a", "a.b", "7", "qos"][place]).unwrap();
+    let labels = btree_map(any_text(), any_text(), 0..3);
+    let proxies = btree_map(0..4usize, any_qos(Level::Proxy), 0..3);
+    let channels = btree_map(0..4usize, (any_qos(Level::Channel), labels, proxies), 0..3);
+    let definitions = channels.prop_map(move |channels| {
+        let mut all = Definitions::new();
+        for (channel, (qos, labels, proxies)) in channels {
+            let settings = Settings { qos, labels, ..Settings::default() };
+            all.insert(Key::of_channel(&name(channel)), Definition::Settings(settings));
+            for (proxy, qos) in proxies {
+                let key = Key::inside(&name(channel), Kind::Proxy, &name(proxy));
+                all.insert(key, Definition::Settings(Settings { qos, ..Settings::default() }));
+            }
+        }
+        all
+    });
+    definitions.boxed()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+
+    #[test]
+    fn a_plan_leads_to_the_export_and_a_second_one_is_empty(
+        before in any_definitions(),
+        wanted in any_definitions(),
+    ) {
+        let text = render::file(&wanted);
+        let file = parse::file(&text).unwrap();
+        let mut state = Cluster { definitions: before, ..cluster("") };
+        let mut changes = plan::plan(&file, &state, Some(&Scope::All)).changes;
+        changes.sort_by_key(plan::Change::stage);
+        for plan::Change { key, new, .. } in changes {
+            let all = &mut state.definitions;
+            prop_assert!(key.parent().is_none_or(|of| all.contains_key(&Key::of_channel(of))));
+            if let Some(new) = new {
+                all.insert(key, new);
+            } else {
+                all.retain(|other, _| *other != key && Key::of_channel(other.channel()) != key);
+            }
+        }
+        prop_assert_eq!(render::file(&state.definitions), text);
+        prop_assert!(plan::plan(&file, &state, Some(&Scope::All)).changes.is_empty());
+    }
+
+    #[test]
+    fn the_delta_of_properties_gives_the_new_ones(
+        old in any_qos(Level::Proxy),
+        new in any_qos(Level::Proxy),
+    ) {
+        let mut changed = old.clone();
+        changed.apply(&delta::settings(&old, &new));
+        prop_assert_eq!(changed, new);
+    }
+
+    #[test]
+    fn a_damaged_file_is_taken_or_refused_with_its_line(at in 0..EVERYTHING.len(), noise in any_text()) {
+        let mut text = format!("# damaged\n{EVERYTHING}");
+        text.insert_str(text.floor_char_boundary(at + 10), &noise);
+        let damaged = source(text.as_bytes());
+        if let Err(fault) = dry_run(&cluster(""), &damaged.text, false) {
+            let message = damaged.failure(fault).message;
+            prop_assert!(message.starts_with("file, line "), "{}", message);
+        }
+    }
+}

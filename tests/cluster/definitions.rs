@@ -1,0 +1,124 @@
+//! `export` and `apply`, and their guide.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+
+use crate::support::{Cluster, both, secured_cluster};
+
+const GUIDE: &str = include_str!("../../docs/operate/definitions.md");
+const EVERYTHING: &str = include_str!("../../src/cli/commands/definitions/tests/everything.toml");
+
+/// Runs a command line without a terminal, checks its exit code, and returns its stdout.
+async fn run(cluster: &Cluster, line: &str, code: i32) -> String {
+    let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
+    command.current_dir(cluster.path("")).stdin(Stdio::null());
+    let output = command.output().await.expect("run the program");
+    assert_eq!(output.status.code(), Some(code), "{line}: {}", both(&output));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+async fn changes(cluster: &Cluster, line: &str) -> Value {
+    let text = run(cluster, &format!("{line} -o json"), 0).await;
+    serde_json::from_str::<Value>(&text).expect("JSON")["changes"].take()
+}
+
+fn write(cluster: &Cluster, name: &str, text: &str) {
+    let path = cluster.path(name);
+    fs::create_dir_all(path.parent().expect("a directory")).expect("make a directory");
+    fs::write(path, text).expect("write a file");
+}
+
+fn blocks(language: &str) -> Vec<&'static str> {
+    GUIDE
+        .split("```")
+        .filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'))
+        .collect()
+}
+
+#[tokio::test]
+async fn three_teams_follow_the_guide_with_their_own_rights() {
+    let cluster = secured_cluster(1, "").await;
+    for text in blocks("toml") {
+        write(&cluster, text.lines().next().unwrap().trim_start_matches("# "), text);
+    }
+    let lines =
+        Vec::from_iter(blocks("sh")[0].lines().map(|line| line.trim_start_matches("aqueduct ")));
+    for line in &lines {
+        assert_ne!(changes(&cluster, line).await, json!([]), "{line}");
+    }
+    for line in &lines {
+        assert_eq!(changes(&cluster, line).await, json!([]), "{line}");
+    }
+    let token = fs::metadata(cluster.path("staging/secrets/shop.token")).unwrap();
+    assert_eq!(token.permissions().mode() & 0o777, 0o600);
+    let export = "export --token-file staging/secrets/shop.token";
+    let own = run(&cluster, export, 0).await;
+    assert_eq!(own, run(&cluster, "export --channels shop.*", 0).await);
+
+    let shop = lines[1];
+    let too_many = Vec::from_iter((0..20).map(|n| format!("[channels.'shop.{n}']\n"))).concat();
+    write(&cluster, "teams/shop.toml", &format!("{own}{too_many}"));
+    assert!(run(&cluster, &format!("{shop} -o json"), 3).await.contains("quota 'shop'"));
+
+    run(&cluster, r#"pub shop.orders {"total":5} --header datacontenttype=application/json"#, 0)
+        .await;
+    let narrower = own.replace("> 0", "> 10");
+    write(&cluster, "teams/shop.toml", &narrower);
+    assert_eq!(run(&cluster, &format!("{shop} --dry-run"), 0).await, blocks("diff")[0]);
+    run(&cluster, shop, 1).await;
+    assert_eq!(run(&cluster, export, 0).await, own);
+    run(&cluster, &format!("{shop} --yes"), 0).await;
+    assert_eq!(run(&cluster, export, 0).await, narrower);
+}
+
+#[tokio::test]
+async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
+    let cluster = secured_cluster(1, "webhook_allow = [\"127.0.0.1\"]").await;
+    // The bridge and the webhook get a peer that closes each connection.
+    let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let first = EVERYTHING.replace("127.0.0.1:1", &peer.local_addr().unwrap().to_string());
+    tokio::spawn(async move { while peer.accept().await.is_ok() {} });
+
+    write(&cluster, "all.toml", &first.replace("http://127.0.0.1", "http://127.0.0.2"));
+    assert!(run(&cluster, "apply all.toml -o json", 3).await.contains("webhook_allow"));
+    assert_eq!(run(&cluster, "export", 0).await, "");
+    assert!(!cluster.path("secrets").exists());
+
+    let edits = [
+        ("paid", "sent"),
+        ("total >", "total <"),
+        ("GiB", "MiB"),
+        ("30/1m", "40/1m"),
+        ("bill*", "b*"),
+        ("labels.owner", "labels.team"),
+        ("priorities.-5", "priorities.4"),
+        ("\"full\": true", "\"full\": false"),
+        (", dead_letter_channel = \"shop.failed\"", ""),
+        ("relay = true\n", ""),
+        ("webhook.mode = \"binary\"\n", ""),
+    ];
+    let second = edits.iter().fold(first.clone(), |text, (old, new)| text.replace(old, new));
+    for text in [&first, &second] {
+        write(&cluster, "all.toml", text);
+        run(&cluster, "apply all.toml --yes", 0).await;
+        assert_eq!(run(&cluster, "export", 0).await, *text);
+        assert_eq!(changes(&cluster, "apply all.toml --prune").await, json!([]));
+    }
+
+    // No report shows the query of a URL.
+    for (key, count) in [("sesame1", 1), ("sesame1", 0), ("sesame2", 1)] {
+        write(&cluster, "all.toml", &second.replace("/alarm\"", &format!("/alarm?key={key}\"")));
+        let made = changes(&cluster, "apply all.toml").await;
+        assert_eq!(made.as_array().unwrap().len(), count, "{made}");
+        assert!(!made.to_string().contains("sesame"), "{made}");
+    }
+    write(&cluster, "all.toml", &run(&cluster, "export", 0).await);
+    assert_eq!(changes(&cluster, "apply all.toml").await, json!([]));
+
+    run(&cluster, "apply - --prune", 1).await;
+    run(&cluster, "apply - --prune --yes", 0).await;
+    assert_eq!(run(&cluster, "export", 0).await, "");
+}
