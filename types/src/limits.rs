@@ -42,6 +42,8 @@ pub const LABEL_KEY_BYTES_MAX: usize = 512;
 pub const LABEL_BYTES_MAX: usize = 32 << 10;
 /// Quotas per cluster. One more is refused with `not_allowed`.
 pub const QUOTAS_MAX: usize = 256;
+/// The size of a file for `aqueduct apply`. A larger one is refused.
+pub const DEFINITIONS_BYTES_MAX: usize = 16 << 20;
 /// Schedules per cluster. One more is refused with `not_allowed`.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// The events of all schedules together, which every snapshot holds. More is refused with `not_allowed`.

@@ -79,6 +79,7 @@ impl Machine {
             ("webhooks", self.webhooks.len(), WEBHOOKS_MAX),
             ("move_tasks", self.moving_channels().count(), MOVE_TASKS_RUNNING_MAX),
             ("users", self.users.iter().len(), USERS_MAX),
+            ("quotas", self.quota_specs.len(), limits::QUOTAS_MAX),
             ("hosts", self.hosts.len(), HOSTS_MAX),
             ("bridges", self.bridges.len(), limits::BRIDGES_MAX),
             ("member_clusters", self.member_clusters.len(), limits::MEMBER_CLUSTERS_MAX),
