@@ -8,7 +8,7 @@ pub use crate::operations::agent;
 pub use crate::support::{env, event_times, planted, qos_warnings, reports, version};
 
 pub mod access {
-    pub use crate::core::access::new_webhook_secret;
+    pub use crate::core::access::{is_recorded, new_webhook_secret};
 }
 
 pub mod bridge {

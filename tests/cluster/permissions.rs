@@ -50,6 +50,21 @@ async fn every_operation_is_allowed_to_exactly_those_in_its_row() {
     }
 }
 
+#[test]
+fn every_operation_that_changes_something_has_a_record() {
+    // The first two are announced as `node.joined`. The others go with `Remove` and `CloseConnection`.
+    let steps = ["Join", "Promote", "Leave", "CloseNodeConnection"];
+    for (operation, arguments, _) in operations::table() {
+        let request = json!({ operation: arguments });
+        let request: AdminServiceRequest = serde_json::from_value(request).expect(operation);
+        assert_eq!(
+            aqueduct::unstable::access::is_recorded(&request),
+            request.is_change() && !steps.contains(&operation),
+            "describe {operation} in src/server/core/access/change.rs"
+        );
+    }
+}
+
 /// Creates what the tables refer to, and returns the ids of root's lane and proxy.
 async fn prepare(cluster: &Cluster, callers: &[Caller]) -> Ids {
     cluster.lines(&["channel", "create", "orders"]).await;

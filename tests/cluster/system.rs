@@ -254,3 +254,90 @@ async fn a_cluster_gets_it_when_every_member_is_known_to_speak_version_13() {
     assert!(refusal.contains("the joining node speaks 12"), "{refusal}");
     cluster.audit().await;
 }
+
+/// Waits for the record of a change after the first `seen` ones, and compares these fields of it.
+async fn next_record(http: &Http, seen: &mut usize, wanted: Value) {
+    let records = |events: &[Value]| -> Vec<Value> {
+        events
+            .iter()
+            .map(|event| event["data"].clone())
+            .filter(|data| data["user"] == "ann")
+            .collect()
+    };
+    let events = until(http, "@system", |events| records(events).len() > *seen).await;
+    let record = records(&events).remove(*seen);
+    *seen += 1;
+    for (field, value) in wanted.as_object().unwrap() {
+        assert_eq!(&record[field], value, "{field} of {record}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_is_recorded_with_its_user_its_values_and_the_events_that_it_dropped() {
+    let cluster = secured_cluster(1, "").await;
+    let ann = cluster.add_user("ann", &["--role", "operator"]).await;
+    let node = http(&cluster, 0).token(&ann);
+    cluster.lines(&["channel", "create", "orders"]).await;
+    cluster.lines(&["proxy", "create", "orders", "billing"]).await;
+    cluster.lines(&["pub", "orders", "job", "--count", "50"]).await;
+    let limit = "qos.max_events_per_consumer";
+    let mut seen = 0;
+    for (words, wanted) in [
+        (
+            "qos set orders --proxy billing max_events_per_consumer=7",
+            json!({"old": {limit: null}, "new": {limit: "7"}, "dropped": 43}),
+        ),
+        (
+            "qos set orders --proxy billing max_events_per_consumer=99",
+            json!({"old": {limit: "7"}, "new": {limit: "99"}, "dropped": 0}),
+        ),
+        ("jobs give-up orders billing 44 45", json!({"change": "given_up", "dropped": 2})),
+        ("dead replay orders 1", json!({"change": "replayed", "events": 1, "dropped": 0})),
+        ("dead drop orders 2", json!({"object": "dead_letters", "dropped": 1})),
+        ("proxy seek orders billing --from 48", json!({"old": {"position": 46}, "dropped": 2})),
+        ("proxy purge orders billing", json!({"change": "purged", "dropped": 4})),
+        ("sub orders --name late --from 42 --max 1", json!({"change": "created", "old": null})),
+        ("proxy rm orders late", json!({"change": "removed", "new": null, "dropped": 9})),
+        ("qos set orders history_events=10", json!({"object": "channel", "dropped": 41})),
+    ] {
+        let output = cluster.run_as(&ann, &words.split(' ').collect::<Vec<_>>()).await;
+        assert!(output.status.success(), "{words}: {}", both(&output));
+        next_record(&node, &mut seen, wanted).await;
+    }
+    node.send("DELETE", "/v1/channels/orders", "").await.json(200);
+    next_record(&node, &mut seen, json!({"old": {"qos.history_events": "10"}, "dropped": 10}))
+        .await;
+    let logs = cluster.logs();
+    let line = logs.lines().find(|line| line.contains("dropped=43")).expect("a line");
+    assert!(line.contains(limit) && line.contains(r#"user="ann""#), "{line}");
+
+    let guide = include_str!("../../docs/operate/changes.md");
+    let command = guide.lines().find_map(|line| line.strip_prefix("aqueduct events ")).unwrap();
+    let (words, filter) = command.split_once(" --filter ").unwrap();
+    let words: Vec<_> = ["events"]
+        .into_iter()
+        .chain(words.split(' '))
+        .chain(["--filter", filter.trim_matches('"')])
+        .collect();
+    let found = both(&cluster.run(&words).await);
+    assert!(found.contains(limit) && !found.contains("AddUser"), "{found}");
+}
+
+#[tokio::test]
+async fn a_record_says_that_a_secret_has_changed_and_does_not_show_it() {
+    let cluster = secured_cluster(1, "webhook_allow = [\"127.0.0.1\"]\n").await;
+    let ann = cluster.add_user("ann", &[]).await;
+    let url = "http://me:private-word@127.0.0.1:1/private-path?private-query";
+    cluster.lines(&["proxy", "create", "default", "hook", "--webhook", url]).await;
+    cluster.lines(&["user", "rotate", "ann"]).await;
+    let node = http(&cluster, 0).token(CLIENT_TOKEN);
+    let events = told(&node, "definition", "changed ann, changed default, changed ann").await;
+    let records = of(&events, "definition");
+    assert_eq!(records[1]["data"]["new"]["webhook.origin"], "http://127.0.0.1:1");
+    assert_eq!(records[1]["data"]["new"]["webhook.secret"], "(hidden)");
+    assert_eq!(records[2]["data"]["new"], json!({"token": "(hidden)"}));
+    let text = format!("{}{}", json!(events), cluster.logs());
+    for secret in ["private-word", "private-path", "private-query", "whsec_", &ann[4..]] {
+        assert!(!text.contains(secret), "{secret} is in {text}");
+    }
+}

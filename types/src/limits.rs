@@ -183,7 +183,7 @@ pub const FORWARDED_PER_USER_MAX: usize = 64;
 pub const VERIFICATIONS_MAX: usize = 64;
 /// Refusals that a node logs in a second. Further ones are only counted.
 pub const REFUSALS_LOGGED_MAX: u64 = 10;
-/// Administrative changes that a node logs in a second. Further ones are only counted.
+/// Changes of one user that a node logs in a second, after 50,000 at once. Further ones are only counted.
 pub const CHANGES_LOGGED_MAX: u64 = 200;
 /// Connections to the health and metrics port. Further ones wait to be accepted.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;

@@ -345,6 +345,18 @@ impl Dispatcher {
         }
     }
 
+    /// Whether a proxy may be about to discard, expire or filter by type an event before `end`.
+    pub fn is_dropping(&self, proxy: ProxyId, end: Seq) -> bool {
+        let Some(queue) = self.queues.get(&proxy) else { return false };
+        let channel = queue.definition.channel;
+        let settles_by_policy = queue.proposals.has_policy_outcome()
+            || queue.proposals.pause.until().is_some()
+            || queue.unproposed.filtered_ranges() > 0;
+        (settles_by_policy && queue.settling.first().is_some_and(|seq| seq < end))
+            || self.run_queue.waits(channel, Owner::Proxy(proxy))
+            || self.indexes.get(&channel).is_some_and(|index| index.claims_until.is_some())
+    }
+
     /// How many events are in flight at any of these proxies.
     fn count_in_flight_at_any(&self, proxies: &[ProxyId]) -> u64 {
         let slots =

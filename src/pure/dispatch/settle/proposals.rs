@@ -68,6 +68,11 @@ impl Proposals {
         self.under_way.values().flat_map(Proposal::ranges)
     }
 
+    /// Whether one of them contains a policy settlement.
+    pub fn has_policy_outcome(&self) -> bool {
+        self.under_way.values().any(Proposal::has_policy_outcome)
+    }
+
     /// Hands everything that waits to the driver. Attempts go first, because they would not count
     /// once the event is settled. Policy settlements made before `revision` carry their own
     /// revision, so the machine ignores them and they are decided again.

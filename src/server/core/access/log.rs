@@ -1,14 +1,17 @@
 //! The log of refusals and administrative changes, at a bounded rate.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::core::system::{Announcer, Kind};
+use super::connections::Client;
+use super::record::Record;
+use crate::core::system::{Announcer, Bucket, Kind};
 use crate::support::log::{info, warn};
-use crate::types::{Rejection, limits};
+use crate::types::{Name, Rejection, limits};
 use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange};
 
 /// The arguments of a request that its log line shows. Others may hold tokens or be very long.
@@ -29,22 +32,44 @@ const SHOWN: &[&str] = &[
     "rights",
     "overlap_ms",
     "relay",
+    "to_all",
+    "sequences",
 ];
 /// The longest description of a request, in characters.
 const SUMMARY_CHARS_MAX: usize = 400;
+/// The lines about one user's changes that are written at once, and the time after which one more is.
+const CHANGES_RATE: (u32, Duration) =
+    (50_000, Duration::from_micros(1_000_000 / limits::CHANGES_LOGGED_MAX));
 
-/// Writes to the log target `aqueduct::access`, and announces refusals. Clones share the limits.
+/// Writes to the log target `aqueduct::access`, and to `@system`. Clones share the limits.
 #[derive(Debug, Clone, Default)]
 pub struct AccessLog(Arc<Mutex<Lines>>, Announcer);
 
-/// Refusals and changes have a limit each, so that a flood of refusals hides no change.
+/// Refusals and each user's changes have limits of their own, so that a flood hides nobody else's change.
 #[derive(Debug, Default)]
 struct Lines {
     refusals: Limiter,
-    changes: Limiter,
+    /// By user and kind. Requests without a record, such as failed ones, have no kind.
+    changes: BTreeMap<(String, Option<Kind>), ChangeLines>,
 }
 
-/// Counts the lines of one second.
+#[derive(Debug, Default)]
+struct ChangeLines {
+    bucket: Bucket,
+    /// The lines that were left out since the last flush.
+    omitted: u64,
+}
+
+impl Lines {
+    fn allows_change(&mut self, user: &str, kind: Option<Kind>, now: Instant) -> bool {
+        let lines = self.changes.entry((user.to_string(), kind)).or_default();
+        let allows = lines.bucket.take(1, CHANGES_RATE, now);
+        lines.omitted += u64::from(!allows);
+        allows
+    }
+}
+
+/// Counts the refusals of one second.
 #[derive(Debug, Default)]
 struct Limiter {
     since: Option<Instant>,
@@ -55,8 +80,8 @@ struct Limiter {
 
 impl Limiter {
     /// Whether another line may be written, if there may be `most` in a second.
-    fn allows(&mut self, most: u64, what: &str, now: Instant) -> bool {
-        self.end_second(what, now);
+    fn allows(&mut self, most: u64, now: Instant) -> bool {
+        self.end_second(now);
         self.since.get_or_insert(now);
         self.total += 1;
         let allows = self.written < most;
@@ -65,14 +90,14 @@ impl Limiter {
     }
 
     /// Reports the omitted lines once their second is over.
-    fn end_second(&mut self, what: &str, now: Instant) {
+    fn end_second(&mut self, now: Instant) {
         if self.since.take_if(|since| now - *since >= Duration::from_secs(1)).is_none() {
             return;
         }
         self.written = 0;
         let omitted = std::mem::take(&mut self.omitted);
         if omitted > 0 {
-            warn!(target: "aqueduct::access", omitted, "more {what} in one second were not logged");
+            warn!(target: "aqueduct::access", omitted, "more refusals in one second were not logged");
         }
     }
 }
@@ -89,17 +114,41 @@ impl AccessLog {
             json!({ "user": user, "addr": addr, "action": what, "reason": reason })
         });
         let most = limits::REFUSALS_LOGGED_MAX;
-        if self.0.lock().refusals.allows(most, "refusals", Instant::now()) {
+        if self.0.lock().refusals.allows(most, Instant::now()) {
             // Debug formatting escapes a client's text.
             let (user, why) = (user.unwrap_or("unknown"), why.to_string());
             warn!(target: "aqueduct::access", user, addr, what, why, "refused");
         }
     }
 
-    /// Logs an administrative change, or the attempt at one.
+    /// Logs and announces a change that this client has made.
+    pub(crate) fn record(&self, client: &Client, record: &Record) {
+        let Record { change, old, new, dropped, events, error, .. } = record;
+        let user = client.principal.name();
+        let user = user.as_str();
+        // Programs take `definition.changed` for a fact.
+        let kind = if error.is_some() { Kind::OperationPerformed } else { change.kind };
+        if !change.is_private() {
+            let subject = change.channel.as_ref().map_or(change.name.as_str(), Name::as_str);
+            self.1.announce_change(kind, user, subject, record.data(client));
+        }
+        if !self.0.lock().allows_change(user, Some(kind), Instant::now()) {
+            return;
+        }
+        let addr = client.addr.as_str();
+        let what = change.request.as_str();
+        let code = error.map(|code| code.as_str());
+        let still_dropping = record.is_still_dropping.then_some(true);
+        let message = if code.is_some() { "change failed" } else { "changed" };
+        info!(
+            target: "aqueduct::access",
+            user, addr, what, code, %old, %new, dropped, still_dropping, events, "{message}"
+        );
+    }
+
+    /// Logs an administrative request that has no record, for example because it failed.
     pub fn changed(&self, user: &str, addr: &str, what: &str, failure: Option<&Rejection>) {
-        let most = limits::CHANGES_LOGGED_MAX;
-        if !self.0.lock().changes.allows(most, "changes", Instant::now()) {
+        if !self.0.lock().allows_change(user, None, Instant::now()) {
             return;
         }
         match failure.map(|rejection| rejection.code.as_str()) {
@@ -110,11 +159,17 @@ impl AccessLog {
         }
     }
 
-    /// Reports omitted lines whose second is over. Call it regularly.
+    /// Reports omitted lines. Call it regularly.
     pub fn flush(&self) {
         let (mut lines, now) = (self.0.lock(), Instant::now());
-        lines.refusals.end_second("refusals", now);
-        lines.changes.end_second("changes", now);
+        lines.refusals.end_second(now);
+        lines.changes.retain(|(user, _), of| {
+            let omitted = std::mem::take(&mut of.omitted);
+            if omitted > 0 {
+                warn!(target: "aqueduct::access", user, omitted, "more changes were not logged");
+            }
+            !of.bucket.is_full(now)
+        });
     }
 
     /// The number of refusals so far, logged or not.
@@ -141,6 +196,11 @@ pub fn summary(request: &Request) -> String {
             shown.push(("add", member.name.as_str().into()));
         }
         Request::AddAccessKey { key, .. } => shown.push(("id", key.access_key_id.as_str().into())),
+        Request::Purge { filter, .. } => shown.push(("filter", json!(filter))),
+        Request::StartMove { spec } => {
+            shown.extend([("source", json!(spec.source)), ("to", json!(spec.destination))]);
+        }
+        Request::CancelMove { source, .. } => shown.push(("source", json!(source))),
         // The rest of a URL can be a credential.
         Request::CreateWebhook { webhook, .. } => shown.push(("to", webhook.url.origin().into())),
         Request::SetWebhook { webhook, .. } => {
@@ -161,11 +221,23 @@ mod tests {
     #[test]
     fn a_second_has_a_limited_number_of_lines() {
         let (mut limiter, start) = (Limiter::default(), Instant::now());
-        let mut allows = |ms| limiter.allows(2, "lines", start + Duration::from_millis(ms));
+        let mut allows = |ms| limiter.allows(2, start + Duration::from_millis(ms));
         assert_eq!(
             [0, 1, 2, 999, 1000, 1001, 1002].map(&mut allows),
             [true, true, false, false, true, true, false]
         );
         assert_eq!((limiter.total, limiter.omitted), (7, 1));
+    }
+
+    #[test]
+    fn a_users_flood_of_changes_takes_no_line_from_another() {
+        let mut lines = Lines::default();
+        let now = Instant::now();
+        let mut written =
+            |user, at| (0..50_010).filter(|_| lines.allows_change(user, None, at)).count();
+        assert_eq!(written("loop", now), 50_000);
+        assert_eq!(written("ann", now), 50_000);
+        assert_eq!(written("loop", now + Duration::from_secs(1)), 200);
+        assert_eq!(lines.changes[&("ann".to_string(), None)].omitted, 10);
     }
 }

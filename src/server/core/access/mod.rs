@@ -31,23 +31,27 @@
 //!   needs `manage` to publish one.
 
 mod answers;
+mod change;
 mod connections;
-mod definitions;
 mod log;
 mod need;
 mod principal;
+mod record;
 mod secret;
 #[cfg(test)]
 mod tests;
+mod values;
 
 pub use answers::Visibility;
+pub use change::{Change, Object, is_recorded};
 pub use connections::{Client, ConnectionInfo, Connections, Kind, Registration};
-pub use definitions::DefinitionChange;
 pub use log::{AccessLog, summary};
 pub use need::Need;
 pub use principal::{Principal, unknown_user};
+pub use record::Record;
 pub use secret::new_webhook_secret;
 pub(crate) use secret::random_bytes;
+pub use values::Values;
 
 /// The access state of one node. Clones share it.
 #[derive(Debug, Clone, Default)]

@@ -89,3 +89,14 @@ fn the_log_shows_names_and_no_secret() {
         "{text}"
     );
 }
+
+#[test]
+fn a_record_that_is_too_large_keeps_its_user_and_its_short_values() {
+    let change = Change::of_attach(&name("orders"), &name("billing"));
+    let mut record = Record::new(change, None, None);
+    record.new = serde_json::json!({ "filter": "x".repeat(9_000), "suspended": true });
+    let data = record.data(&client(user("ann", "orders", None)));
+    assert_eq!(data["new"], serde_json::json!({ "filter": "(too long)", "suspended": true }));
+    assert_eq!(data["user"], "ann");
+    assert_eq!(data["truncated"], true);
+}

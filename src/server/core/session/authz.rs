@@ -8,7 +8,7 @@ use super::protocol::{Pending, Session};
 use super::refusals::{permissions_changed_error, unknown_member_cluster};
 use super::view::View;
 use crate::core::access::{
-    AccessLog, DefinitionChange, Need, Principal, Registration, unknown_user,
+    AccessLog, Change, Need, Principal, Record, Registration, Values, unknown_user,
 };
 use crate::core::machine::{Command, reserved_name, system_is_read_only};
 use crate::types::{
@@ -134,12 +134,16 @@ impl Session {
         self.caller.iter().for_each(|caller| caller.log_refusal(what, refusal));
     }
 
-    /// Announces the proxy that an attach has created.
+    /// Records the proxy that an attach has created.
     pub(super) fn announce_proxy(&self, attach: &Attach) {
-        if let (Some(caller), AttachTarget::Durable { name, .. }) = (&self.caller, &attach.target)
-            && let Some(change) = DefinitionChange::of_attach(&attach.channel, name)
+        if let Some(caller) = &self.caller
+            && let AttachTarget::Durable { name, admin, qos, types, .. } = &attach.target
+            && !name.is_own()
         {
-            caller.log.announce_change(caller.registration.client(), change);
+            let admin = admin.clone().unwrap_or_else(Name::default_admin);
+            let new = Values::of_new_proxy(&admin, qos, types);
+            let record = Record::new(Change::of_attach(&attach.channel, name), None, Some(&new));
+            caller.log.record(caller.registration.client(), &record);
         }
     }
 

@@ -61,9 +61,17 @@ impl Announcer {
         self.0.changed.notify_waiters();
     }
 
+    /// Like [`Announcer::announce`] for the record of a change, under the limits of its user.
+    pub(crate) fn announce_change(&self, kind: Kind, user: &str, subject: &str, record: Value) {
+        self.0.queue.lock().push_change(kind, user, subject, record, now());
+        self.0.changed.notify_waiters();
+    }
+
     /// Completes when all that was queued before the call is committed. That needs a leader, so give
     /// it a time limit.
     pub async fn flushed(&self) {
+        self.0.queue.lock().summarise_changes(now().1);
+        self.0.changed.notify_waiters();
         let last = self.0.queue.lock().last_number();
         loop {
             let changed = self.0.changed.notified();

@@ -22,6 +22,7 @@ pub enum Kind {
     NodeStateDiffers,
     SettingDiffers,
     ScheduleBlocked,
+    OperationPerformed,
 }
 
 impl Kind {
@@ -43,6 +44,7 @@ impl Kind {
         Kind::NodeStateDiffers,
         Kind::SettingDiffers,
         Kind::ScheduleBlocked,
+        Kind::OperationPerformed,
     ];
 
     /// The CloudEvents `type`.
@@ -64,6 +66,7 @@ impl Kind {
             Kind::NodeStateDiffers => "aqueduct.node.state_differs",
             Kind::SettingDiffers => "aqueduct.setting.differs",
             Kind::ScheduleBlocked => "aqueduct.schedule.blocked",
+            Kind::OperationPerformed => "aqueduct.operation.performed",
         }
     }
 

@@ -25,3 +25,15 @@ pub const BATCH_MAX: usize = 64;
 pub const SUBJECT_CHARS_MAX: usize = 200;
 /// Larger data is replaced by `{"truncated":true}`, in bytes of JSON.
 pub const DATA_BYTES_MAX: usize = 8 << 10;
+/// The largest record of a change, in bytes of JSON. It fits into a summary.
+pub const RECORD_BYTES_MAX: usize = 7 << 10;
+/// [`INTERVAL`] and [`SUMMARY_AFTER_MAX`] for the changes of one user.
+pub const CHANGES_INTERVAL: Duration = Duration::from_secs(5);
+/// The bytes of records that one user's changes of definitions may take at once.
+pub const DEFINITION_BYTES_BURST: u32 = 6 << 20;
+/// The same for its other operations. Both together are under half of the channel's history.
+pub const OPERATION_BYTES_BURST: u32 = 1 << 20;
+/// The time after which they may take one more byte.
+pub const BYTE_INTERVAL: Duration = Duration::from_millis(2);
+/// [`WAITING_MAX`] for the changes of one user. A whole burst has room.
+pub const CHANGES_WAITING_MAX: usize = 3_000;

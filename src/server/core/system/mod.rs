@@ -11,6 +11,7 @@
 //! - Announcing never waits. What exceeds a limit is counted, and the count becomes an event.
 //! - An announcement leaves the queue only after its commit, or if the cluster is too old for it. Its
 //!   id stays the same, so the channel drops a repeat.
+//! - Changes have limits for each user, which keep one user from filling the channel's history.
 //! - Publishing an announcement causes no other one.
 
 mod announcer;
@@ -18,9 +19,11 @@ mod event;
 mod kind;
 pub mod limits;
 mod queue;
+mod rate;
 #[cfg(test)]
 mod tests;
 
 pub use announcer::{Announcement, Announcer};
 pub use event::{EventParts, order_key};
 pub use kind::Kind;
+pub use rate::Bucket;

@@ -74,6 +74,52 @@ fn every_announcement_is_published_or_counted_and_the_queue_is_bounded() {
     }
 }
 
+/// Adds a record of 400 bytes or so, whose change has dropped one event.
+fn push_change(queue: &mut Queue, kind: Kind, user: &str, number: u64, now: Instant) {
+    let record = json!({ "user": user, "number": number, "dropped": 1, "new": "x".repeat(350) });
+    queue.push_change(kind, user, &format!("channel-{number}"), record, (now, Timestamp(0)));
+}
+
+#[test]
+fn ten_thousand_changes_at_once_are_recorded_in_order_in_few_events() {
+    let mut queue = Queue::default();
+    let now = Instant::now();
+    (0..10_000).for_each(|n| push_change(&mut queue, Kind::DefinitionChanged, "ci", n, now));
+    queue.summarise_changes(Timestamp(0));
+    let events = drain(&mut queue, now);
+    assert!(events.len() < 2_000, "{}", events.len());
+    let records = events.iter().flat_map(|event| {
+        event.data["changes"].as_array().map_or(std::slice::from_ref(&event.data), Vec::as_slice)
+    });
+    assert!(records.map(|record| record["number"].as_u64().unwrap()).eq(0..10_000));
+    assert_eq!(queue.omitted_total(), 0);
+}
+
+#[test]
+fn an_hour_of_one_users_loop_hides_no_other_user_and_does_not_fill_the_history() {
+    let mut queue = Queue::default();
+    let mut now = Instant::now();
+    let mut events = Vec::new();
+    for number in 0..24_000 {
+        now += Duration::from_millis(150);
+        push_change(&mut queue, Kind::DefinitionChanged, "loop", number, now);
+        push_change(&mut queue, Kind::OperationPerformed, "loop", number, now);
+        events.extend(drain(&mut queue, now));
+    }
+    push_change(&mut queue, Kind::DefinitionChanged, "ann", 7, now);
+    assert_eq!(drain(&mut queue, now)[0].subject, "channel-7");
+    events.extend(drain(&mut queue, now + Duration::from_secs(60)));
+    assert!(queue.omitted_total() > 0);
+    assert_eq!(events.iter().map(stands_for).sum::<u64>(), 48_000);
+    assert_eq!(
+        events.iter().filter_map(|event| event.data["dropped"].as_u64()).sum::<u64>(),
+        48_000
+    );
+    // The attributes of an event take less than 500 bytes.
+    let bytes: usize = events.iter().map(|event| event.data.to_string().len() + 500).sum();
+    assert!(events.len() < 10_000 && bytes < 16 << 20, "{} events, {bytes} bytes", events.len());
+}
+
 #[tokio::test]
 async fn an_announcement_stays_until_it_is_done() {
     let announcer = Announcer::default();

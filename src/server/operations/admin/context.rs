@@ -12,6 +12,7 @@ use super::report;
 use super::state::backups::Backups;
 use super::state::importers::Importers;
 use super::state::last_hour::LastHour;
+use super::state::object_locks::ObjectLocks;
 use super::state::reports::Reports;
 use super::state::{Deployment, Hosts, SystemPublisher};
 use crate::adapters::{bridge, webhook};
@@ -91,6 +92,7 @@ struct Inner<N> {
     importers: parking_lot::Mutex<Importers>,
     last_hour: parking_lot::Mutex<LastHour>,
     system: SystemPublisher,
+    object_locks: ObjectLocks,
     hosts: Hosts,
     processes: Processes,
     long_reads: OneAtATime,
@@ -127,6 +129,7 @@ impl<N: Net> AdminContext<N> {
             importers: parking_lot::Mutex::default(),
             last_hour: parking_lot::Mutex::default(),
             system: SystemPublisher::default(),
+            object_locks: ObjectLocks::default(),
             hosts: Default::default(),
             processes: Processes::default(),
             long_reads: OneAtATime::default(),
@@ -277,6 +280,10 @@ impl<N: Net> AdminContext<N> {
 
     pub(super) fn long_reads(&self) -> &OneAtATime {
         &self.0.long_reads
+    }
+
+    pub(super) fn object_locks(&self) -> &ObjectLocks {
+        &self.0.object_locks
     }
 
     pub(super) fn system_publisher(&self) -> &SystemPublisher {

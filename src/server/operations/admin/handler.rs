@@ -10,7 +10,8 @@ use tarpc::context::Context;
 use super::call::Call;
 use super::context::AdminContext;
 use super::copies::DAMAGED_NODE;
-use crate::core::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
+use super::recording::Recording;
+use crate::core::access::{self, Change, Client, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
@@ -113,36 +114,61 @@ impl<N: Net> AdminHandler<N> {
         })
     }
 
-    /// Executes a request on this node if the client may make it, and logs a change.
+    /// Executes a request on this node if the client may make it, and records a change.
     async fn serve(&self, context: Context, request: Request) -> Result<Response, Rejection> {
         let principal = self.principal()?;
         self.authorize(&principal, &request)?;
         self.admin.check_system(&request)?;
         self.admin.check_formed_for(&request)?;
-        let definition = DefinitionChange::of_request(&request);
+        let visibility = Visibility::of(&principal, &request);
+        let mut response = match Change::of_request(&request) {
+            Some(change) => {
+                let recording = Recording {
+                    admin: self.admin.clone(),
+                    client: self.client.clone(),
+                    change,
+                    request: request.clone(),
+                };
+                let handler = self.clone();
+                let principal = principal.clone();
+                let execute = async move { handler.execute(&principal, context, request).await };
+                recording.run(Box::pin(execute)).await?
+            }
+            None => self.execute_logged(&principal, context, request).await,
+        };
+        visibility.reduce(&mut response);
+        Ok(response)
+    }
+
+    async fn execute(&self, principal: &Principal, context: Context, request: Request) -> Response {
+        let is_forwarded = self.caller == Caller::Member;
+        let call = Call { admin: &self.admin, principal, context, is_forwarded, handler: self };
+        call.execute(request).await
+    }
+
+    /// Executes a request that has no record, and logs it if it is a change or a backup.
+    async fn execute_logged(
+        &self,
+        principal: &Principal,
+        context: Context,
+        request: Request,
+    ) -> Response {
         let is_logged = match request {
             // Nodes register themselves at every start, and close connections for the leader.
             Request::Join { .. }
             | Request::Promote { .. }
-            | Request::CloseNodeConnection { .. } => principal != Principal::Node,
+            | Request::CloseNodeConnection { .. } => *principal != Principal::Node,
             // A backup has all events.
             Request::BackupBegin {} => true,
             _ => request.is_change(),
         };
         let what = is_logged.then(|| access::summary(&request));
-        let visibility = Visibility::of(&principal, &request);
-        let (admin, is_forwarded) = (&self.admin, self.caller == Caller::Member);
-        let call = Call { admin, principal: &principal, context, is_forwarded, handler: self };
-        let mut response = call.execute(request).await;
+        let response = self.execute(principal, context, request).await;
         if let Some(what) = what {
             let (user, log) = (principal.name(), &self.admin.access().log);
             log.changed(user.as_str(), &self.client.addr, &what, response.rejection());
         }
-        if let Some(change) = definition.filter(|_| DefinitionChange::took_effect(&response)) {
-            self.admin.access().log.announce_change(&self.client, change);
-        }
-        visibility.reduce(&mut response);
-        Ok(response)
+        response
     }
 
     /// The steps that the receiving node takes before it executes or forwards a request.

@@ -143,7 +143,7 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-fn subject_key(subject: &str) -> Result<SubjectKey, Rejection> {
+pub(super) fn subject_key(subject: &str) -> Result<SubjectKey, Rejection> {
     if subject.is_empty() {
         return Err(Rejection::new(Code::BadRequest, "the subject is empty")
             .hint("give the subject that the event was published with"));

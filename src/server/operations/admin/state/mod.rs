@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod importers;
 pub mod last_hour;
+pub mod object_locks;
 pub mod reports;
 
 use std::sync::atomic::AtomicBool;

@@ -30,6 +30,16 @@ const WORDS = {
   "aqueduct.access.denied": ["warn", "Access was denied to %"],
 };
 
+/** The start of a sentence about an object that has no name of its own. % stands for `name`. */
+const OBJECTS = {
+  jobs: "Jobs of % were",
+  dead_letters: "Dead letters of % were",
+  subject: "A subject of % was",
+  move_task: "A move task of % was",
+  leader: "The leader was",
+  time: "The time was",
+};
+
 export async function readActivity() {
   return (await readNewest(SYSTEM_CHANNEL, { max: ROWS })).events;
 }
@@ -40,17 +50,23 @@ function summary({ event }) {
   const [tone, words] = WORDS[event.type] ?? ["plain", `${event.type} %`];
   const { omitted, object, name, change } = dataOf(event);
   if (omitted) return state(`${plural(omitted, "more event")} of the type ${event.type}`, tone);
-  if (object) return state(visible(`${capitalized(object)} ${name} was ${change}`), tone);
+  if (object) {
+    const start = (OBJECTS[object] ?? `${capitalized(object)} % was`).split("%").join(name);
+    return state(visible(`${start} ${change.replace("_", " ")}`), tone);
+  }
   return state(visible(words.split("%").join(event.subject ?? "")), tone);
 }
 
 function remark({ event }) {
   const { reason, term, handed_over, object, channel, name, user } = dataOf(event);
+  const { omitted, dropped, error } = dataOf(event);
   const remarks = [
     term && `term ${term}`,
     handed_over && "handed over",
     object && channel && channel !== name && `channel ${channel}`,
-    object && `by ${user}`,
+    (object || omitted) && user && `by ${user}`,
+    dropped && `${plural(dropped, "event")} dropped`,
+    error && `not confirmed: ${error}`,
     reason,
   ];
   return muted(visible(remarks.filter(Boolean).join(" · ")));

@@ -1,0 +1,133 @@
+//! The record of one change, for the access log and `@system`.
+
+use serde_json::{Value, json};
+
+use super::change::Change;
+use super::connections::Client;
+use super::values::Values;
+use crate::core::system::limits::RECORD_BYTES_MAX;
+use crate::types::Code;
+use crate::wire::admin::{AdminServiceResponse as Response, SubjectCancelled};
+
+/// A change, with its effects.
+#[derive(Debug)]
+pub struct Record {
+    pub change: Change,
+    /// The values that have changed, as they were. Null if the object is new.
+    pub old: Value,
+    /// The same values as they are now. Null if the object is gone.
+    pub new: Value,
+    /// The events that were destroyed, or taken from a proxy.
+    pub dropped: u64,
+    /// Whether the count of dropped events ended before the dropping did.
+    pub is_still_dropping: bool,
+    /// The events that an operation acted on.
+    pub events: Option<u64>,
+    /// The failure of a request that may have had an effect all the same.
+    pub error: Option<Code>,
+}
+
+impl Record {
+    pub fn new(change: Change, old: Option<&Values>, new: Option<&Values>) -> Record {
+        Record {
+            change,
+            old: old.map_or(Value::Null, |old| old.differing_from(new)),
+            new: new.map_or(Value::Null, |new| new.differing_from(old)),
+            dropped: 0,
+            is_still_dropping: false,
+            events: None,
+            error: None,
+        }
+    }
+
+    /// The names of the values that differ in an object that was neither created nor removed.
+    pub fn changed_keys(&self) -> impl Iterator<Item = &str> {
+        let changed = self.old.as_object().and(self.new.as_object());
+        changed.into_iter().flatten().map(|(key, _)| key.as_str())
+    }
+
+    /// Adds what a successful response says. Returns false if it says that nothing has changed.
+    pub fn add_response(&mut self, response: &Response) -> bool {
+        match response {
+            Response::CreateProxy(Ok(answer)) => return answer.value.created,
+            Response::CreateWebhook(Ok(answer)) => return answer.value.proxy.created,
+            Response::SetSchedule(Ok(answer)) | Response::PauseSchedule(Ok(answer)) => {
+                return answer.value.changed;
+            }
+            Response::CancelMove(Ok(task)) => return task.is_some(),
+            Response::SetTime(Ok(answer)) => {
+                self.old = json!({ "time_ms": answer.value.before_ms });
+                self.new = json!({ "time_ms": answer.value.after_ms });
+                return answer.value.changed;
+            }
+            Response::Transfer(Ok(answer)) => {
+                self.old = json!({ "node": answer.answered_by });
+                self.new = json!({ "node": answer.value.leader });
+            }
+            Response::Purge(Ok(answer)) => self.set_dropped(answer.value.purged),
+            Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
+            Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
+            Response::CancelSubject(Ok(answer)) | Response::CancelPending(Ok(answer)) => {
+                let SubjectCancelled { cancelled, forgotten, .. } = answer.value;
+                // The response names only the last of several cancelled events.
+                let count = cancelled.map_or(0, |_| self.dropped.max(1));
+                self.set_dropped(count + u64::from(forgotten.is_some() && forgotten != cancelled));
+                self.old = json!({ "seq": cancelled.or(forgotten) });
+            }
+            Response::ReplayLetters(Ok(answer)) => self.events = Some(answer.value.replayed),
+            Response::RetryJobs(Ok(answer))
+            | Response::RetryWaitingJobs(Ok(answer))
+            | Response::StartJobs(Ok(answer)) => {
+                self.events = Some(answer.value.done.len() as u64);
+            }
+            _ => {}
+        }
+        self.events != Some(0)
+    }
+
+    fn set_dropped(&mut self, events: u64) {
+        self.events = Some(events);
+        self.dropped = events;
+    }
+
+    /// The data of its event.
+    pub(super) fn data(&self, client: &Client) -> Value {
+        let Change { object, verb, channel, name, request, .. } = &self.change;
+        let mut data = json!({
+            "object": object.as_str(), "change": verb, "channel": channel, "name": name,
+            "request": request, "user": client.principal.name(), "addr": client.addr,
+            "old": self.old, "new": self.new, "dropped": self.dropped,
+        });
+        if let Some(events) = self.events {
+            data["events"] = events.into();
+        }
+        if self.is_still_dropping {
+            data["still_dropping"] = true.into();
+        }
+        if let Some(code) = self.error {
+            data["error"] = code.as_str().into();
+        }
+        shorten(&mut data);
+        data
+    }
+}
+
+/// Leaves out values until the record fits, the longest first. Who did what always stays.
+fn shorten(data: &mut Value) {
+    for bytes_max in [Some(2048), Some(64), None] {
+        if data.to_string().len() <= RECORD_BYTES_MAX {
+            return;
+        }
+        data["truncated"] = true.into();
+        for side in ["old", "new"] {
+            let Some(values) = data[side].as_object_mut() else { continue };
+            match bytes_max {
+                Some(most) => values
+                    .values_mut()
+                    .filter(|value| value.to_string().len() > most)
+                    .for_each(|value| *value = "(too long)".into()),
+                None => values.clear(),
+            }
+        }
+    }
+}
