@@ -18,6 +18,7 @@ pub enum Object {
     MemberCluster,
     User,
     AccessKey,
+    Quota,
     Host,
     /// Something without a definition, such as a connection.
     Other(&'static str),
@@ -35,6 +36,7 @@ impl Object {
             Object::MemberCluster => "cluster",
             Object::User => "user",
             Object::AccessKey => "access_key",
+            Object::Quota => "quota",
             Object::Host => "host",
             Object::Other(word) => word,
         }
@@ -161,6 +163,8 @@ fn describe_definition(request: &Request) -> Option<Description<'_>> {
         Request::RemoveAccessKey { name: None, id } => {
             return Some((Object::AccessKey, "removed", None, id.clone()));
         }
+        Request::SetQuota { name, .. } => (Object::Quota, "changed", None, name),
+        Request::RemoveQuota { name } => (Object::Quota, "removed", None, name),
         Request::RemoveUser { name } => (Object::User, "removed", None, name),
         Request::ChangeClusters { change } => match change {
             ClusterChange::Add(member) => (Object::MemberCluster, "created", None, &member.name),

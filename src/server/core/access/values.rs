@@ -84,6 +84,7 @@ impl Values {
                 values.hide("token", String::from(user.token).as_bytes());
             }
             Object::AccessKey => values.add("user", &machine.access_key(&change.name)?.user),
+            Object::Quota => values.add_fields(machine.quota(&name)?),
             Object::Host => values.add("drained", machine.host(&name)?.drained),
             Object::Other(_) => return None,
         }
