@@ -228,6 +228,9 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
         Request::CloseConnection { id } => {
             return Some((Other("connection"), "closed", None, id.clone()));
         }
+        Request::ForgetBridge { tag, .. } => {
+            return Some((Other("peer_bridge"), "removed", None, format!("{tag:016x}")));
+        }
         Request::Transfer { .. } => {
             return Some((Other("leader"), "changed", None, "leader".into()));
         }

@@ -8,7 +8,7 @@ use crate::core::access::{Change, Object, Record};
 use crate::core::delivery::MachinePair;
 use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Channel, Machine, Proxy};
-use crate::types::{Counts, Direction, Name, Outcome, ProxyId, Seq, Side, Start};
+use crate::types::{ChannelId, Counts, Direction, Name, Outcome, ProxyId, Seq, Side, Start};
 use crate::wire::admin::AdminServiceRequest as Request;
 
 /// The events that a change could drop, as they were before it.
@@ -21,6 +21,8 @@ pub(super) struct Baseline {
     seek: Option<Seek>,
     /// The pending events of the subject that is to be cancelled.
     cancellable: u64,
+    /// The retained events of the channels whose history a quota may trim.
+    under_quota: Vec<(ChannelId, u64)>,
 }
 
 /// A proxy with pending events.
@@ -63,6 +65,12 @@ impl Baseline {
             baseline.retained = channel.retained().events;
             baseline.last_values = last_values(state, channel);
         }
+        if let Request::SetQuota { spec, .. } = request
+            && spec.max_bytes.is_some()
+        {
+            let covered = state.replicated().channels().filter(|of| spec.covers(of.name()));
+            baseline.under_quota = covered.map(|of| (of.id(), of.retained().events)).collect();
+        }
         if let Request::CancelPending { channel, subject } = request
             && let Some(channel) = state.replicated().channel_by_name(channel)
             && let Ok(subject) = subject_key(subject)
@@ -76,6 +84,10 @@ impl Baseline {
     /// Adds the events that went with the change's commit.
     pub fn add_immediate(&self, state: MachinePair<'_>, record: &mut Record) {
         record.dropped += self.cancellable;
+        for (id, before) in &self.under_quota {
+            let channel = state.replicated().channel(*id).filter(|_| record.old != record.new);
+            record.dropped += channel.map_or(0, |of| before.saturating_sub(of.retained().events));
+        }
         let is_removal = record.change.verb == "removed";
         if let Some(Seek { from, to, skipped }) = self.seek {
             record.old = json!({ "position": from });

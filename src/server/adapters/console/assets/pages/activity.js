@@ -36,6 +36,7 @@ const OBJECTS = {
   dead_letters: "Dead letters of % were",
   subject: "A subject of % was",
   move_task: "A move task of % was",
+  peer_bridge: "A bridge of another cluster was",
   leader: "The leader was",
   time: "The time was",
 };
