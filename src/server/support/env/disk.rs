@@ -62,7 +62,7 @@ pub trait Disk: Send + Sync + 'static {
     fn synced_writer(self: Arc<Self>, path: &'static str) -> io::Result<SyncedWriter> {
         Ok(Box::new(move |offset, bytes| {
             self.write_at(path, offset, bytes)?;
-            self.sync(path)
+            Ok(self.sync(path))
         }))
     }
 
@@ -120,8 +120,9 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// Writes bytes at an offset of its file. They are durable on return.
-pub(crate) type SyncedWriter = Box<dyn Fn(u64, &[u8]) -> io::Result<()> + Send>;
+/// Writes bytes at an offset of its file, and syncs them. The outer result is that of the write, and
+/// the inner one that of the sync.
+pub(crate) type SyncedWriter = Box<dyn Fn(u64, &[u8]) -> io::Result<io::Result<()>> + Send>;
 
 /// A file that is open for reading. Drop it promptly: the space of a removed file is freed only
 /// when its last handle is closed.
@@ -249,9 +250,9 @@ impl Disk for RealDisk {
         Ok(Box::new(move |offset, bytes| {
             file.write_all_at(bytes, offset)?;
             if planted(Bug::FlushTrusted) {
-                return Ok(());
+                return Ok(Ok(()));
             }
-            file.sync_data()
+            Ok(file.sync_data())
         }))
     }
 

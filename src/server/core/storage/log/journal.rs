@@ -89,11 +89,13 @@ impl Journal {
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) -> Result<(), StorageError> {
-        let mut written = (self.write_synced)(offset as u64, bytes);
+        // A file system that copies on write needs space even here. The node then waits for it.
+        let mut synced = (self.write_synced)(offset as u64, bytes)
+            .map_err(|error| StorageError::io("writing the log's journal")(error))?;
         if planted(Bug::SyncRetried) {
-            written = written.or_else(|_| (self.write_synced)(offset as u64, bytes));
+            synced = synced.or_else(|_| (self.write_synced)(offset as u64, bytes)?);
         }
-        written.map_err(|error| StorageError::sync("syncing the log's journal")(error))
+        synced.map_err(|error| StorageError::sync("syncing the log's journal")(error))
     }
 }
 
@@ -123,4 +125,18 @@ pub fn records_after(content: &Bytes, last: u64) -> impl Iterator<Item = Record>
 pub fn remove(disk: &dyn Disk) -> Result<(), StorageError> {
     let failed = StorageError::io("removing the log's journal");
     disk.remove(PATH).and_then(|()| disk.sync_dir(DIR)).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_without_space_is_a_full_disk_and_a_sync_without_space_is_not() {
+        let failure = |write_synced: SyncedWriter| {
+            Journal { write_synced, offset: None, used: 1 }.erase().unwrap_err()
+        };
+        assert!(failure(Box::new(|_, _| Err(io::ErrorKind::StorageFull.into()))).is_full());
+        assert!(!failure(Box::new(|_, _| Ok(Err(io::ErrorKind::StorageFull.into())))).is_full());
+    }
 }
