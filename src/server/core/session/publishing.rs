@@ -239,11 +239,16 @@ impl Session {
 
     pub(super) fn close_lane(&mut self, close: wire::CloseLane) {
         let wire::CloseLane { request, lane, epoch, .. } = close;
-        match self.check_epoch(lane, epoch) {
-            // It is answered as a skip is.
-            Ok(()) => self.propose(Command::CloseLane { lane, epoch }, Pending::Skip { request }),
-            Err(rejection) => self.fail(request, rejection),
+        if let Err(rejection) = self.check_epoch(lane, epoch) {
+            return self.fail(request, rejection);
         }
+        // Even if the cluster keeps the lane, it no longer counts for this connection or as a supplier.
+        self.collect_answers();
+        self.lanes.remove(&lane);
+        self.sources.remove(&lane);
+        self.suppliers.closed(lane, self.id);
+        // It is answered as a skip is.
+        self.propose(Command::CloseLane { lane, epoch }, Pending::Skip { request });
     }
 
     pub(super) fn skipped(&mut self, request: u32, reply: Result<Reply, Rejection>) {

@@ -84,6 +84,11 @@ impl ConnectedSuppliers {
         self.open.extend(lane.map(|lane| (lane, supplier)));
     }
 
+    /// Removes a lane that was closed.
+    pub fn close(&mut self, lane: LaneId) {
+        self.open.remove(&lane);
+    }
+
     /// Removes a session that has ended, with the lanes that it still had.
     pub fn leave(&mut self, session: SessionId, lanes: &[LaneId]) {
         self.asked.remove(&session);

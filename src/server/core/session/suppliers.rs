@@ -79,6 +79,15 @@ impl Suppliers {
         }
     }
 
+    /// Removes a lane that its session has closed, unless another session has taken it over.
+    pub(super) fn closed(&self, lane: LaneId, session: SessionId) {
+        let mut known = self.lock();
+        if known.get(&lane).is_some_and(|user| user.session == session) {
+            known.remove(&lane);
+            self.counted().close(lane);
+        }
+    }
+
     /// Removes the lanes of a session that has ended, except those taken over by another.
     pub(super) fn left<'a>(&self, session: SessionId, lanes: impl Iterator<Item = &'a LaneId>) {
         let mut known = self.lock();

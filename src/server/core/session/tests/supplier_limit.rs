@@ -5,7 +5,9 @@ use crate::core::delivery::Cluster;
 use crate::core::machine::{Command, Target};
 use crate::core::session::Effect;
 use crate::types::{Code, LaneId, Name, Opener, Property, Qos, Side, Start};
-use crate::wire::{Attach, AttachTarget, Detach, FlowMode, LaneTarget, OpenLane, ServerMessage};
+use crate::wire::{
+    Attach, AttachTarget, CloseLane, Detach, FlowMode, LaneTarget, OpenLane, ServerMessage,
+};
 
 /// Nodes with room for one supplier: by the channel, and by its default admin.
 fn nodes() -> [Rig; 2] {
@@ -39,6 +41,19 @@ fn a_supplier_counts_from_its_request_until_the_connection_ends() {
         assert_eq!(ask(&mut second, (2, 2), LaneTarget::Fresh), Err(Code::TooManyLanes));
         drop(first);
         ask(&mut second, (2, 3), LaneTarget::Fresh).expect("lanes that nobody uses do not count");
+    }
+}
+
+#[test]
+fn only_its_own_connection_closes_a_lane_which_then_counts_no_more() {
+    for mut first in nodes() {
+        let mut second = first.beside(2);
+        let (lane, epoch) = first.open_lane();
+        assert_eq!(failed(&second.say(CloseLane::new(2, lane, epoch))), Code::UnknownLane);
+        first.say(CloseLane::new(2, lane, epoch));
+        first.reply();
+        assert!(first.session.lanes.is_empty());
+        ask(&mut second, (2, 1), LaneTarget::Fresh).unwrap();
     }
 }
 
