@@ -98,6 +98,35 @@ async fn a_member_changes_and_removes_its_import_and_is_told_what_it_drops() {
 }
 
 #[tokio::test]
+async fn a_bridge_drains_two_full_quotas_and_waits_in_order_at_one() {
+    let [site, hub] = clusters([1; 2]).await;
+    add(&site, &hub.servers(), &["--export", "default", "--import", "default"]).await;
+    for cluster in [&site, &hub] {
+        cluster
+            .until("the bridge has its proxy", |s| s["channels"][0]["proxies"][0].is_object())
+            .await;
+    }
+    site.lines(&["bridge", "pause", "hq"]).await;
+    for cluster in [&site, &hub] {
+        cluster.lines(&["pub", "default", "--count", "5", "--size", "1000"]).await;
+        cluster.lines(&["quota", "set", "q", "--channels", "default", "--max-bytes", "4KiB"]).await;
+    }
+    site.lines(&["bridge", "resume", "hq"]).await;
+    until_accepted(&site, 10).await;
+    until_accepted(&hub, 10).await;
+
+    hub.lines(&["proxy", "create", "default", "w", "--from", "new"]).await;
+    hub.lines(&["quota", "set", "q", "--max-bytes", "1"]).await;
+    site.lines(&["pub", "default", "x", "--count", "3"]).await;
+    until_bridge(&site, "the bridge names the quota", |b| b.to_string().contains("quota 'q'"))
+        .await;
+    until_accepted(&hub, 11).await;
+    let received = hub.lines(&["sub", "default", "--name", "w", "--max", "3"]).await;
+    let origins = received.iter().filter_map(|line| line["route"]["seq"].as_u64());
+    assert!(origins.eq(11..=13), "{received:?}");
+}
+
+#[tokio::test]
 async fn a_removed_bridge_and_a_finished_pub_leave_nothing_at_the_hub() {
     let [site, hub] = clusters([1; 2]).await;
     hub.lines(&["clusters", "add", "eu"]).await;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine};
+use super::{Channel, Machine, Publish, events, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, limits,
+    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, limits,
 };
 
 /// The definitions by name.
@@ -231,6 +231,24 @@ impl Machine {
     /// Refuses a new event for a channel under a quota whose bytes are used up.
     pub(super) fn check_quota_bytes(&self, channel: &Channel) -> Result<(), Rejection> {
         self.quota_accounts.ceiling(channel.id(), &[]).check(channel)
+    }
+
+    /// If a publish came over a bridge, a channel of the quota whose events wait for a bridge. The publish
+    /// may then use twice the limit: otherwise clusters full of events for each other would deadlock.
+    pub fn bridged_backlog(&self, quota: &QuotaAccount, publish: &Publish) -> Option<ChannelId> {
+        Route::read(&events(publish).next()?)?;
+        quota.channels().find(|id| {
+            self.proxies(*id).any(|proxy| is_of_bridge(proxy.name()) && self.pending(proxy) > 0)
+        })
+    }
+
+    /// The bridged backlogs of those quotas whose limit the publish may reach.
+    pub(super) fn bridged_backlogs(&self, publish: &Publish) -> Vec<ChannelId> {
+        let added = publish.events.len() as u64;
+        self.quotas_of(publish.channel)
+            .filter(|quota| quota.spec.max_bytes.is_some_and(|max| quota.held + added >= max))
+            .filter_map(|quota| self.bridged_backlog(quota, publish))
+            .collect()
     }
 
     /// Updates the sums after a channel has changed or was removed.

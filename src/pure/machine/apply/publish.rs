@@ -44,6 +44,7 @@ impl Machine {
         }
         let supply = self.lane_qos(channel, lane);
         let offset = self.time_offset();
+        let backlogs = self.bridged_backlogs(publish);
         let mut answer = Published::default();
         let repeated = repeat(lane, publish, &mut answer);
         let (Some(lane), Some(channel)) =
@@ -57,7 +58,7 @@ impl Machine {
             let key = PayloadKey { position: key.position.saturating_add(repeated), ..key };
             let place = (key, self.stamp);
             let channel = Arc::make_mut(channel);
-            let ceiling = self.quota_accounts.ceiling(publish.channel, &[]);
+            let ceiling = self.quota_accounts.ceiling(publish.channel, &backlogs);
             accept(
                 lane,
                 channel,

@@ -128,9 +128,7 @@ impl Rates {
         let mut allowed = count - repeated;
         let mut rest_refused = None;
         for quota in machine.quotas_of(publish.channel) {
-            let is_full =
-                quota.spec.max_bytes.is_some_and(|max| held_bytes(machines, quota) >= max);
-            let (room, resource) = if is_full {
+            let (room, resource) = if is_full(machines, quota, publish) {
                 (0, QuotaResource::Bytes)
             } else {
                 (self.room(machine, quota, 1, now), QuotaResource::EventsPerS)
@@ -209,6 +207,14 @@ fn has_priority(machine: &Machine, command: &Command, quota: &QuotaAccount) -> b
         .iter()
         .filter_map(|ack| machine.proxy(ack.0))
         .any(|proxy| is_covered(proxy.channel()))
+}
+
+/// Whether a quota has no bytes left for a publish.
+fn is_full(machines: &MachinePair, quota: &QuotaAccount, publish: &Publish) -> bool {
+    let Some(max) = quota.spec.max_bytes else { return false };
+    let held = held_bytes(machines, quota);
+    held >= max.saturating_mul(2)
+        || (held >= max && machines.of(publish.channel).bridged_backlog(quota, publish).is_none())
 }
 
 /// The bytes that a quota's persistent and best-effort channels hold together.
