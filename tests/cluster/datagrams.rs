@@ -97,6 +97,24 @@ async fn a_datagram_of_an_allowed_sender_becomes_one_event_and_is_not_answered()
 }
 
 #[tokio::test]
+async fn datagrams_wait_in_order_at_a_full_quota() {
+    let cluster = cluster(1, &LISTENING).await;
+    cluster.consumer("default", "w").await;
+    cluster.lines(&["quota", "set", "q", "--channels", "default", "--max-bytes", "1"]).await;
+    let socket = sender("127.0.0.1", &cluster, 0);
+    for number in 0..3 {
+        socket.send(&[number]).unwrap();
+    }
+    until_counted(&cluster, 0, "received_total", 3).await;
+    until_counted(&cluster, 0, "published_total", 1).await;
+    assert_eq!(cluster.lines(&["channel", "show", "default"]).await[0]["last_seq"], 1);
+    cluster.lines(&["quota", "rm", "q"]).await;
+    until_counted(&cluster, 0, "published_total", 3).await;
+    let events = events(&cluster, "default", 3).await;
+    assert!(events.iter().map(|event| event.body[0]).eq(0..3), "{events:?}");
+}
+
+#[tokio::test]
 async fn logger_and_nc_are_suppliers() {
     let (Some(logger), Some(nc)) = (tools::on_path("logger"), tools::on_path("nc")) else { return };
     let cluster = cluster(1, &LISTENING).await;

@@ -113,6 +113,32 @@ async fn a_send_that_is_repeated_at_another_node_makes_one_message() {
 }
 
 #[tokio::test]
+async fn a_quota_limits_queues_and_throttles_sends_until_a_message_is_deleted() {
+    let cluster = cluster(1, &[]).await;
+    let http = follower(&cluster).await;
+    cluster.lines(&["quota", "set", "q", "--channels", "shop*", "--max-channels", "1"]).await;
+    ok(&http, "CreateQueue", json!({"QueueName": "shop"})).await;
+    assert_eq!(
+        refusal(&http, "CreateQueue", json!({"QueueName": "shop2"})).await,
+        "OverLimit;Sender"
+    );
+
+    let message = json!({"QueueUrl": "shop", "MessageBody": "x"});
+    ok(&http, "SendMessage", message.clone()).await;
+    for (rate, bytes) in [("0", "none"), ("none", "1")] {
+        cluster
+            .lines(&["quota", "set", "q", "--max-events-per-s", rate, "--max-bytes", bytes])
+            .await;
+        let answer = call(&http, "SendMessage", message.clone()).await.json(403).to_string();
+        assert!(answer.contains("RequestThrottled") && answer.contains("quota 'q'"), "{answer}");
+    }
+    let receipt = receive(&http, "shop").await[0]["ReceiptHandle"].clone();
+    ok(&http, "DeleteMessage", json!({"QueueUrl": "shop", "ReceiptHandle": receipt})).await;
+    ok(&http, "SendMessage", message).await;
+    assert_eq!(cluster.lines(&["channel", "show", "shop"]).await[0]["last_seq"], 2);
+}
+
+#[tokio::test]
 async fn a_message_of_the_largest_size_passes_through_a_follower() {
     let cluster = cluster(2, &[]).await;
     let (http, body) = (follower(&cluster).await, "é".repeat(1 << 19));

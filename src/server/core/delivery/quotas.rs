@@ -96,6 +96,10 @@ impl Rates {
             return self.admit_publish(machines, publish, whole, now);
         }
         let machine = machines.replicated();
+        // Its first attempt may have committed since the session looked. A refusal would deny that.
+        if matches!(&*command, Command::Transact(of) if machine.repeat_of(&of.id).is_some()) {
+            return Ok(Charge::default());
+        }
         let mut events = BTreeMap::<&Name, u64>::new();
         for quota in command.publishes().flat_map(|publish| machine.quotas_of(publish.channel)) {
             if !events.contains_key(&quota.name) {

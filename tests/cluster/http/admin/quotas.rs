@@ -1,11 +1,13 @@
 //! Quotas on real nodes: the routes, the command line, a failover and a restore.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use super::script::run;
 use crate::backup::copies::{back_up, restore_into};
 use crate::http::client::Http;
-use crate::support::{CLIENT_TOKEN, Cluster, both, cluster, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, cluster, secured_cluster};
 
 async fn must(cluster: &Cluster, line: &str) -> Vec<Value> {
     cluster.lines(&line.split(' ').collect::<Vec<_>>()).await
@@ -52,6 +54,30 @@ async fn a_quota_refuses_by_name_and_its_team_can_see_it_and_drain() {
     run(&team, "POST /channels/shop.a/events {} -> 200").await;
     run(&http, "DELETE /quotas/shop -> 200\nDELETE /quotas/shop -> 404").await;
     run(&team, "POST /channels/shop.a/events {} -> 200").await;
+}
+
+#[tokio::test]
+async fn a_rate_refuses_a_transaction_and_holds_back_a_schedule() {
+    let cluster = cluster(1, &[]).await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let script = r#"
+        PUT /quotas/q {"channels":["default"],"max_events_per_s":0} -> 201
+        POST /transactions {"id":"1","publish":[{"channel":"default","event":{"specversion":"1.0","id":"1","source":"s","type":"t"}}]} -> 429 {"error":{"message":"~quota 'q'"}}
+        PUT /channels/default/schedules/a {"schedule":"* * * * * *"} -> 201
+        POST /channels/default/schedules/a/run -> 429 {"error":{"message":"~quota 'q'"}}
+    "#;
+    run(&http, script).await;
+    let deadline = Instant::now() + SOON;
+    loop {
+        let report = run(&http, r#"GET /channels/default/schedules/a -> 200 {"fired":0}"#).await;
+        if report["blocked"].as_str().is_some_and(|why| why.contains("quota 'q'")) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{report}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    must(&cluster, "quota set q --max-events-per-s 1").await;
+    cluster.until("it fires", |s| s["channels"][0]["accepted"].as_u64() > Some(0)).await;
 }
 
 #[tokio::test]

@@ -113,6 +113,7 @@ impl From<ApiError> for Error {
     fn from(ApiError { status, code, message, hint, .. }: ApiError) -> Error {
         let kind = match (status.as_u16(), code) {
             (404, _) => return no_queue(),
+            (403, _) if message.starts_with("quota '") => Kind::OverLimit,
             (401 | 403, _) => Kind::AccessDenied,
             (408 | 503, _) => Kind::Unavailable,
             (429, _) => Kind::Throttled,

@@ -2,7 +2,7 @@
 
 use super::super::testing::{FakeCluster, block};
 use super::super::{BestEffort, Cluster};
-use crate::core::machine::{Command, LaneTarget, Machine, Publish, Reply};
+use crate::core::machine::{Command, LaneTarget, Machine, Publish, Reply, Transact, TransactionId};
 use crate::types::{
     ChannelId, Code, LaneId, Name, Opener, Property, Qos, QuotaSpec, Rejection, Start,
 };
@@ -125,4 +125,39 @@ fn both_kinds_of_channel_share_the_bytes_and_refusals_stay_out_of_the_log() {
         assert_eq!(rig.publish(second, 1, 1), (0, Some(Code::ChannelFull)));
         assert_eq!(rig.log.read(Machine::applied), applied);
     }
+}
+
+#[test]
+fn a_transaction_obeys_the_rate_but_goes_first_if_it_acknowledges_and_repeats_for_free() {
+    let rig = Rig::new(|spec| spec.max_events_per_s = Some(2));
+    let (channel, lane) = rig.lane("team.a", false);
+    let proxy = rig.log.read(|machine| machine.proxies(channel).next().unwrap().id());
+    let transact = |number, acked: &[u64], count| {
+        let event = Publish {
+            channel,
+            lane: LaneId::default(),
+            epoch: 0,
+            first_sequence: 0,
+            count: 1,
+            events: block(&["x"]),
+        };
+        let command = Command::Transact(Box::new(Transact {
+            id: TransactionId { user: Name::new("ann").unwrap(), number, digest: 0 },
+            acks: acked.iter().map(|seq| (proxy, *seq, 0)).collect(),
+            publishes: vec![event; count],
+        }));
+        match rig.submit(command) {
+            Ok(Reply::Transacted(Ok(_))) => Ok(()),
+            Err(why) => Err(why.code),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(transact(1, &[], 3), Ok(()));
+    assert_eq!(transact(1, &[], 3), Ok(()));
+    assert_eq!(transact(2, &[], 1), Err(Code::Overloaded));
+    assert_eq!(transact(3, &[1], 1), Ok(()));
+    assert_eq!(transact(4, &[2], 1), Err(Code::Overloaded));
+    assert_eq!(transact(5, &[2], 0), Ok(()));
+    rig.log.time().advance(1500);
+    assert_eq!(rig.publish((channel, lane), 1, 2), (1, Some(Code::Overloaded)));
 }
