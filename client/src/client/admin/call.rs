@@ -379,6 +379,8 @@ impl<N: Net> AdminClient<N> {
     fn refused(&self, kind: Kind, rejection: Rejection) -> Failed {
         let try_another = match rejection.code {
             _ if kind == Kind::FollowUp => false,
+            // A quota is the same at every node.
+            _ if rejection.quota().is_some() => false,
             Code::NoLeader | Code::ShuttingDown | Code::Overloaded | Code::TenureLost => true,
             // This node waits for disk space or repair; another may be healthy.
             Code::StorageFailed | Code::Quarantined => self.options.servers.len() > 1,
