@@ -5,4 +5,4 @@ mod changes;
 pub mod connections;
 mod isolation;
 mod proxies;
-mod records;
+pub mod records;

@@ -7,6 +7,8 @@ use aqueduct::types::NodeId;
 use aqueduct::wire::admin::Member;
 use serde_json::{Value, json};
 
+use crate::access::connections::{Wire, durable};
+use crate::access::records::logged;
 use crate::http::client::Http;
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, cluster, clusters, secured_cluster};
 use crate::webhooks::receiver::Receiver;
@@ -307,9 +309,7 @@ async fn a_change_is_recorded_with_its_user_its_values_and_the_events_that_it_dr
     node.send("DELETE", "/v1/channels/orders", "").await.json(200);
     next_record(&node, &mut seen, json!({"old": {"qos.history_events": "10"}, "dropped": 10}))
         .await;
-    let logs = cluster.logs();
-    let line = logs.lines().find(|line| line.contains("dropped=43")).expect("a line");
-    assert!(line.contains(limit) && line.contains(r#"user="ann""#), "{line}");
+    logged(&cluster, &["dropped=43", limit, r#"user="ann""#]).await;
 
     let guide = include_str!("../../docs/operate/changes.md");
     let command = guide.lines().find_map(|line| line.strip_prefix("aqueduct events ")).unwrap();
@@ -336,8 +336,20 @@ async fn a_record_says_that_a_secret_has_changed_and_does_not_show_it() {
     assert_eq!(records[1]["data"]["new"]["webhook.origin"], "http://127.0.0.1:1");
     assert_eq!(records[1]["data"]["new"]["webhook.secret"], "(hidden)");
     assert_eq!(records[2]["data"]["new"], json!({"token": "(hidden)"}));
+    logged(&cluster, &["RotateUser"]).await;
     let text = format!("{}{}", json!(events), cluster.logs());
     for secret in ["private-word", "private-path", "private-query", "whsec_", &ann[4..]] {
         assert!(!text.contains(secret), "{secret} is in {text}");
     }
+}
+
+#[tokio::test]
+async fn a_proxy_is_recorded_although_its_consumer_does_not_wait_for_it() {
+    let cluster = secured_cluster(1, "").await;
+    let ann = cluster.add_user("ann", &["--consume", "default"]).await;
+    let mut wire = Wire::open(&cluster.local.servers()[0], &ann).await.unwrap();
+    wire.send(durable("default", "brief")).await;
+    drop(wire);
+    let node = http(&cluster, 0).token(CLIENT_TOKEN);
+    next_record(&node, &mut 0, json!({"change": "created", "name": "brief"})).await;
 }

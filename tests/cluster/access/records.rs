@@ -9,7 +9,7 @@ use super::connections::{Wire, leader_and_follower, open_lane};
 use crate::support::{CLIENT_TOKEN, CLUSTER_TOKEN, Cluster, SOON, both, secured_cluster};
 
 /// Waits for a line of the log that has all these parts.
-async fn logged(cluster: &Cluster, parts: &[&str]) {
+pub async fn logged(cluster: &Cluster, parts: &[&str]) {
     let deadline = Instant::now() + SOON;
     while !cluster.logs().lines().any(|line| parts.iter().all(|part| line.contains(part))) {
         assert!(Instant::now() < deadline, "no line has {parts:?}:\n{}", cluster.logs());

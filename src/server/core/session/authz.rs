@@ -8,7 +8,7 @@ use super::protocol::{Pending, Session};
 use super::refusals::{permissions_changed_error, unknown_member_cluster};
 use super::view::View;
 use crate::core::access::{
-    AccessLog, Change, Need, Principal, Record, Registration, Values, unknown_user,
+    AccessLog, Change, Client, Need, Principal, Record, Registration, Values, unknown_user,
 };
 use crate::core::machine::{Command, reserved_name, system_is_read_only};
 use crate::types::{
@@ -38,6 +38,19 @@ impl Caller {
     pub(super) fn user_token(&self) -> Option<TokenDigest> {
         let client = self.registration.client();
         client.token.filter(|_| matches!(client.principal, Principal::User(_)))
+    }
+}
+
+/// The record of a consumer's new proxy. It outlives the session, because the proposal does too.
+pub(super) struct CreationRecord {
+    log: AccessLog,
+    client: Client,
+    record: Record,
+}
+
+impl CreationRecord {
+    pub(super) fn write(&self) {
+        self.log.record(&self.client, &self.record);
     }
 }
 
@@ -134,17 +147,20 @@ impl Session {
         self.caller.iter().for_each(|caller| caller.log_refusal(what, refusal));
     }
 
-    /// Records the proxy that an attach has created.
-    pub(super) fn announce_proxy(&self, attach: &Attach) {
-        if let Some(caller) = &self.caller
-            && let AttachTarget::Durable { name, admin, qos, types, .. } = &attach.target
-            && !name.is_own()
-        {
-            let admin = admin.clone().unwrap_or_else(Name::default_admin);
-            let new = Values::of_new_proxy(&admin, qos, types);
-            let record = Record::new(Change::of_attach(&attach.channel, name), None, Some(&new));
-            caller.log.record(caller.registration.client(), &record);
-        }
+    /// What to record if this proposal creates a proxy.
+    pub(super) fn creation_record(&self, pending: &Pending) -> Option<Box<CreationRecord>> {
+        let Pending::Attach { attach, .. } = pending else { return None };
+        let AttachTarget::Durable { name, admin, qos, types, .. } = &attach.target else {
+            return None;
+        };
+        let caller = self.caller.as_ref().filter(|_| !name.is_own())?;
+        let admin = admin.clone().unwrap_or_else(Name::default_admin);
+        let new = Values::of_new_proxy(&admin, qos, types);
+        Some(Box::new(CreationRecord {
+            log: caller.log.clone(),
+            client: caller.registration.client().clone(),
+            record: Record::new(Change::of_attach(&attach.channel, name), None, Some(&new)),
+        }))
     }
 
     /// Puts a member cluster's proxy in its own consumer admin, which is created with the first

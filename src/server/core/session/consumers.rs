@@ -202,9 +202,6 @@ impl Session {
     ) {
         let waits = |c: &Consumer| c.request == attach.request && !c.attached;
         let current = self.consumers.get(&attach.consumer).is_some_and(waits);
-        if let Ok(Reply::ProxyReady { created: true, .. }) = reply {
-            self.announce_proxy(&attach);
-        }
         match reply {
             Ok(Reply::ProxyReady { proxy, revision, .. }) if current => {
                 let gone = ChannelView { id: channel, is_dead_letters: false, best_effort: false };

@@ -273,7 +273,13 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             match effect {
                 Effect::Propose { command, pending } => {
                     let replies = self.replies_in.clone();
-                    let done = move |outcome| {
+                    let creation = self.session.creation_record(&pending);
+                    let done = move |outcome: Result<Reply, Rejection>| {
+                        if let Some(creation) = creation
+                            && matches!(outcome, Ok(Reply::ProxyReady { created: true, .. }))
+                        {
+                            creation.write();
+                        }
                         // The session may have ended meanwhile.
                         let _ = replies.send((pending, outcome));
                     };
