@@ -353,3 +353,31 @@ async fn a_proxy_is_recorded_although_its_consumer_does_not_wait_for_it() {
     let node = http(&cluster, 0).token(CLIENT_TOKEN);
     next_record(&node, &mut 0, json!({"change": "created", "name": "brief"})).await;
 }
+
+#[tokio::test]
+async fn a_lowered_limit_records_the_dead_letters_and_last_values_beyond_it() {
+    let cluster = secured_cluster(1, "").await;
+    let ann = cluster.add_user("ann", &["--role", "operator"]).await;
+    for words in [
+        "channel create orders --qos keep_last=true",
+        "proxy create orders billing",
+        "pub orders job --count 3 --subject a",
+        "pub orders job --count 3 --subject b",
+        "jobs give-up orders billing 1 2 3 4 5 6",
+    ] {
+        cluster.lines(&words.split(' ').collect::<Vec<_>>()).await;
+    }
+    let node = http(&cluster, 0).token(&ann);
+    let mut seen = 0;
+    for (setting, dropped) in [
+        ("max_dead_letters=4", 2),
+        // The newest one always stays.
+        ("max_dead_letter_bytes=1", 3),
+        ("keep_last_age=1d", 0),
+        ("keep_last_age=1ms", 2),
+    ] {
+        let output = cluster.run_as(&ann, &["qos", "set", "orders", setting]).await;
+        assert!(output.status.success(), "{setting}: {}", both(&output));
+        next_record(&node, &mut seen, json!({"dropped": dropped})).await;
+    }
+}

@@ -520,7 +520,7 @@ impl Channel {
     }
 
     /// The oldest dead letters, as far as there are more than may be kept.
-    pub(super) fn excess_dead_letters(&self, limit: Tally) -> SeqRanges {
+    pub fn excess_dead_letters(&self, limit: Tally) -> SeqRanges {
         let sizes = self.slots.iter_from(0).map(|(_, slot)| slot.size);
         let excess = self.letters.excess(self.retained(), limit, sizes);
         self.letters.iter_from(0).take(excess).map(|(seq, _)| seq).collect()

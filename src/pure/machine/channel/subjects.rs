@@ -306,11 +306,21 @@ impl Channel {
 
     /// The oldest last event, if it is beyond `keep_last_age` or `keep_last` was turned off.
     pub(super) fn expired_last(&self, now: Timestamp) -> Option<Seq> {
+        self.expired_last_from(self.first_retained(), now)
+    }
+
+    /// The number of last events that have expired, and are not forgotten yet.
+    pub fn expired_last_count(&self, now: Timestamp) -> u64 {
+        let next = |seq: &Seq| self.expired_last_from(seq + 1, now);
+        std::iter::successors(self.expired_last(now), next).count() as u64
+    }
+
+    fn expired_last_from(&self, from: Seq, now: Timestamp) -> Option<Seq> {
         let age_ms = self.setting(QosKey::KEEP_LAST_AGE);
         if self.keeps_last() && age_ms == 0 {
             return None;
         }
-        let seq = self.next_last_of_subject(self.first_retained())?;
+        let seq = self.next_last_of_subject(from)?;
         (!self.keeps_last() || self.slot(seq)?.accepted.plus_millis(age_ms) <= now).then_some(seq)
     }
 

@@ -18,6 +18,7 @@ pub(super) struct Baseline {
     /// What the channel keeps, if the change is to a channel.
     retained: u64,
     last_values: u64,
+    excess_letters: u64,
     seek: Option<Seek>,
     /// The pending events of the subject that is to be cancelled.
     cancellable: u64,
@@ -64,6 +65,7 @@ impl Baseline {
         if let Some(channel) = changed_channel(state, change) {
             baseline.retained = channel.retained().events;
             baseline.last_values = last_values(state, channel);
+            baseline.excess_letters = excess_letters(state, channel);
         }
         if let Request::SetQuota { spec, .. } = request
             && spec.max_bytes.is_some()
@@ -103,7 +105,12 @@ impl Baseline {
             if record.changed_keys().any(|key| key.starts_with("qos.history_")) {
                 record.dropped += self.retained.saturating_sub(channel.retained().events);
             }
-            if record.changed_keys().any(|key| key == "qos.keep_last") {
+            if record.changed_keys().any(|key| key.starts_with("qos.max_dead_letter")) {
+                record.dropped +=
+                    excess_letters(state, channel).saturating_sub(self.excess_letters);
+            }
+            if record.changed_keys().any(|key| matches!(key, "qos.keep_last" | "qos.keep_last_age"))
+            {
                 record.dropped += self.last_values.saturating_sub(last_values(state, channel));
             }
         }
@@ -198,9 +205,15 @@ fn changed_channel<'a>(state: MachinePair<'a>, change: &Change) -> Option<&'a Ch
     state.of(id).channel(id)
 }
 
+/// The last values that have not expired.
 fn last_values(state: MachinePair<'_>, channel: &Channel) -> u64 {
-    state
-        .replicated()
-        .channel_with_last_events(channel.name())
-        .map_or(0, |of| of.subject_usage().events)
+    let machine = state.replicated();
+    let Ok(channel) = machine.channel_with_last_events(channel.name()) else { return 0 };
+    channel.subject_usage().events.saturating_sub(channel.expired_last_count(machine.stamp()))
+}
+
+/// The dead letters beyond the channel's limits, which the next dead letter evicts.
+fn excess_letters(state: MachinePair<'_>, channel: &Channel) -> u64 {
+    let letters = state.replicated().channel_by_name(&channel.name().dead_letter());
+    letters.map_or(0, |of| of.excess_dead_letters(channel.dead_letter_limit()).count())
 }
