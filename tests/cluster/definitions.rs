@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
+use crate::access::records::logged;
 use crate::support::{Cluster, both, secured_cluster};
 
 const GUIDE: &str = include_str!("../../docs/operate/definitions.md");
@@ -121,4 +122,8 @@ async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
     run(&cluster, "apply - --prune", 1).await;
     run(&cluster, "apply - --prune --yes", 0).await;
     assert_eq!(run(&cluster, "export", 0).await, "");
+
+    // The checks of the webhook's URL are not changes.
+    logged(&cluster, &["RemoveChannel"]).await;
+    assert_eq!(cluster.logs().matches(r#"what="CreateWebhook"#).count(), 1, "{}", cluster.logs());
 }
