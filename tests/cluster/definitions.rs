@@ -127,3 +127,23 @@ async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
     logged(&cluster, &["RemoveChannel"]).await;
     assert_eq!(cluster.logs().matches(r#"what="CreateWebhook"#).count(), 1, "{}", cluster.logs());
 }
+
+#[tokio::test]
+async fn apply_warns_of_a_property_without_effect_and_prunes_a_proxy_also_in_an_older_cluster() {
+    for settings in ["", "protocol_version_max = 15\n"] {
+        let cluster = secured_cluster(1, settings).await;
+        let path = cluster.path("w.toml").display().to_string();
+        // A slow lookup gives no warning, so it gets further chances.
+        for weight in 2.. {
+            let text = format!("channels.default.proxies.w.qos.scheduling_weight = {weight}");
+            write(&cluster, "w.toml", &text);
+            let said = both(&cluster.run(&["apply", &path]).await);
+            if said.contains("scheduling_weight has no effect") {
+                break;
+            }
+            assert!(weight < 10, "{said}");
+        }
+        run(&cluster, "apply - --prune --yes", 0).await;
+        assert_eq!(run(&cluster, "export", 0).await, "");
+    }
+}

@@ -149,6 +149,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("CreateAdmin", orders(admin), MANAGE),
         ("RemoveAdmin", orders(json!({"side": "consumer", "name": "missing"})), MANAGE),
         ("RemoveProxy", orders(json!({"proxy": "missing"})), MANAGE),
+        ("DeleteProxy", orders(json!({"proxy": "missing"})), MANAGE),
         ("SetQos", json!({"target": proxy, "wish": {}}), MANAGE),
         ("Suspend", json!({"target": proxy, "suspended": true}), MANAGE),
         ("Subscribe", json!({"target": proxy, "add": [], "remove": []}), MANAGE),

@@ -676,4 +676,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn forget_bridge(tag: u64, leaving: Option<ClusterId>) -> () = ForgetBridge {
         kind: Idempotent, on: Leader, since: Some((16, "the removal of a bridge's lanes")), needs: Nothing
     }
+
+    /// Like `remove_proxy`, without the report of the channel and all its other proxies.
+    #[doc(hidden)]
+    pub fn delete_proxy(&channel: Name, &proxy: Name) -> () = DeleteProxy {
+        kind: Change, on: Leader, since: Some((16, "a removal without a report")), needs: of_removal(channel, proxy)
+    }
 }}}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 
 use super::model::{Definition, Key, Kind, Member, Settings};
@@ -11,11 +11,12 @@ use super::secrets::Secrets;
 use super::{IN_FLIGHT, delta};
 use crate::client::AdminError;
 use crate::commands::bridge;
+use crate::server::qos_warnings;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
 use crate::support::output;
-use crate::types::{BridgeSpec, MemberCluster};
+use crate::types::{BridgeSpec, Code, MemberCluster, Qos, QosKey};
 use crate::wire::admin::{LabelChanges, ProxySpec, WebhookChange, WebhookSpec};
 
 /// Returns the changes that were made. After a failure or a signal, only those in flight finish.
@@ -52,7 +53,35 @@ pub async fn all<'a>(
         }
     }
     done.sort_by(|one, other| one.key.cmp(&other.key));
+    if failure.is_none() {
+        warn_of_qos(admin, &done, &mut shutdown).await;
+    }
     Ok((done, failure))
+}
+
+/// Gives the warnings of `qos set`. They depend on other definitions, so they come after all changes.
+async fn warn_of_qos(admin: &Admin, done: &[&Change], shutdown: &mut Shutdown) {
+    let lookups = done.iter().map(|change| async move {
+        let keys = changed_properties(change);
+        (&change.key, qos_warnings::of_settings(admin, &change.key.target(), &keys).await)
+    });
+    let mut answers = stream::iter(lookups).buffered(IN_FLIGHT);
+    while !shutdown.is_requested()
+        && let Some((key, warnings)) = answers.next().await
+    {
+        for (message, hint) in warnings {
+            output::warn(&format!("{key}: {message}"), &hint);
+        }
+    }
+}
+
+fn changed_properties(change: &Change) -> Vec<QosKey> {
+    let Some(Definition::Settings(new)) = &change.new else { return Vec::new() };
+    let settings = match &change.old {
+        Some(Definition::Settings(old)) => delta::settings(&old.qos, &new.qos),
+        _ => delta::settings(&Qos::default(), &new.qos),
+    };
+    settings.into_iter().map(|(key, _)| key).collect()
 }
 
 /// Returns whether anything changed. Only the cluster knows that for a schedule whose event is hidden.
@@ -212,7 +241,12 @@ async fn remove(admin: &Admin, key: &Key) -> Result<(), AdminError> {
     match key.kind {
         Kind::Channel => admin.remove_channel(name).await.map(drop),
         Kind::Admin(side) => admin.remove_admin(key.channel(), side, name).await.map(drop),
-        Kind::Proxy => admin.remove_proxy(key.channel(), name).await.map(drop),
+        Kind::Proxy => match admin.delete_proxy(key.channel(), name).await {
+            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
+                admin.remove_proxy(key.channel(), name).await.map(drop)
+            }
+            answer => answer,
+        },
         Kind::Schedule => admin.remove_schedule(key.channel(), name).await.map(drop),
         Kind::Quota => admin.remove_quota(name).await.map(drop),
         Kind::User => admin.remove_user(name).await.map(drop),

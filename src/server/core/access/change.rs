@@ -135,7 +135,9 @@ fn describe_definition(request: &Request) -> Option<Description<'_>> {
         | Request::RemoveWebhook { channel, proxy } => {
             (Object::Proxy, "changed", Some(channel), proxy)
         }
-        Request::RemoveProxy { channel, proxy } | Request::RemoveImport { channel, proxy } => {
+        Request::RemoveProxy { channel, proxy }
+        | Request::DeleteProxy { channel, proxy }
+        | Request::RemoveImport { channel, proxy } => {
             (Object::Proxy, "removed", Some(channel), proxy)
         }
         Request::SetSchedule { channel, name, .. }

@@ -4,7 +4,7 @@
 //! such read runs at a time. The soft state is then added a page at a time.
 
 use super::context::{AdminContext, after_change};
-use super::rejections::{find_proxy, unknown_channel, unknown_proxy};
+use super::rejections::{find_proxy, unknown_channel};
 use super::report::{self, PAGE_ITEMS};
 use crate::core::consensus::Replica;
 use crate::core::delivery::{MachinePair, StateCopy};
@@ -80,12 +80,12 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         proxy: &Name,
     ) -> Result<ChannelReport, Rejection> {
-        let report = self.channel(channel).await?;
-        let Some(found) = report.proxies.iter().find(|known| known.name == *proxy) else {
-            return Err(unknown_proxy(channel, proxy));
-        };
-        self.execute(Command::DeleteProxy { proxy: found.id }).await?;
+        self.delete_proxy(channel, proxy).await?;
         self.channel(channel).await.map_err(after_change)
+    }
+
+    pub(super) async fn delete_proxy(&self, channel: &Name, proxy: &Name) -> Result<(), Rejection> {
+        self.execute(Command::DeleteProxy { proxy: self.proxy_id(channel, proxy)? }).await.map(drop)
     }
 
     /// Reports one durable proxy.

@@ -39,6 +39,7 @@ impl<N: Net> Call<'_, N> {
             RemoveChannel { name } => call.changed(admin.remove_channel(&name).await),
             RemoveProxy { channel, proxy } =>
                 call.changed(admin.remove_proxy(&channel, &proxy).await),
+            DeleteProxy { channel, proxy } => admin.delete_proxy(&channel, &proxy).await,
             Qos { target } => call.read(admin.qos(&target)).await,
             SetQos { target, wish: spec } => call.changed(admin.set_qos(&target, &spec).await),
             ValidateQos { target, wish: spec } =>

@@ -141,7 +141,7 @@ impl<N: Net> AdminContext<N> {
         self.webhook_handle().check(url).await
     }
 
-    fn proxy_id(&self, channel: &Name, proxy: &Name) -> Result<ProxyId, Rejection> {
+    pub(super) fn proxy_id(&self, channel: &Name, proxy: &Name) -> Result<ProxyId, Rejection> {
         self.replica().read(|machine| {
             find_proxy(machine, find_channel(machine, channel)?, proxy).map(Proxy::id)
         })

@@ -59,6 +59,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
     ("CountLastValues", "the warnings of removals and QoS changes make it"),
     ("RetryWaitingJobs", "a step of `aqueduct jobs retry --all`"),
+    ("DeleteProxy", "a step of `aqueduct apply --prune`"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];
