@@ -16,7 +16,7 @@ use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
-use crate::types::{Code, Rejection, Start, TokenDigest};
+use crate::types::{Code, Rejection, TokenDigest};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
 /// Who is at the other end of an admin connection.
@@ -122,7 +122,6 @@ impl<N: Net> AdminHandler<N> {
         self.admin.check_formed_for(&request)?;
         let visibility = Visibility::of(&principal, &request);
         let mut response = match Change::of_request(&request) {
-            _ if is_webhook_check(&request) => self.execute(&principal, context, request).await,
             Some(change) => {
                 let recording = Recording {
                     admin: self.admin.clone(),
@@ -209,9 +208,4 @@ impl<N: Net> AdminHandler<N> {
         }
         Ok(())
     }
-}
-
-/// Whether a request only checks a webhook, as `apply` does. It can neither create nor change one.
-fn is_webhook_check(request: &Request) -> bool {
-    matches!(request, Request::CreateWebhook { wish, .. } if wish.start == Start::EXISTING_ONLY)
 }

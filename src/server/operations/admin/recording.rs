@@ -12,7 +12,7 @@ use super::dropped::Baseline;
 use super::state::object_locks::ObjectGuard;
 use crate::core::access::{Change, Client, Record, Values};
 use crate::transport::Net;
-use crate::types::{Code, Rejection};
+use crate::types::{Code, Rejection, Start};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
 /// How long the result of a change is awaited after its caller has gone.
@@ -64,6 +64,12 @@ impl<N: Net> Recording<N> {
             response = execute => Some(response),
             () = abandoned(&mut answer) => None,
         };
+        if is_webhook_check(&self.request, response.as_ref()) {
+            if let Some(response) = response {
+                let _ = answer.send(response);
+            }
+            return;
+        }
         let mut record = Record::new(self.change.clone(), old.as_ref(), self.values().as_ref());
         let log = &self.admin.access().log;
         let Some(response) = response else {
@@ -139,6 +145,15 @@ impl<N: Net> Recording<N> {
         }
         false
     }
+}
+
+/// Whether a request has only checked a webhook, as `apply` does.
+fn is_webhook_check(request: &Request, response: Option<&Response>) -> bool {
+    // A proxy that vanishes just before the commit is created again.
+    let has_created =
+        matches!(response, Some(Response::CreateWebhook(Ok(answer))) if answer.value.proxy.created);
+    !has_created
+        && matches!(request, Request::CreateWebhook { wish, .. } if wish.start == Start::EXISTING_ONLY)
 }
 
 fn count_wait(guard: &ObjectGuard) -> Duration {
