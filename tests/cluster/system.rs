@@ -177,6 +177,9 @@ async fn its_events_are_filtered_and_posted_and_the_oldest_go_when_it_is_full() 
         .await;
 
     cluster.lines(&["qos", "set", "@system", "max_queue_length=5", "history_events=5"]).await;
+    // This record waits for its count of dropped events, so later ones could come first.
+    let is_limit = |event: &Value| event["data"]["new"]["qos.max_queue_length"] == "5";
+    until(&node, "@system", |events| events.iter().any(is_limit)).await;
     cluster.lines(&["proxy", "create", "@system", "stalled"]).await;
     for number in 1..=20 {
         node.json("PUT", &format!("/v1/channels/c{number}"), json!({})).await.json(201);
