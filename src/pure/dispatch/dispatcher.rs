@@ -649,7 +649,7 @@ impl Dispatcher {
         queue.hold_acks(view, index, now);
         queue.flush(now, out);
         queue.resume_batching(index);
-        out.extend(queue.propose_holder(now));
+        out.extend(queue.propose_holder(&self.consumers, now));
         self.timers.set(proxy, queue.next_due());
         match queue.is_idle() {
             true => drop(self.forget_queue(proxy)),

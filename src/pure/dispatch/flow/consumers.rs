@@ -21,6 +21,8 @@ struct Consumer {
     user: UserKey,
     worker: WorkerKey,
     demand: Demand,
+    /// The deadline of its latest pull, if a node made that on behalf of a worker.
+    worker_deadline: Option<Timestamp>,
     /// It gets no events, because the leader is about to hand over.
     is_paused: bool,
     batch: Vec<Delivery>,
@@ -51,6 +53,7 @@ impl Consumers {
             user,
             worker: WorkerKey::UNKNOWN,
             demand,
+            worker_deadline: None,
             is_paused: false,
             batch,
             batch_bytes: 0,
@@ -92,9 +95,16 @@ impl Consumers {
     pub fn set_terms(&mut self, key: ConsumerKey, terms: Terms) {
         let Some(consumer) = self.all.get_mut(&key) else { return };
         consumer.demand.set_terms(terms);
-        if let Some((id, latest)) = terms.id.zip(consumer.demand.pulls().last()) {
-            self.ids.insert((id, key, latest.pull.request));
+        let Some(latest) = consumer.demand.pulls().last().map(|open| open.pull) else { return };
+        consumer.worker_deadline = terms.is_for_worker.then_some(latest.deadline);
+        if let Some(id) = terms.id {
+            self.ids.insert((id, key, latest.request));
         }
+    }
+
+    /// The deadline of the consumer's latest pull, if a node made that on behalf of a worker.
+    pub fn worker_deadline(&self, key: ConsumerKey) -> Option<Timestamp> {
+        self.all.get(&key)?.worker_deadline
     }
 
     pub fn set_user(&mut self, key: ConsumerKey, user: UserKey) {

@@ -30,6 +30,8 @@ pub struct Terms {
     pub key_batches: bool,
     /// Its events are settled under the lenient rule.
     pub is_lenient: bool,
+    /// A node pulls on behalf of a worker, and detaches when that worker stops asking.
+    pub is_for_worker: bool,
 }
 
 /// A pull request under way.

@@ -8,9 +8,14 @@ use std::ops::Bound;
 
 use super::queue::Queue;
 use super::window::State;
+use crate::dispatch::flow::consumers::Consumers;
 use crate::dispatch::{Action, ConsumerKey, ProxyView};
 use crate::planted::{Bug, planted};
 use crate::types::{ConsumerIdentity, Seq, Timestamp, limits};
+
+/// How long a node has to detach a worker whose pulls and leases are over. A healthy node takes about
+/// two seconds.
+const DETACH_WAIT_MS: u64 = 5_000;
 
 /// Soft state about the holder of an exclusive proxy.
 #[derive(Debug, Default)]
@@ -30,6 +35,10 @@ pub(crate) struct HolderState {
     heard: Option<Timestamp>,
     /// One of its leases expired without any message from it, and none has come since.
     silent: bool,
+    /// The latest end of the leases that it got, including those that are settled.
+    leases_end: Timestamp,
+    /// When a standby replaces it, unless its node pulls again or detaches it.
+    detach_deadline: Option<Timestamp>,
     /// A change of holder is proposed and not yet answered.
     proposed: bool,
     /// No holder is proposed before this time.
@@ -49,7 +58,13 @@ impl HolderState {
 
     /// The next due time. The return deadline counts only if a standby `waits`.
     pub fn next_due(&self, waits: bool) -> Option<Timestamp> {
-        self.pause.max(self.return_deadline.filter(|_| waits && !self.has_leases))
+        let return_deadline = self.return_deadline.filter(|_| waits && !self.has_leases);
+        self.pause.max(return_deadline).max(self.detach_deadline)
+    }
+
+    /// Records that a lease was granted or renewed until `due`.
+    pub fn note_lease(&mut self, due: Timestamp) {
+        self.leases_end = self.leases_end.max(due);
     }
 
     /// Gives the holder time to return, as after a change of leader.
@@ -95,6 +110,7 @@ impl Queue {
                 &mut self.holder_state.final_proposals,
             );
             self.take_back(|_| true);
+            self.holder_state.leases_end = Timestamp(0);
         }
         if self.definition.service.exclusive != before.service.exclusive {
             self.holder_state = HolderState {
@@ -186,13 +202,27 @@ impl Queue {
         in_turn.copied().find(|identity| Some(*identity) != self.definition.holder)
     }
 
+    /// The first standby with demand, if the holder's node should have detached it by now and so seems
+    /// to hang. Before that time, it sets the timer. A holder that pulls for itself may pause for ever.
+    fn replace_idle(&mut self, consumers: &Consumers, now: Timestamp) -> Option<ConsumerIdentity> {
+        let pulls_end = consumers.worker_deadline(self.holder_state.active?)?;
+        let mut others =
+            self.attached.iter().filter(|(_, id)| Some(**id) != self.definition.holder);
+        // A standby without demand may be at the same node.
+        let next = *others.find(|(consumer, _)| consumers.wants(**consumer))?.1;
+        let deadline = pulls_end.max(self.holder_state.leases_end).plus_millis(DETACH_WAIT_MS);
+        self.holder_state.detach_deadline = (deadline > now).then_some(deadline);
+        (deadline <= now && self.in_flight() == 0).then_some(next)
+    }
+
     /// Proposes a new holder if one is needed. A holder that detached is replaced at once by the
     /// earliest standby, and a silent one by its successor. A holder that a new leader has not seen
     /// yet gets time to return; that time keeps running while standbys come and go. It also stays for
     /// as long as it has protected leases.
-    pub fn propose_holder(&mut self, now: Timestamp) -> Option<Action> {
+    pub fn propose_holder(&mut self, consumers: &Consumers, now: Timestamp) -> Option<Action> {
         self.holder_state.pause = self.holder_state.pause.filter(|pause| *pause > now);
         self.holder_state.has_leases = false;
+        self.holder_state.detach_deadline = None;
         if !self.definition.service.exclusive
             || self.holder_state.proposed
             || self.holder_state.pause.is_some()
@@ -201,7 +231,8 @@ impl Queue {
         }
         if self.holder_state.active.is_some() {
             (self.holder_state.seen, self.holder_state.return_deadline) = (true, None);
-            return self.successor().map(|next| self.hold(Some(next)));
+            let next = self.successor().or_else(|| self.replace_idle(consumers, now));
+            return next.map(|next| self.hold(Some(next)));
         }
         let next = self.attached.values().next().copied();
         match (self.definition.holder, next) {

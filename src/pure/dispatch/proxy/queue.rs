@@ -529,6 +529,7 @@ impl Queue {
 
     /// Schedules the lease scan for a lease that ends at `due`, and returns that time.
     pub fn lease_until(&mut self, due: Timestamp) -> Timestamp {
+        self.holder_state.note_lease(due);
         self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
         due
     }

@@ -247,7 +247,11 @@ impl Script {
             bytes_max: number(args, "bytes", 1 << 20)?,
             deadline: self.now.plus_millis(number(args, "wait", 0)?),
         };
-        Ok(self.dispatcher.pull(key(args)?, pull)?)
+        let is_for_worker = number(args, "http", 0)? > 0;
+        let consumer = key(args)?;
+        self.dispatcher.pull(consumer, pull)?;
+        self.dispatcher.set_terms(consumer, Terms { is_for_worker, ..Terms::default() });
+        Ok(())
     }
 
     /// What a consumer says about events.

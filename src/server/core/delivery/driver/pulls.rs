@@ -20,6 +20,7 @@ impl Driver {
             return self.send(session, Failed { request, rejection: not_recording() });
         }
         let consumer = ConsumerId { session, handle };
+        let is_for_worker = named.worker.is_some();
         if let Some((key, worker)) = self.bound.get(&consumer).zip(named.worker) {
             self.dispatcher.set_worker(*key, &worker);
         }
@@ -31,7 +32,8 @@ impl Driver {
         let commit = terms.commit || named.id.is_some();
         // The session has checked that the length is within its limit, which fits.
         let length_ms = terms.length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
-        let terms = Terms { length_ms, commit, id: named.id, key_batches, is_lenient };
+        let terms =
+            Terms { length_ms, commit, id: named.id, key_batches, is_lenient, is_for_worker };
         self.pull(state, (consumer, request), (pull, terms), now);
     }
 
