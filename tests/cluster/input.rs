@@ -274,3 +274,15 @@ async fn doubtful_arguments_are_warned_of_and_quoted_safely() {
         assert!(!both(&output).contains('\u{1b}'), "{words:?}");
     }
 }
+
+#[tokio::test]
+async fn sub_into_a_pipe_says_that_it_acknowledges_early() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "worker"]).await;
+    let mut child = piped(&cluster, &["sub", "default", "--name", "worker"]);
+    let mut notes = BufReader::new(child.stderr.take().expect("a pipe")).lines();
+    let noted = async {
+        while !notes.next_line().await.expect("read").expect("a note").contains("use --exec") {}
+    };
+    tokio::time::timeout(SOON, noted).await.expect("a note in time");
+}

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::receiver::{Post, Receiver, Reply, status};
 use super::{acked, calling_cluster, create, publish, shown};
 use crate::http::client::Http;
+use crate::support::{SOON, both};
 
 fn is_signed(post: &Post, secret: &str) -> bool {
     let key = BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap()).unwrap();
@@ -160,4 +161,18 @@ async fn a_dead_letter_keeps_its_ids_through_two_replays() {
         let browsed = http.get(&format!("/v1/channels/default/events/{seq}")).await.json(200);
         assert_eq!(browsed["event"], event);
     }
+}
+
+#[tokio::test]
+async fn a_pull_from_the_proxy_of_a_webhook_gets_a_warning() {
+    let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);
+    create(&cluster, "hook", &receiver.url, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "plain"]).await;
+    let pull = |name: &'static str| ["pull", "default", "--name", name, "--wait", "0"];
+    // The command gives up a slow lookup, and then has no warning.
+    let warned = async {
+        while !both(&cluster.run(&pull("hook")).await).contains("the webhook of 'hook'") {}
+    };
+    tokio::time::timeout(SOON, warned).await.expect("a warning in time");
+    assert!(!both(&cluster.run(&pull("plain")).await).contains("webhook"));
 }

@@ -59,6 +59,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
     note.print(channel, settler.is_best_effort());
+    notes::explain_pipe(flags);
     let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);
 
     let mut received = run.receive(&mut source, &mut handler, &mut shutdown).await;
