@@ -1,4 +1,4 @@
-//! Aqueduct: a fault-tolerant event channel service.
+//! Aqueduct: a replicated message broker.
 //!
 //! This crate is the server and the `aqueduct` program. [`node`] runs a node inside another program.
 //! A program that only talks to a cluster needs just `aqueduct-client`, whose modules are

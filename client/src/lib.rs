@@ -1,4 +1,4 @@
-//! The Rust client of Aqueduct, a fault-tolerant event channel service.
+//! The Rust client of Aqueduct, a replicated message broker.
 //!
 //! Start with [`Client`], which publishes and consumes events and resumes by itself after a
 //! failover. The [`client`] module has an example and the guarantees, and [`types`] has events,
