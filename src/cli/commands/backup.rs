@@ -182,6 +182,7 @@ fn restored_text(restored: &Extended<Restored, RestoredAccess>, outgoing: &Outgo
         backup.node_id,
         escape(&backup.release)
     )];
+    lines.push(format!("taken     {}", output::time(backup.taken_at.saturating_mul(1000))));
     lines.extend(restored.channels.iter().map(super::recover::channel));
     let list = |names: &[Name]| names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
     if !access.users.is_empty() {
@@ -206,5 +207,52 @@ fn restored_text(restored: &Extended<Restored, RestoredAccess>, outgoing: &Outgo
         restored.node_id,
         restored.cluster_id
     ));
+    lines.push(
+        "Do not restore on the other nodes: each restore makes a separate cluster.\nKeep clients \
+         away until those nodes have joined: this one serves at once, with the only copy of the data."
+            .into(),
+    );
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{ClusterId, NodeId};
+
+    fn text_of_restore(taken_at: u64) -> String {
+        let backup = BackupHead {
+            cluster_id: ClusterId(1),
+            node_id: NodeId(1),
+            release: "0.3.0".into(),
+            taken_at,
+            last_index: 9,
+            last_term: 1,
+            files: Vec::new(),
+        };
+        let report = Restored {
+            backup,
+            cluster_id: ClusterId(2),
+            node_id: NodeId(4),
+            data_dir: "data".into(),
+            channels: Vec::new(),
+        };
+        let added = RestoredAccess { users: Vec::new(), member_clusters: Vec::new() };
+        let outgoing =
+            Outgoing { as_copy: false, webhooks: vec![], bridges: vec![], schedules: vec![] };
+        restored_text(&Extended { report, added }, &outgoing)
+    }
+
+    #[test]
+    fn a_restore_prints_the_date_of_the_backup() {
+        assert!(text_of_restore(1_700_000_000).contains("\ntaken     2023-11-14T22:13:20Z\n"));
+        assert!(text_of_restore(u64::MAX).contains("\ntaken     9999-12-31T23:59:59Z\n"));
+    }
+
+    #[test]
+    fn a_restore_warns_of_further_restores_and_of_early_clients() {
+        let text = text_of_restore(0);
+        assert!(text.contains("Do not restore on the other nodes"), "{text}");
+        assert!(text.contains("Keep clients away until"), "{text}");
+    }
 }
