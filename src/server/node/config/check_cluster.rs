@@ -28,6 +28,11 @@ pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &m
         let text = format!("other machines cannot connect to {called}: set peer or advertise_peer");
         findings.warn("peer", text);
     }
+    if config.bootstrap && is_remote(&config.peer) {
+        let text = "if this node loses its disk, it can found a second cluster: unless it stays the \
+                    only node, list all nodes in initial_cluster instead";
+        findings.warn("bootstrap", text);
+    }
     for address in config.join.iter().filter(|address| address.to_socket_addrs().is_err()) {
         findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
     }
@@ -192,6 +197,18 @@ mod tests {
             let mut about = found.iter().filter(|f| f.level == level && f.key == key);
             assert!(about.any(|f| f.message.contains(wanted)), "{given}: {found:?}");
         }
+    }
+
+    /// Only checked: nothing listens or dials.
+    #[test]
+    fn bootstrap_gets_a_warning_if_other_machines_can_join() {
+        let warns = |given| {
+            let found = check_for_start(&settings(given));
+            found.iter().any(|f| f.level == Level::Warn && f.key == "bootstrap")
+        };
+        assert!(warns("bootstrap=true peer=0.0.0.0:7401"));
+        assert!(!warns("bootstrap=true listen=0.0.0.0:7400"));
+        assert!(!warns("initial_cluster=127.0.0.1 peer=0.0.0.0:7401"));
     }
 
     #[test]
