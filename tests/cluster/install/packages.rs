@@ -130,6 +130,18 @@ async fn the_debian_package_and_the_tarball_are_complete() {
     check_tree(&root, "/usr/local", &own, "/usr/local/share/aqueduct").await;
 }
 
+#[tokio::test]
+async fn an_upgrade_of_the_debian_package_says_how_to_allow_a_rollback() {
+    // These functions keep the script from changing the machine.
+    let script = r#"getent() { :; }; install() { :; }; systemctl() { :; }; . "$0""#;
+    for (previous, is_upgrade) in [("", false), ("0.3.0-1", true)] {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).arg(repository().join("deploy/debian/postinst"));
+        let text = stdout(shell.args(["configure", previous])).await;
+        assert_eq!(text.contains("protocol_version_max"), is_upgrade, "{text}");
+    }
+}
+
 /// The files under `dir`, by their paths from `package`.
 fn files(package: &Path, dir: &Path) -> Vec<String> {
     let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
