@@ -53,7 +53,7 @@ pub use self::qos::{
 pub use self::receive::{ConsumerSettings, Nack, Pull, PullAck, SubAck, Subscribe, Token};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
-use super::support::values::{history_age, property_value, seconds};
+use super::support::values::{history_age, history_events, property_value, seconds};
 use crate::node::ByteSize;
 use crate::types::{Name, QosSetting};
 
@@ -499,7 +499,7 @@ pub struct ChannelCreate {
     pub max_bytes: Option<ByteSize>,
     /// Number of newest events to keep for replay, even after all consumers have settled them
     /// [default: 10000].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = history_events)]
     pub history_events: Option<u64>,
     /// Size limit of that history, in bytes or with a unit; the first limit reached applies
     /// [default: 16MiB].

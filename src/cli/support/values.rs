@@ -42,6 +42,11 @@ fn warn_of_value(key: QosKey, text: &str) {
     }
 }
 
+/// Parses the number of events in a history.
+pub fn history_events(text: &str) -> Result<u64, std::num::ParseIntError> {
+    text.parse::<u64>().inspect(|_| warn_of_value(QosKey::HISTORY_EVENTS, text))
+}
+
 /// Parses the age limit of a history into milliseconds.
 pub fn history_age(text: &str) -> Result<u64, ParseError> {
     warn_of_value(QosKey::HISTORY_AGE, text);

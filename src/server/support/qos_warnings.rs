@@ -13,6 +13,10 @@ use crate::wire::admin::{QosSpec, Target};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
+/// How many events of a history fit in a GB of memory, with room for snapshots, if each was published
+/// alone. See "Memory" in docs/operate/sizing.md.
+const HISTORY_EVENTS_PER_GB: i64 = 4_000_000;
+
 /// The properties whose effect depends on others.
 const DEPENDENT: [QosKey; 15] = [
     QosKey::MAX_EVENTS_PER_CONSUMER,
@@ -45,13 +49,28 @@ type Admin = AdminClient<Network>;
 /// Messages, each with its hint.
 type Warnings = Vec<(String, String)>;
 
-/// The warning if a property does not get the value that `text` seems to give it.
+/// The warning if a property does not get the value that `text` seems to give it, or if that value
+/// can need much memory.
 pub fn of_value(key: QosKey, text: &str) -> Option<(String, String)> {
     if key == QosKey::REDELIVERY_DELAY {
         of_rounded_delays(text)
+    } else if key == QosKey::HISTORY_EVENTS {
+        of_long_history(text)
     } else {
         of_bare_number(key, text)
     }
+}
+
+fn of_long_history(text: &str) -> Option<(String, String)> {
+    let events = QosKey::HISTORY_EVENTS.parse_value(text.trim()).ok()??;
+    let gb = events as f64 / HISTORY_EVENTS_PER_GB as f64;
+    let message = format!(
+        "a history of {events} events can need {gb:.1} GB of memory on every node, or twice that if \
+         they have a timeout"
+    );
+    let hint = "check that it fits, or that history_bytes or history_age keeps it shorter; see \
+                'Memory' in docs/operate/sizing.md";
+    (events >= HISTORY_EVENTS_PER_GB).then(|| (message, hint.into()))
 }
 
 fn of_rounded_delays(text: &str) -> Option<(String, String)> {
@@ -297,5 +316,21 @@ fn number(values: &QosValues, key: QosKey) -> i64 {
     match effective(values, key) {
         Some(PropertyValue::Number(number)) => *number,
         _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_history_gets_a_warning_with_its_memory() {
+        for (text, memory) in [("4000000", "need 1.0 GB"), ("60000000", "need 15.0 GB")] {
+            let (message, _) = of_value(QosKey::HISTORY_EVENTS, text).unwrap();
+            assert!(message.contains(memory), "{message}");
+        }
+        for text in ["0", "3999999", "inherit", "many"] {
+            assert_eq!(of_value(QosKey::HISTORY_EVENTS, text), None, "{text}");
+        }
     }
 }
