@@ -31,7 +31,7 @@ fn open(user: &str, target: LaneTarget) -> Command {
     Command::OpenOwnedLane {
         channel: ChannelId(1),
         target,
-        opener: Opener::default(),
+        opener: Opener { client: user.bytes().map(u64::from).sum(), attempt: 0 },
         admin: None,
         owner: name(user),
         limit_checked: true,

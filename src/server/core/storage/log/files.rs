@@ -54,6 +54,7 @@ impl FileBackend {
         for name in disk.list(DIR).map_err(StorageError::io("listing the log directory"))? {
             match name.strip_suffix(".log").and_then(|stem| stem.parse().ok()) {
                 Some(generation) => list.push(LogFile { generation, ..LogFile::default() }),
+                None if format!("{DIR}/{name}") == super::journal::PATH => {}
                 None => disk
                     .remove(&format!("{DIR}/{name}"))
                     .map_err(StorageError::io(format!("removing {name}")))?,

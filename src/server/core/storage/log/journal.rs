@@ -26,9 +26,9 @@ const DIR: &str = "log";
 /// The journal's path in the data directory.
 pub const PATH: &str = "log/journal";
 /// The size of the file. It also bounds what one flush of the backend has to make up for.
-const FILE_BYTES: usize = 128 << 10;
+const FILE_BYTES: usize = 64 << 10;
 /// A larger append would save too few flushes to be worth a second copy.
-const APPEND_BYTES_MAX: usize = FILE_BYTES / 8;
+const APPEND_BYTES_MAX: usize = FILE_BYTES / 4;
 const LENGTH_BYTES: usize = 4;
 
 /// The open journal.
