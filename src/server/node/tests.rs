@@ -326,6 +326,22 @@ async fn a_damaged_node_stays_up_to_say_so() {
     node.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_in_use_gives_its_log_a_journal() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().join("home");
+    let mut node = start(bootstrapping(&home));
+    let client = Client::connect(Options::new([node.ready().await.client])).await.unwrap();
+    let publisher = client.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
+    let journal = || std::fs::read(home.join("log/journal")).unwrap_or_default();
+    let deadline = tokio::time::Instant::now() + 3 * PATIENCE;
+    while !String::from_utf8_lossy(&journal()).contains("a lone event") {
+        assert!(tokio::time::Instant::now() < deadline, "no event has reached the journal");
+        publisher.publish(&Event::of_body("a lone event")).await.unwrap();
+    }
+    node.stop().await.unwrap();
+}
+
 /// Corrupts an event in the log; returns whether it was found.
 fn corrupt(log: &Path, text: &str) -> bool {
     let databases = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path().join("db"));

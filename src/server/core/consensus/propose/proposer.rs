@@ -379,12 +379,14 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         if !inner.is_ready() || (inner.may_wait() && now < self.piggyback_until) {
             return None;
         }
-        if inner.urgent > 0 {
-            self.piggyback_until = now + PIGGYBACK_PAUSE;
-        }
         let stamp = self.clock.now();
         let asked = inner.take(limits::BATCH_BYTES_TARGET, limits::BATCH_COMMANDS_MAX, stamp);
         drop(inner);
+        // The worker that gets a lease asks for no other until its settlement is confirmed.
+        let expects_more = |command| !can_piggyback(command) && !records_leases(command);
+        if asked.iter().any(|asked| expects_more(&asked.command)) {
+            self.piggyback_until = now + PIGGYBACK_PAUSE;
+        }
         let (commands, dones) = asked.into_iter().map(|a| (a.command, a.done)).unzip();
         let entry = Batch { tenure, stamp, commands }.encode();
         self.depth.formed(now);
@@ -487,6 +489,10 @@ fn submitter(source: u64, command: &Command) -> Submitter {
 /// Whether the command may be delayed to share an entry with others.
 fn can_piggyback(command: &Command) -> bool {
     matches!(command, Command::Settle(_) | Command::SettleUnwanted(_))
+}
+
+fn records_leases(command: &Command) -> bool {
+    matches!(command, Command::RecordLeases { .. } | Command::RecordJobs { .. })
 }
 
 /// The approximate encoded size of a command.

@@ -141,6 +141,18 @@ async fn settlements_ride_with_what_somebody_waits_for() {
     assert_eq!(bench.next().await.batch.commands.len(), 1, "none came");
 }
 
+#[tokio::test]
+async fn a_settlement_does_not_wait_after_an_entry_with_only_leases() {
+    // The time stands still, so a settlement that waits is never written.
+    let mut bench = bench_in(TestTime::default());
+    let proxy = ProxyId(1);
+    bench.proposer.open(Tenure(7));
+    bench.submit(Command::RecordLeases { proxy, leases: Default::default() });
+    bench.next().await;
+    bench.submit(Command::Settle(Settle { proxy, revision: 0, fencing: 0, parts: Vec::new() }));
+    assert!(matches!(bench.next().await.batch.commands[..], [Command::Settle(_)]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn commands_that_are_submitted_together_share_an_entry_and_do_not_wait() {
     // The time stands still, so a settlement that waits is never written.
