@@ -131,3 +131,13 @@ def test_a_running_job_gets_a_changed_ack_wait(
     behind.work(channel, "q", handle, concurrency=2, until_empty=True)
     assert sent(gateway, "/settle")[0]["lease_ms"] == 7_200_000
     assert sent(gateway, "/pull")[-1]["lease_ms"] == 7_200_000
+
+
+def test_an_ack_goes_by_itself_if_its_pull_is_answered_without_results(
+    gateway: Gateway, behind: Client, channel: str
+) -> None:
+    gateway.own_page = b'{"deliveries": []}'
+    gateway.own_status = lambda body: 200 if b'"settle"' in body else None
+    behind.publish(channel, 1)
+    behind.work(channel, "q", id, until_empty=True)
+    assert [len(settle["ack"]) for settle in sent(gateway, "/settle")] == [1]

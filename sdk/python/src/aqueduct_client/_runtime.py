@@ -135,13 +135,12 @@ class AsyncSignal:
             timer.cancel()
 
 
-class AsyncSocket(asyncio.BufferedProtocol):
+# With a `BufferedProtocol`, asyncio drops the rest of a long answer when its TLS connection ends.
+class AsyncSocket(asyncio.Protocol):
     """Like `BlockingSocket`, within one event loop."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        # Without a buffer of ours, asyncio allocates 256 KiB for each read.
-        self._buffer = memoryview(bytearray(PIECE_BYTES // 8))
         self._received = bytearray()
         self._has_ended = False
         self._changed = AsyncSignal()
@@ -149,11 +148,8 @@ class AsyncSocket(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._buffer
-
-    def buffer_updated(self, nbytes: int) -> None:
-        self._received += self._buffer[:nbytes]
+    def data_received(self, data: bytes) -> None:
+        self._received += data
         if len(self._received) >= PIECE_BYTES:
             self._transport.pause_reading()
         self._changed.set()

@@ -89,6 +89,7 @@ class Source:
         with suppress(Failure, Unwanted):  # the pulls report what is wrong
             report = await self._worker.session.attempt(request, time.monotonic() + ATTEMPT_TIMEOUT)
             self._adopt(properties(report))
+        self._qos_read = time.monotonic()
 
     def close(self) -> None:
         self._steps.close()
@@ -102,13 +103,14 @@ class Source:
     def pull(self, count: int, wait: float, call: Call, call_once: Call | None = None) -> None:
         """Adds up to `count` jobs to `held`. Kept acks go with `call_once`, which does not wait."""
         if time.monotonic() > self._qos_read + QOS_AGE_MAX:
-            self._qos_read = time.monotonic()
+            self._qos_read = math.inf  # one read at a time, or an older answer could come last
             Blocking().spawn(self._read_qos())
         self.leases.set_length(self._lease_ms)
         id = os.urandom(16).hex()
         answer = None
         if call_once and (acks := self.leases.take_acks()):
             request = self._request(id, count, 0, settle={"ack": acks})
+            request.expect = "results"
             answer = self._settle_and_pull(request, acks, call_once)
         if answer is None or "pull_error" in answer:
             self.leases.stop_keeping_acks()
