@@ -4,7 +4,6 @@ import { AsyncResource } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
 import * as http from "node:http";
 import * as https from "node:https";
-import { types } from "node:util";
 import type { Address } from "./addresses.js";
 import { ANSWER_BYTES_MAX, AnswerReader, TOO_LONG } from "./answer-reader.js";
 import type { Pool } from "./pool.js";
@@ -54,8 +53,8 @@ const UNUSUAL_VALUE = /[^\x20-\x7e]/;
 const outsideCalls = new AsyncResource("AqueductRequest");
 const observers = ["request.created", "request.start", "response.finish"].map((name) => channel(`http.client.${name}`));
 const isNode = !process.versions.bun && !process.versions.deno;
-/** The functions of Node.js itself, unless something has replaced them before this package was loaded. */
-const ownRequests = [http.request, https.request].filter((request) => isNode && request.name === "request" && !types.isProxy(request));
+/** The functions of Node.js itself, unless something has replaced them before this package was loaded. A wrapper may have their name. */
+const ownRequests = [http.request, https.request].filter((request) => isNode && request.name === "request" && /\bClientRequest\b/.test(String(request)));
 
 /**
  * Sends a request, and gives it up after `limitMs` without progress in either direction.

@@ -69,10 +69,9 @@ export class Joiner<T> {
   }
 
   /** Removes the parts of one request that has yet to leave. The caller finishes them, or puts them back. */
-  takeWaiting(): { key: string; parts: Part<T>[] } | undefined {
-    for (const queue of this.#queues.values()) {
-      if (queue.waiting.size > 0) return { key: queue.key, parts: take(queue) };
-    }
+  takeWaiting(key: string): Part<T>[] {
+    const queue = this.#queues.get(key);
+    return queue ? take(queue) : [];
   }
 
   /** Sends parts that were taken, unless their callers have left. */

@@ -39,14 +39,10 @@ const BLOCKED_LEASES_MAX = 10;
 /** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
 const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
 const OLDER_DELAY_MS_MAX = 3_600_000;
+const ACK_KEY = JSON.stringify({ action: "ack" });
 
 /** The leases of all workers in this process, whose handlers share one event loop. */
 const allLeases = new Set<Leases>();
-
-/** The body of a settle request. */
-function settlementOf({ action, ...options }: Verdict, parts: Part<void>[]): object {
-  return { [action]: parts.map((part) => part.text), ...options };
-}
 
 function finishEach(parts: Part<void>[], results: Settled["results"]): void {
   parts.forEach((part, index) => {
@@ -117,7 +113,8 @@ export class Leases {
   }
 
   /**
-   * Lets one attempt at a pull carry a settlement that is about to be sent. After a failure, each is repeated by itself.
+   * Lets one attempt at a pull carry the acks that are about to be sent. After a failure, they go by themselves.
+   * It carries no other verdict, because a stop cuts a pull short, and a node refuses a repeated nack.
    * Resolves without an outcome if a plain pull is to follow at once.
    */
   async settleWith(pull: (settlement: object) => Promise<Outcome<PullAnswer>>): Promise<Outcome<PullAnswer> | undefined> {
@@ -126,18 +123,17 @@ export class Leases {
       await nextTurn();
       return undefined;
     }
-    const waiting = this.#joiner.takeWaiting();
-    if (!waiting) return undefined;
-    const { key, parts } = waiting;
-    const outcome = await pull(settlementOf(JSON.parse(key), parts)).catch((error) => {
-      this.#joiner.putBack(key, parts);
+    const parts = this.#joiner.takeWaiting(ACK_KEY);
+    if (parts.length === 0) return undefined;
+    const outcome = await pull({ ack: parts.map((part) => part.text) }).catch((error) => {
+      this.#joiner.putBack(ACK_KEY, parts);
       throw error;
     });
     if ("value" in outcome && outcome.value.results?.length === parts.length) {
       finishEach(parts, outcome.value.results);
       return outcome.value.pull_error ? undefined : outcome;
     }
-    this.#joiner.putBack(key, parts);
+    this.#joiner.putBack(ACK_KEY, parts);
     if ("value" in outcome || !outcome.isFinal) return outcome;
     // An older node refuses the field. After any other refusal, separate requests show which part it is meant for.
     this.#separateUntil = now() + OLDER_MS;
@@ -219,8 +215,8 @@ export class Leases {
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
-    const attempt = (verdict: Verdict) => {
-      const request = this.#request(settlementOf(verdict, parts), verdict.action === "nack" ? ["reason"] : []);
+    const attempt = ({ action, ...options }: Verdict) => {
+      const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
       return this.nodes.attempt<Settled>(request, cancellation);
     };
     const verdict = JSON.parse(key) as Verdict;

@@ -59,8 +59,11 @@ export class Pool {
       socket.destroy();
       connection.user?.onEnd(error);
     };
-    socket.setNoDelay(true).setKeepAlive(true, PROBE_MS).unref();
-    socket.on("connect", () => connection.user?.onProgress());
+    socket.on("connect", () => {
+      // Until now, Node.js has begun anew for each address of the host.
+      socket.setNoDelay(true).setKeepAlive(true, PROBE_MS).unref();
+      connection.user?.onProgress();
+    });
     socket.on(this.#isSecure ? "secureConnect" : "connect", () => {
       connection.isEstablished = true;
       connection.user?.onProgress();

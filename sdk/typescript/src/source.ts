@@ -75,7 +75,7 @@ export class Source {
     if ("value" in outcome && !this.stop.aborted) this.#adopt(outcome.value);
   }
 
-  /** Pulls events, and begins to renew their leases. If jobs have just ended, it settles them too, and does not wait. */
+  /** Pulls events, and begins to renew their leases. If jobs have just succeeded, it acks them too, and does not wait. */
   async pull(max: number, waitMs: number): Promise<Task[]> {
     if (now() - this.#readAt >= SETTINGS_MS) this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
     const id = randomUUID();

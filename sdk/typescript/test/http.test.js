@@ -93,7 +93,25 @@ test("a program may replace http.request before it loads the package", async (co
     import http from "node:http";
     const { request } = http;
     http.request = (options) => (console.log(options.path), request(options));
+    Object.defineProperty(http.request, "name", { value: "request" });
     const { Client } = await import("aqueduct-client");
     await new Client("${url}").publish("c", 1);`);
   assert.deepEqual([await program.ended, program.output], [[0, null], "/v1/channels/c/events\n"]);
+});
+
+test("a short request does without node:http", async (context) => {
+  const added = context.mock.method(http.Agent.prototype, "addRequest");
+  await new Client((await serve(context, accept)).url).publish("c", 1);
+  assert.equal(added.mock.callCount(), 0);
+});
+
+test("an idle connection to a host's second address does not keep the process alive", async (context) => {
+  const { url } = await serve(context, accept);
+  const program = runProgram(context, `
+    import dns from "node:dns";
+    import { Client } from "aqueduct-client";
+    dns.lookup = (host, options, found) => setImmediate(found, null, [{ address: "::1", family: 6 }, { address: "127.0.0.1", family: 4 }]);
+    await new Client("${url.replace("127.0.0.1", "localhost")}").publish("c", 1);
+    console.log(String(process.getActiveResourcesInfo().includes("TCPSocketWrap")));`);
+  assert.deepEqual([await program.ended, program.output], [[0, null], "false\n"]);
 });

@@ -53,11 +53,11 @@ async function start(context, tokens, handler, { onJoined, concurrency } = {}) {
   return node;
 }
 
-test("a pull carries any verdict, and only a pull without one waits", async (context) => {
+test("a pull carries an ack and no other verdict, and only a pull without one waits", async (context) => {
   const node = await start(context, ["a", "b"], ({ data }) => data === "b" && Promise.reject(new Snooze(5)));
-  const { pulls, settlements } = await node.stopAfter(4);
-  const expected = [[undefined, true], [{ ack: ["a"] }, false], [{ snooze: ["b"], delay_ms: 5 }, false], [undefined, true]];
-  assert.deepEqual([pulls.map(({ settle, wait_ms }) => [settle, wait_ms > 0]), settlements], [expected, []]);
+  const { pulls, settlements } = await node.stopAfter(3);
+  const expected = [[undefined, true], [{ ack: ["a"] }, false], [undefined, true]];
+  assert.deepEqual([pulls.map(({ settle, wait_ms }) => [settle, wait_ms > 0]), settlements], [expected, [{ snooze: ["b"], delay_ms: 5 }]]);
 });
 
 test("jobs that end together are settled by one pull", async (context) => {
