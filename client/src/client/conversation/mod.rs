@@ -124,6 +124,8 @@ pub struct Conversation {
     leave: Option<String>,
     /// The reason why the previous connection was lost.
     last_loss: String,
+    /// The last refusal at a limit on connections, since the previous connection.
+    limit_refusal: Option<Rejection>,
 }
 
 /// Buffered connection events. Beyond it the oldest are dropped.
@@ -163,6 +165,7 @@ impl Conversation {
             last_lane: Key(0),
             leave: None,
             last_loss: String::new(),
+            limit_refusal: None,
         }
     }
 
@@ -358,6 +361,7 @@ impl Conversation {
     /// Handles a new connection by scheduling every lane for reopening.
     pub fn connected(&mut self, server: &str, welcome: Welcome, now: Duration) {
         self.link.up(welcome, now);
+        self.limit_refusal = None;
         if self.cluster.replace(welcome.cluster).is_some_and(|before| before != welcome.cluster) {
             self.cluster_replaced();
         }
@@ -404,6 +408,9 @@ impl Conversation {
         self.link.count_refusal(&rejection);
         if rejection.code == Code::NoLeader && self.link.elsewhere(now) {
             return;
+        }
+        if rejection.code == Code::Overloaded {
+            self.limit_refusal = Some(rejection.clone());
         }
         let is_final = self.link.is_final(&rejection);
         self.disconnected(rejection.to_string(), now);
@@ -507,17 +514,9 @@ impl Conversation {
     /// Fails the lanes and consumers that were not opened by their deadline, and ends the
     /// conversation if the first connection is overdue.
     fn give_up_openings(&mut self, now: Duration) {
-        let no_answer = |what: &str, loss: &str| {
-            let mut message = format!("no leader was reached in time, {what}");
-            if !loss.is_empty() {
-                message = format!("{message}; the last problem was: {loss}");
-            }
-            Rejection::new(Code::NoLeader, message)
-                .hint("check the addresses, and the cluster's status")
-        };
         if self.connect_by.is_some_and(|by| by <= now) {
             self.connect_by = None;
-            self.end(no_answer("there is no connection", &self.last_loss));
+            self.end(self.no_answer("there is no connection"));
         }
         let due: Vec<Key> =
             self.openings.iter().filter(|(_, by)| **by <= now).map(|(&key, _)| key).collect();
@@ -525,9 +524,8 @@ impl Conversation {
             self.opened(key);
             let refused = self.lane_refusals.remove(&key).map(|(_, refusal)| refusal);
             let refused = refused.or_else(|| self.consumers.get(&key)?.refusal().cloned());
-            let refusal = refused.unwrap_or_else(|| {
-                no_answer("so the lane or consumer was not opened", &self.last_loss)
-            });
+            let refusal =
+                refused.unwrap_or_else(|| self.no_answer("so the lane or consumer was not opened"));
             if let Some(lane) = self.lanes.get_mut(&key) {
                 lane.fail(refusal.clone());
             }
@@ -535,6 +533,21 @@ impl Conversation {
                 consumer.fail(refusal);
             }
         }
+    }
+
+    /// The error for a missed deadline. A limit that kept the client out comes first, as the cause.
+    fn no_answer(&self, what: &str) -> Rejection {
+        let (mut message, hint) = match &self.limit_refusal {
+            Some(refusal) => (refusal.message.clone(), refusal.hint.as_str()),
+            None => (
+                format!("no leader was reached in time, {what}"),
+                "check the addresses, and the cluster's status",
+            ),
+        };
+        if !self.last_loss.is_empty() && !self.last_loss.starts_with(&message) {
+            message = format!("{message}; the last problem was: {}", self.last_loss);
+        }
+        Rejection::new(Code::NoLeader, message).hint(hint)
     }
 
     /// Clears the opening deadline of a key that was opened or refused.

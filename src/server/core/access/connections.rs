@@ -122,7 +122,7 @@ impl Registry {
         };
         let most = self.largest_share(entry.kind);
         Err(Rejection::new(Code::Overloaded, format!("{message}{most}"))
-            .hint("reuse connections; `aqueduct connections ls` lists them"))
+            .hint("reuse connections; an operator can list them with `aqueduct connections ls`"))
     }
 }
 
@@ -264,11 +264,7 @@ fn check_limit(
         Kind::Http => (own, "HTTP connections"),
         Kind::Forwarded => (limits::FORWARDED_PER_USER_MAX, "forwarded requests"),
         // A client that retries until its timeout shows only the message, so the advice is there.
-        _ => (
-            own,
-            "connections; `aqueduct connections ls` lists them, and `user set --max-connections` \
-             raises the limit",
-        ),
+        _ => (own, "connections; close some, or ask an operator to raise its `--max-connections`"),
     };
     if count < most {
         return Ok(());

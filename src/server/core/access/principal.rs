@@ -132,9 +132,14 @@ impl Principal {
             let right = rights.first().unwrap_or(&Right::Manage);
             self.not_allowed(message, &format!("--{right} {channel}"))
         };
-        let lacks_role = |role: UserRole| {
-            self.not_allowed(format!("{self} lacks the role `{role}`"), &format!("--role {role}"))
+        let lacks_proxy = |rights: &[Right], channel: &Name, proxy: &Name| {
+            let refusal = lacks_right(rights, channel);
+            if proxy.is_own() {
+                return refusal;
+            }
+            self.not_allowed(refusal.message, &format!("--consume {channel}/{proxy}"))
         };
+        let lacks_role = |role: UserRole| format!("{self} lacks the role `{role}`");
         match need {
             Need::Node => Rejection::new(Code::Unauthorized, "only nodes may do this")
                 .hint("use the peer port, with the cluster token"),
@@ -146,7 +151,7 @@ impl Principal {
             Need::Data(right, channel) | Need::Bridge(right, channel) => {
                 lacks_right(&[right], channel)
             }
-            Need::Consume(channel, _) => lacks_right(&[Right::Consume], channel),
+            Need::Consume(channel, proxy) => lacks_proxy(&[Right::Consume], channel, proxy),
             Need::Proxy(_) => {
                 let message = format!(
                     "{self} lacks the right `consume` on the channel of this delivery, or its proxy does not exist"
@@ -158,9 +163,10 @@ impl Principal {
                 Rejection::new(Code::Unauthorized, message)
                     .hint("it may report its own cluster; use a user's token for anything else")
             }
-            Need::AnyOf(rights, channel)
-            | Need::OnProxy(rights, channel, _)
-            | Need::Letters(rights, channel, _) => lacks_right(rights, channel),
+            Need::OnProxy(rights, channel, proxy) => lacks_proxy(rights, channel, proxy),
+            Need::AnyOf(rights, channel) | Need::Letters(rights, channel, _) => {
+                lacks_right(rights, channel)
+            }
             Need::Webhook(channel) => {
                 let consumes = self.meets(Need::Data(Right::Consume, channel));
                 let missing = if consumes { Right::Manage } else { Right::Consume };
@@ -182,9 +188,10 @@ impl Principal {
                 let message = format!("{self} lacks the right `host` for host '{host}'");
                 self.not_allowed(message, &format!("--host {host}"))
             }
-            Need::Monitor => lacks_role(UserRole::Monitor),
+            Need::Monitor => self.not_allowed(lacks_role(UserRole::Monitor), "--role monitor"),
             Need::Operator | Need::Report | Need::AnyUser | Need::Nothing => {
-                lacks_role(UserRole::Operator)
+                Rejection::new(Code::NotAllowed, lacks_role(UserRole::Operator))
+                    .hint("ask an operator to do this")
             }
         }
     }

@@ -30,6 +30,14 @@ fn client(principal: Principal) -> Client {
 }
 
 #[test]
+fn a_hint_suggests_no_more_rights_than_are_needed() {
+    let ann = user("ann", "", None);
+    let refusal = ann.decide(Need::Consume(&name("orders"), &name("billing"))).unwrap_err();
+    assert!(refusal.hint.contains("--consume orders/billing`"), "{refusal:?}");
+    assert_eq!(ann.decide(Need::Operator).unwrap_err().hint, "ask an operator to do this");
+}
+
+#[test]
 fn a_user_gets_its_own_limit_or_half_of_the_node() {
     for (principal, most) in
         [(user("a", "", Some(2)), 2), (user("a", "", None), 5), (Principal::Root, 10)]

@@ -644,6 +644,18 @@ fn an_attempt_that_was_refused_all_the_time_says_why() {
 }
 
 #[test]
+fn a_client_that_a_limit_keeps_out_gives_that_as_the_cause() {
+    let options = crate::client::Options::new(["a:1"]);
+    let deadline = MS + options.connect_timeout;
+    let mut conversation = super::Conversation::new(options, 1, MS);
+    conversation.step(MS);
+    let full = Rejection::new(Code::Overloaded, "there are too many").hint("close some");
+    conversation.refused(full.clone(), MS);
+    conversation.tick(deadline);
+    assert_eq!(conversation.ended(), Some(&Rejection { code: Code::NoLeader, ..full }));
+}
+
+#[test]
 fn never_is_a_time_to_wait() {
     let mut options = crate::client::Options::new(["a:1"]);
     let never = Duration::MAX;
