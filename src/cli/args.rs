@@ -540,6 +540,16 @@ mod tests {
     }
 
     #[test]
+    fn pull_and_sub_take_proxy_for_name() {
+        for verb in ["pull", "sub"] {
+            let words = ["aqueduct", verb, "orders", "--proxy", "billing"];
+            let all = Cli::command().try_get_matches_from(words).unwrap();
+            let name = all.subcommand().unwrap().1.get_raw("name").unwrap().next().unwrap();
+            assert_eq!(name, "billing");
+        }
+    }
+
+    #[test]
     fn list_and_delete_are_aliases_of_every_ls_and_rm() {
         assert!(check_aliases(&Cli::command(), "aqueduct") > 0);
     }

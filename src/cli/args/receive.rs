@@ -14,7 +14,7 @@ pub struct Subscribe {
     pub channel: Name,
     /// Attach to this durable consumer, creating it if needed. The cluster keeps its position, and
     /// clients with the same name share its events.
-    #[arg(long)]
+    #[arg(long, visible_alias = "proxy")]
     pub name: Option<Name>,
     /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
     /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: new].
@@ -120,7 +120,7 @@ pub struct Pull {
     /// Channel to fetch from.
     pub channel: Name,
     /// Durable consumer to fetch for; created if it does not exist.
-    #[arg(long, default_value = "puller")]
+    #[arg(long, visible_alias = "proxy", default_value = "puller")]
     pub name: Name,
     /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
     /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: all].

@@ -36,9 +36,10 @@ const DEPENDENT: [QosKey; 15] = [
     QosKey::SCHEDULING_PRIORITY,
 ];
 
-/// The durations after which something is deleted, and what happens then.
-const EXPIRIES: [(QosKey, &str); 5] = [
+/// The durations after which something ends, and what happens then.
+const EXPIRIES: [(QosKey, &str); 6] = [
     (QosKey::TIMEOUT, "events expire"),
+    (QosKey::ACK_WAIT, "a delivery that is not acknowledged fails"),
     (QosKey::HISTORY_AGE, "events leave the history"),
     (QosKey::KEEP_LAST_AGE, "last values are forgotten"),
     (QosKey::INACTIVITY_EXPIRY, "a proxy without a client is deleted"),
@@ -86,10 +87,14 @@ fn of_rounded_delays(text: &str) -> Option<(String, String)> {
     (!changes.is_empty()).then(|| (message, hint.into()))
 }
 
-/// The warning if `text` is a number without a unit, and the property makes data expire.
+/// The warning if `text` is a number without a unit, and the property makes something expire.
 fn of_bare_number(key: QosKey, text: &str) -> Option<(String, String)> {
     let (_, effect) = EXPIRIES.iter().find(|(expiry, _)| *expiry == key)?;
     let ms = text.trim().parse::<u64>().ok().filter(|ms| *ms > 0)?;
+    // Such a number is rarely meant as seconds.
+    if key == QosKey::ACK_WAIT && ms >= 1000 {
+        return None;
+    }
     let time = humantime::format_duration(Duration::from_millis(ms));
     let message = format!("{key}={ms} has no unit, so it is milliseconds: {effect} after {time}");
     Some((message, format!("write {ms}s for seconds, or {ms}ms")))
