@@ -41,7 +41,9 @@ fn blocks(language: &str) -> Vec<&'static str> {
 
 #[tokio::test]
 async fn three_teams_follow_the_guide_with_their_own_rights() {
-    let cluster = secured_cluster(1, "").await;
+    let cluster = secured_cluster(1, "webhook_allow = [\"127.0.0.1\"]").await;
+    let receiver = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    write(&cluster, "staging/review.url", &format!("http://{}/", receiver.local_addr().unwrap()));
     for text in blocks("toml") {
         write(&cluster, text.lines().next().unwrap().trim_start_matches("# "), text);
     }
@@ -55,6 +57,7 @@ async fn three_teams_follow_the_guide_with_their_own_rights() {
     }
     let token = fs::metadata(cluster.path("staging/secrets/shop.token")).unwrap();
     assert_eq!(token.permissions().mode() & 0o777, 0o600);
+    assert!(cluster.path("staging/secrets/mail.failed/review.secret").exists());
     let export = "export --token-file staging/secrets/shop.token";
     let own = run(&cluster, export, 0).await;
     assert_eq!(own, run(&cluster, "export --channels shop.*", 0).await);
@@ -73,6 +76,25 @@ async fn three_teams_follow_the_guide_with_their_own_rights() {
     assert_eq!(run(&cluster, export, 0).await, own);
     run(&cluster, &format!("{shop} --yes"), 0).await;
     assert_eq!(run(&cluster, export, 0).await, narrower);
+}
+
+#[tokio::test]
+async fn an_existing_token_needs_consent_and_that_of_another_user_is_refused() {
+    let cluster = secured_cluster(1, "").await;
+    write(&cluster, "u.toml", "[users.ann]\n[users.bob]\n");
+    run(&cluster, "apply u.toml", 0).await;
+    run(&cluster, "user rm bob", 0).await;
+    let diff = run(&cluster, "apply u.toml --dry-run", 0).await;
+    assert!(diff.contains("! this makes the token in secrets/bob.token valid"), "{diff}");
+    let whoami = "user whoami --token-file secrets/bob.token";
+    run(&cluster, "apply u.toml", 1).await;
+    run(&cluster, whoami, 3).await;
+    run(&cluster, "apply u.toml --yes", 0).await;
+    run(&cluster, whoami, 0).await;
+
+    write(&cluster, "u.toml", "[users.ann]\n[users.eve]\ntoken_file = 'secrets/ann.token'\n");
+    let refusal = run(&cluster, "apply u.toml --dry-run -o json", 3).await;
+    assert!(refusal.contains("line 2") && refusal.contains("of another user"), "{refusal}");
 }
 
 #[tokio::test]

@@ -28,7 +28,11 @@ pub struct Apply {
     /// Also remove what the file does not name, as far as the caller manages it.
     #[arg(long)]
     pub prune: bool,
-    /// Do not ask before events are dropped or tokens are revoked.
+    /// Read and write the files with secrets and URLs relative to this directory; give each cluster
+    /// its own [default: the directory of FILE].
+    #[arg(long, value_name = "DIR")]
+    pub base_dir: Option<PathBuf>,
+    /// Do not ask before events are dropped, or tokens are revoked or reused.
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]

@@ -34,7 +34,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
-use self::model::Scope;
+use self::model::{Key, Scope};
 use self::plan::Change;
 use self::secrets::Secrets;
 use self::source::Source;
@@ -90,7 +90,8 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     let mut file = parse::file(&source.text).map_err(located)?;
     source.warn(&file.warnings);
     check::scope(&file, &scope).map_err(located)?;
-    secrets::read_urls(&mut file, &source.directory).map_err(located)?;
+    let directory = flags.base_dir.as_ref().unwrap_or(&source.directory);
+    secrets::read_urls(&mut file, directory).map_err(located)?;
 
     let (admin, id) = connect::admin_at_leader(common).await?;
     let mut cluster = read::overview(&admin).await?;
@@ -103,11 +104,15 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     check::plan(&file, &cluster, &plan).map_err(located)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     trial::run(&file, &cluster, &plan, Timestamp(now.as_micros() as u64)).map_err(located)?;
-    let secrets = Secrets::prepare(&file, &source.directory, &plan.changes).map_err(located)?;
+    let secrets = Secrets::prepare(&file, directory, &plan.changes).map_err(located)?;
+    if let Some((key, refusal)) = secrets.find_taken_token(common, &cluster).await? {
+        return Err(source.failure(file.refusal(key, refusal)));
+    }
     if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &plan.changes).await? {
         return Err(source.failure(file.refusal(key, refusal)));
     }
     losses::note(&admin, &cluster, &mut plan.changes).await?;
+    secrets.warn_of_reuse(&mut plan.changes);
 
     let planned = Vec::from_iter(&plan.changes);
     if common.output == Format::Table && !planned.is_empty() {
@@ -120,7 +125,8 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
         ask(&planned, file.definitions.is_empty()).await?;
     }
     secrets.write()?;
-    let (done, failure) = execute::all(&admin, &plan.changes, &secrets).await?;
+    let with_line = |key: &Key, message: &str| source.failure(file.fault(key, message, "")).message;
+    let (done, failure) = execute::all(&admin, &plan.changes, &secrets, &with_line).await?;
     Ok(match failure {
         None => report(common.output, &done, false),
         Some(failure) => report_failure(common.output, &done, planned.len(), failure),
@@ -137,7 +143,7 @@ fn scope(flags: &DefinitionScope) -> Scope {
     }
 }
 
-/// Asks before anything is lost, and fails if nobody can answer.
+/// Asks before any change with a warning, and fails if nobody can answer.
 async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
     let mut losses =
         changes.iter().filter_map(|of| Some(format!("{}: {}", of.key, of.loss.as_ref()?)));

@@ -12,12 +12,13 @@ use tokio::sync::mpsc;
 
 use super::exit::Failure;
 use super::options::Common;
-use super::{token, values};
+use super::{output, token, values};
+use crate::client::handshake::{self, HandshakeError};
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
-use crate::types::{ClusterId, Name, Right, TokenDigest};
+use crate::types::{ClusterId, Code, Name, Right, TokenDigest};
 use crate::wire::admin::ConnectionReport;
 
 /// The admin client of all commands, which dials the addresses of every adapter.
@@ -162,11 +163,47 @@ pub fn note_reconnects(client: &Client) {
 /// Connects a client for publishing and consuming.
 pub async fn client(common: &Common) -> Result<Client, Failure> {
     note_if_unreachable(common);
-    let mut options = Options::new(servers(common)).token(token(common)?).name("cli");
-    options.connect_timeout = timeout(common)?;
-    let client = Client::connect_with(network(common)?, TokioRuntime::new(), options).await?;
+    let options = client_options(common, token(common)?)?;
+    let network = network(common)?;
+    let note = tokio::spawn(note_if_at_limit(network.clone(), options.clone()));
+    let connected = Client::connect_with(network, TokioRuntime::new(), options).await;
+    note.abort();
+    let client = connected?;
     tokio::spawn(note_closes(client.observe()));
     Ok(client)
+}
+
+fn client_options(common: &Common, token: String) -> Result<Options, Failure> {
+    let mut options = Options::new(servers(common)).token(token).name("cli");
+    options.connect_timeout = timeout(common)?;
+    Ok(options)
+}
+
+/// Prints a note if a limit refuses connections after [`NOTE_AFTER`]. It dials by itself, because a
+/// client cannot be observed before its first connection.
+async fn note_if_at_limit(network: Network, options: Options) {
+    tokio::time::sleep(NOTE_AFTER).await;
+    let runtime = TokioRuntime::new();
+    for server in &options.servers {
+        match handshake::dial(&network, &runtime, server, &options, false).await {
+            Err(HandshakeError::Refused(why)) if why.code == Code::Overloaded => {
+                eprintln!("note: waiting for a connection: {}", output::escape(&why.message));
+                return;
+            }
+            Err(_) => {}
+            Ok(_) => return,
+        }
+    }
+}
+
+/// Whether the cluster lets a client with this token connect. The nodes log a refusal.
+pub async fn accepts_token(common: &Common, token: &str) -> Result<bool, Failure> {
+    let options = client_options(common, token.to_string())?;
+    match Client::connect_with(network(common)?, TokioRuntime::new(), options).await {
+        Ok(_) => Ok(true),
+        Err(why) if matches!(why.code, Code::Unauthorized | Code::UnknownCluster) => Ok(false),
+        Err(why) => Err(why.into()),
+    }
 }
 
 /// Prints a note for each `connections close`, after which the client is back too soon for any other.

@@ -83,6 +83,9 @@ fn version(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
         _ => None,
     };
     let Some((16.., feature)) = feature else { return Ok(()) };
+    // A file gives the period as a part of the rate, as in "600/m".
+    let is_period = feature == QosKey::RATE_LIMIT_PERIOD.definition().name;
+    let feature = if is_period { "a rate_limit that is not per second" } else { feature };
     Err(Rejection::new(Code::VersionMismatch, format!("the cluster is too old for {feature}"))
         .hint("upgrade all nodes, or leave that out"))
 }

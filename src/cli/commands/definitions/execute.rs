@@ -24,6 +24,7 @@ pub async fn all<'a>(
     admin: &Admin,
     changes: &'a [Change],
     secrets: &Secrets,
+    with_line: &dyn Fn(&Key, &str) -> String,
 ) -> Result<(Vec<&'a Change>, Option<Failure>), Failure> {
     let mut stages: BTreeMap<u8, Vec<&Change>> = BTreeMap::new();
     changes.iter().for_each(|change| stages.entry(change.stage()).or_default().push(change));
@@ -46,7 +47,7 @@ pub async fn all<'a>(
             match outcome.map_err(Failure::from) {
                 Ok(has_changed) => done.extend(has_changed.then_some(change)),
                 Err(mut why) => {
-                    why.message = format!("{}: {}", change.key, why.message);
+                    why.message = with_line(&change.key, &why.message);
                     failure.get_or_insert(why);
                 }
             }

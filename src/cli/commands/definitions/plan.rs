@@ -23,7 +23,7 @@ pub struct Change {
     pub key: Key,
     pub old: Option<Definition>,
     pub new: Option<Definition>,
-    /// What it destroys, in words.
+    /// What it destroys, or which revocation it may undo, in words.
     pub loss: Option<String>,
 }
 

@@ -11,15 +11,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::model::{Definition, Key, Kind};
+use super::model::{Cluster, Definition, Key, Kind};
 use super::parse::File;
 use super::plan::Change;
 use super::render;
 use super::source::{Fault, Source};
+use crate::args::Common;
 use crate::support::exit::Failure;
-use crate::support::{output, token};
+use crate::support::{connect, output, token};
 use crate::types::limits::TOKEN_BYTES_MAX;
-use crate::types::{TokenDigest, WebhookSecret, WebhookUrl};
+use crate::types::{Code, Rejection, TokenDigest, WebhookSecret, WebhookUrl};
 
 /// The secrets of a plan. Each change that needs one has an entry.
 #[derive(Default)]
@@ -29,6 +30,8 @@ pub struct Secrets {
     pub of_bridges: BTreeMap<Key, String>,
     used: BTreeSet<TokenDigest>,
     unwritten: BTreeMap<PathBuf, String>,
+    /// The secrets that would have been made if their files were missing, each after its file's name.
+    reused: BTreeMap<Key, (String, String)>,
 }
 
 impl Secrets {
@@ -53,8 +56,12 @@ impl Secrets {
     }
 
     fn add(&mut self, key: &Key, path: &Path) -> Result<(), Failure> {
-        let text = if key.kind == Kind::Bridge || path.exists() {
+        let text = if key.kind == Kind::Bridge {
             read(path)?
+        } else if path.exists() {
+            let text = read(path)?;
+            self.reused.insert(key.clone(), (path.display().to_string(), text.clone()));
+            text
         } else {
             let random = token::random()?;
             let made = match key.kind {
@@ -96,6 +103,43 @@ impl Secrets {
             }
         }
         Ok(())
+    }
+
+    /// Finds a token file that belongs to another user or member cluster. No report shows tokens, so
+    /// this tries to connect with each.
+    pub async fn find_taken_token(
+        &self,
+        common: &Common,
+        cluster: &Cluster,
+    ) -> Result<Option<(&Key, Rejection)>, Failure> {
+        for (key, (path, text)) in &self.reused {
+            if key.kind != Kind::Proxy
+                && cluster.definitions.keys().any(|other| other.kind == key.kind)
+                && connect::accepts_token(common, text).await?
+            {
+                let message = format!("{path} holds the token of another {}", key.kind.words().0);
+                let hint = "name a token_file that does not exist yet, to get a new token";
+                return Ok(Some((key, Rejection::new(Code::BadRequest, message).hint(hint))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Warns of each secret that is not new. The cluster forgets revoked tokens, so only the caller can
+    /// tell one from a token that a failed run has left.
+    pub fn warn_of_reuse(&self, changes: &mut [Change]) {
+        for Change { key, loss, .. } in changes {
+            let Some((path, _)) = self.reused.get(&*key) else { continue };
+            let path = output::escape(path);
+            if key.kind == Kind::Proxy {
+                eprintln!("note: {key} gets the existing secret in {path}");
+            } else {
+                *loss = Some(format!(
+                    "this makes the token in {path} valid, even if it was revoked; remove that file \
+                     to get a new token"
+                ));
+            }
+        }
     }
 
     /// Writes the secrets that were made, for their owner only.

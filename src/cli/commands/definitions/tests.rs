@@ -97,6 +97,8 @@ fn an_older_cluster_refuses_only_what_it_lacks() {
     {
         assert!(dry_run(&old, text, false).unwrap_err().message.contains("too old"), "{text}");
     }
+    let fault = dry_run(&old, "channels.a.qos.rate_limit = '5/m'", false).unwrap_err();
+    assert!(fault.message.ends_with("a rate_limit that is not per second"), "{fault:?}");
 }
 
 /// Any properties of a level, with values in their domains.
