@@ -1,6 +1,6 @@
 //! Busy polling: threads stay awake between log entries that follow each other closely.
 //!
-//! An entry passes between threads a dozen times on its way to a majority. Waking a sleeping CPU
+//! An entry passes between threads several times on its way to a majority. Waking a sleeping CPU
 //! takes longer than such a step, especially a virtual CPU that its host has given to another
 //! guest. So a thread polls for the next entry instead of sleeping, if
 //!
