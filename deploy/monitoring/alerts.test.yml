@@ -401,6 +401,36 @@ tests:
             exp_annotations:
               summary: "orders/billing gave up events"
               runbook: docs/operate/alerts.md#aqueducteventsdeadlettered
+  - name: AqueductEventsDeadLettered counts a new series from 0, and no old one
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_settled_total{job="aqueduct",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: _x41 1x19}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct-unscraped",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: 5x20 _x20 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-unscraped",instance="n1"}', values: 1x20 _x20 1x19}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-unscraped",instance="n1"}', values: 0x20 _x20 0x19}
+      - {series: 'aqueduct_settled_total{job="aqueduct-failover",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: 5x39 stale}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n1"}', values: 1x39 stale}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-failover",instance="n1"}', values: 0x39 stale}
+      - {series: 'aqueduct_settled_total{job="aqueduct-failover",instance="n2",channel="orders",consumer="billing",outcome="dead_lettered"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n2"}', values: 0x40 1x19}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-failover",instance="n2"}', values: 0x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct-restarted",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: 5x30 stale _x9 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-restarted",instance="n1"}', values: 1x30 0x9 1x19}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-restarted",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct-omitted",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-omitted",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-omitted",instance="n1"}', values: 1x40 0x19}
+    alert_rule_test:
+      - alertname: AqueductEventsDeadLettered
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations:
+              summary: "orders/billing gave up events"
+              runbook: docs/operate/alerts.md#aqueducteventsdeadlettered
+      - {alertname: AqueductEventsDeadLettered, eval_time: 52m, exp_alerts: []}
   - name: AqueductDeadLettersWaiting
     interval: 1m
     input_series:
@@ -427,6 +457,26 @@ tests:
             exp_annotations:
               summary: "orders.dead lost letters that nobody looked at"
               runbook: docs/operate/alerts.md#aqueductdeadletterspushedout
+  - name: AqueductDeadLettersPushedOut counts a new series from 0, and no old one
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct",instance="n1",channel="orders.dead"}', values: _x41 1x19}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct-unscraped",instance="n1",channel="orders.dead"}', values: 5x20 _x20 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-unscraped",instance="n1"}', values: 1x20 _x20 1x19}
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct-failover",instance="n1",channel="orders.dead"}', values: 5x39 stale}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n1"}', values: 1x39 stale}
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct-failover",instance="n2",channel="orders.dead"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n2"}', values: 0x40 1x19}
+    alert_rule_test:
+      - alertname: AqueductDeadLettersPushedOut
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, channel: orders.dead}
+            exp_annotations:
+              summary: "orders.dead lost letters that nobody looked at"
+              runbook: docs/operate/alerts.md#aqueductdeadletterspushedout
+      - {alertname: AqueductDeadLettersPushedOut, eval_time: 52m, exp_alerts: []}
   - name: AqueductProxiesExpired
     interval: 1m
     input_series:
@@ -440,6 +490,26 @@ tests:
             exp_annotations:
               summary: "orders deleted proxies that had no client for too long"
               runbook: docs/operate/alerts.md#aqueductproxiesexpired
+  - name: AqueductProxiesExpired counts a new series from 0, and no old one
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct",instance="n1",channel="orders"}', values: _x41 1x19}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct-unscraped",instance="n1",channel="orders"}', values: 5x20 _x20 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-unscraped",instance="n1"}', values: 1x20 _x20 1x19}
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct-failover",instance="n1",channel="orders"}', values: 5x39 stale}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n1"}', values: 1x39 stale}
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct-failover",instance="n2",channel="orders"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n2"}', values: 0x40 1x19}
+    alert_rule_test:
+      - alertname: AqueductProxiesExpired
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: info, job: aqueduct, channel: orders}
+            exp_annotations:
+              summary: "orders deleted proxies that had no client for too long"
+              runbook: docs/operate/alerts.md#aqueductproxiesexpired
+      - {alertname: AqueductProxiesExpired, eval_time: 52m, exp_alerts: []}
   - name: AqueductNoInterest
     interval: 1m
     input_series:
@@ -455,6 +525,26 @@ tests:
             exp_annotations:
               summary: "orders accepts events while it has no durable consumer"
               runbook: docs/operate/alerts.md#aqueductnointerest
+  - name: AqueductNoInterest counts a new series from 0, and no old one
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="orders"}', values: _x41 1x19}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_no_interest_total{job="aqueduct-unscraped",instance="n1",channel="orders"}', values: 5x20 _x20 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-unscraped",instance="n1"}', values: 1x20 _x20 1x19}
+      - {series: 'aqueduct_no_interest_total{job="aqueduct-failover",instance="n1",channel="orders"}', values: 5x39 stale}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n1"}', values: 1x39 stale}
+      - {series: 'aqueduct_no_interest_total{job="aqueduct-failover",instance="n2",channel="orders"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n2"}', values: 0x40 1x19}
+    alert_rule_test:
+      - alertname: AqueductNoInterest
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: info, job: aqueduct, channel: orders}
+            exp_annotations:
+              summary: "orders accepts events while it has no durable consumer"
+              runbook: docs/operate/alerts.md#aqueductnointerest
+      - {alertname: AqueductNoInterest, eval_time: 52m, exp_alerts: []}
   - name: AqueductDedupIdsForgotten
     interval: 1m
     input_series:
@@ -494,6 +584,33 @@ tests:
             exp_annotations:
               summary: "The filter of orders/billing fails for some events"
               runbook: docs/operate/alerts.md#aqueductfiltererrors
+  - name: AqueductFilterErrors counts a new series from 0, and no old one
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: _x41 1x19}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct-unscraped",instance="n1",channel="orders",consumer="billing"}', values: 5x20 _x20 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-unscraped",instance="n1"}', values: 1x20 _x20 1x19}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-unscraped",instance="n1"}', values: 0x20 _x20 0x19}
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct-failover",instance="n1",channel="orders",consumer="billing"}', values: 5x39 stale}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n1"}', values: 1x39 stale}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-failover",instance="n1"}', values: 0x39 stale}
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct-failover",instance="n2",channel="orders",consumer="billing"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-failover",instance="n2"}', values: 0x40 1x19}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-failover",instance="n2"}', values: 0x60}
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct-omitted",instance="n1",channel="orders",consumer="billing"}', values: _x41 5x19}
+      - {series: 'aqueduct_leader{job="aqueduct-omitted",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-omitted",instance="n1"}', values: 1x40 0x19}
+    alert_rule_test:
+      - alertname: AqueductFilterErrors
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations:
+              summary: "The filter of orders/billing fails for some events"
+              runbook: docs/operate/alerts.md#aqueductfiltererrors
+      - {alertname: AqueductFilterErrors, eval_time: 52m, exp_alerts: []}
   - name: AqueductSubscriberFilterErrors
     interval: 1m
     input_series:

@@ -3,7 +3,8 @@
 #
 # All nodes report the replicated counts of channels and proxies, so the rules take their maximum.
 # They compare it with an earlier one, because increase() would take a node that restarts from its
-# snapshot for a burst.
+# snapshot for a burst. A series that the leader did not have at the earlier time counts from 0,
+# unless it may have been omitted. Without a scrape of the leader at that time, it is not compared.
 groups:
   - name: aqueduct-cluster
     rules:
@@ -219,7 +220,11 @@ groups:
       - alert: AqueductEventsDeadLettered
         expr: |
           max by (job, channel, consumer) (aqueduct_settled_total{outcome="dead_lettered"})
-            > max by (job, channel, consumer) (aqueduct_settled_total{outcome="dead_lettered"} offset 10m)
+            > max by (job, channel, consumer) (
+              aqueduct_settled_total{outcome="dead_lettered"} offset 10m
+              or 0 * aqueduct_settled_total{outcome="dead_lettered"}
+                and on (job) (aqueduct_leader offset 10m == 1 and aqueduct_metrics_proxies_omitted offset 10m == 0)
+            )
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.channel }}/{{ $labels.consumer }} gave up events"
@@ -234,7 +239,11 @@ groups:
       - alert: AqueductDeadLettersPushedOut
         expr: |
           max by (job, channel) (aqueduct_dead_letters_pushed_out_total)
-            > max by (job, channel) (aqueduct_dead_letters_pushed_out_total offset 10m)
+            > max by (job, channel) (
+              aqueduct_dead_letters_pushed_out_total offset 10m
+              or 0 * aqueduct_dead_letters_pushed_out_total
+                and on (job) aqueduct_leader offset 10m == 1
+            )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.channel }} lost letters that nobody looked at"
@@ -242,7 +251,11 @@ groups:
       - alert: AqueductProxiesExpired
         expr: |
           max by (job, channel) (aqueduct_proxies_expired_total)
-            > max by (job, channel) (aqueduct_proxies_expired_total offset 10m)
+            > max by (job, channel) (
+              aqueduct_proxies_expired_total offset 10m
+              or 0 * aqueduct_proxies_expired_total
+                and on (job) aqueduct_leader offset 10m == 1
+            )
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.channel }} deleted proxies that had no client for too long"
@@ -250,7 +263,11 @@ groups:
       - alert: AqueductNoInterest
         expr: |
           max by (job, channel) (aqueduct_no_interest_total)
-            > max by (job, channel) (aqueduct_no_interest_total offset 10m)
+            > max by (job, channel) (
+              aqueduct_no_interest_total offset 10m
+              or 0 * aqueduct_no_interest_total
+                and on (job) aqueduct_leader offset 10m == 1
+            )
             unless on (job, channel) aqueduct_channel_limit_usage{limit="keep_last_bytes"}
         labels: {severity: info}
         annotations:
@@ -281,7 +298,11 @@ groups:
       - alert: AqueductFilterErrors
         expr: |
           max by (job, channel, consumer) (aqueduct_filter_errors_total)
-            > max by (job, channel, consumer) (aqueduct_filter_errors_total offset 10m)
+            > max by (job, channel, consumer) (
+              aqueduct_filter_errors_total offset 10m
+              or 0 * aqueduct_filter_errors_total
+                and on (job) (aqueduct_leader offset 10m == 1 and aqueduct_metrics_proxies_omitted offset 10m == 0)
+            )
         labels: {severity: warning}
         annotations:
           summary: "The filter of {{ $labels.channel }}/{{ $labels.consumer }} fails for some events"
