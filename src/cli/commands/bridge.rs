@@ -53,7 +53,13 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
         }
         Bridge::Pause { name } => change(name, BridgeChange::Pause).await?,
         Bridge::Resume { name } => change(name, BridgeChange::Resume).await?,
-        Bridge::Reseed { name } => change(name, BridgeChange::Reseed).await?,
+        Bridge::Reseed { name } => {
+            // The state in the answer may still be the one from before the reseed.
+            let answer = admin.change_bridge(name, BridgeChange::Reseed).await?;
+            output::result(common.output, &answer, |_| {
+                format!("reseeded bridge {name}; `aqueduct bridge ls` shows its state")
+            });
+        }
         Bridge::Rm { name, yes } => remove(&admin, common, name, *yes).await?,
     }
     Ok(Exit::Ok)

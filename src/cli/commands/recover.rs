@@ -195,8 +195,8 @@ fn outcome(recovery: &Recovery, is_copy: bool) -> String {
         "Never start the other members of the old cluster again."
     };
     format!(
-        "{} is now node {} of the new cluster {}.{}\nStart it, then join new nodes with empty \
-         directories. {others}",
+        "{} is now node {} of the new cluster {}.\nStart it, then join new nodes with empty \
+         directories. {others}{}",
         dir.display(),
         recovery.node_id,
         recovery.cluster_id,

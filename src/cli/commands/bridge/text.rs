@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::commands::filter::report::errors_text;
 use crate::server::reports::DroppedEvents;
 use crate::support::output;
-use crate::types::Name;
+use crate::types::{Direction, Name};
 use crate::wire::admin::{BridgeDetails, BridgeFilters, BridgeReport, LegFilter};
 
 /// Formats bridges as a table.
@@ -25,6 +25,7 @@ pub fn table(bridges: &[BridgeReport], details: &BTreeMap<Name, BridgeDetails>) 
     ]);
     for bridge in bridges {
         let is_known = details.get(&bridge.name).is_none_or(|details| details.lag_known);
+        let failed_ms = details.get(&bridge.name).and_then(|details| details.last_error_ms);
         table.add_row(vec![
             bridge.name.to_string(),
             bridge.peer_cluster.map_or("unknown".into(), |cluster| cluster.to_string()),
@@ -36,7 +37,7 @@ pub fn table(bridges: &[BridgeReport], details: &BTreeMap<Name, BridgeDetails>) 
             output::count(bridge.deduplicated),
             output::count(bridge.echo_refused),
             output::bytes(bridge.bytes_saved),
-            bridge.last_error.clone().unwrap_or_default(),
+            bridge.last_error.as_deref().map_or(String::new(), |error| dated(error, failed_ms)),
         ]);
     }
     let lost = |bridge: &BridgeReport| {
@@ -49,6 +50,11 @@ pub fn table(bridges: &[BridgeReport], details: &BTreeMap<Name, BridgeDetails>) 
         &lost.iter().map(Option::as_deref).collect::<Vec<_>>(),
     );
     table.to_string()
+}
+
+/// An error with its time, because a bridge keeps its last error after it has recovered.
+fn dated(error: &str, at_ms: Option<u64>) -> String {
+    at_ms.map_or_else(|| error.to_owned(), |ms| format!("{}: {error}", output::time(ms)))
 }
 
 /// A figure of the lag. One that the source has not just reported is marked.
@@ -131,10 +137,15 @@ fn filter_error_line(leg: &LegFilter) -> Option<String> {
     Some(format!("\nfilter errors of the {} '{}': {errors}", leg.way, leg.local))
 }
 
-/// Lines about the legs that were removed, each after a line end.
+/// Lines about the legs that were removed, each after a line end. An import whose proxy is left
+/// has dropped nothing.
 pub fn removals(dropped: &[DroppedEvents], left_at_peer: &[String]) -> String {
     let mut text = String::new();
     for DroppedEvents { way, channel, events } in dropped {
+        let prefix = format!("{channel}/");
+        if *way == Direction::Import && left_at_peer.iter().any(|left| left.starts_with(&prefix)) {
+            continue;
+        }
         let events = events.map_or("an unknown number of events".into(), output::events);
         text.push_str(&format!("\ndropped {events} that waited for the {way} of '{channel}'"));
     }
@@ -146,4 +157,28 @@ pub fn removals(dropped: &[DroppedEvents], left_at_peer: &[String]) -> String {
         ));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_has_its_time_if_that_is_known() {
+        assert_eq!(dated("refused", Some(1_000)), format!("{}: refused", output::time(1_000)));
+        assert_eq!(dated("refused", None), "refused");
+    }
+
+    #[test]
+    fn an_import_whose_proxy_is_left_is_not_reported_as_dropped() {
+        let legs = [Direction::Export, Direction::Import].map(|way| DroppedEvents {
+            way,
+            channel: Name::default_channel(),
+            events: Some(1),
+        });
+        let text = removals(&legs, &["default/hq".into()]);
+        assert!(text.contains("the export of") && !text.contains("the import of"), "{text}");
+        assert!(text.ends_with("aqueduct proxy rm default hq"), "{text}");
+        assert!(removals(&legs, &["default2/hq".into()]).contains("the import of"));
+    }
 }

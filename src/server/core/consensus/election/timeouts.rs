@@ -77,7 +77,8 @@ pub(crate) struct Stretch {
 impl fmt::Display for Stretch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.delay.as_millis();
-        write!(f, "timing is stretched {:.1} times, because ", self.factor)?;
+        // A slight stretch must not be rounded to none.
+        write!(f, "timing is stretched {:.1} times, because ", self.factor.max(1.1))?;
         match self.cause {
             Cause::Network => write!(f, "a round trip to a majority takes {ms} ms"),
             Cause::Processor => write!(f, "the node waits {ms} ms or more for a processor"),
@@ -365,6 +366,12 @@ mod tests {
     fn with_round_trips(to_others: [u64; 2]) -> Delays {
         let round_trips = (2..).zip(to_others.map(|ms| samples(5, ms))).collect();
         Delays { round_trips, voters: [2, 3].into(), needed: 1, ..Delays::default() }
+    }
+
+    #[test]
+    fn a_slight_stretch_is_rounded_up() {
+        let stretch = Stretch { factor: 1.02, cause: Cause::Disk, delay: Duration::ZERO };
+        assert!(stretch.to_string().contains("stretched 1.1 times"), "{stretch}");
     }
 
     #[test]
