@@ -9,6 +9,7 @@ import { card, empty, link, muted, state } from "../ui/parts.js";
 import { table } from "../ui/table.js";
 
 const ROWS = 8;
+const ROWS_PER_READ = 3;
 const EVENTS_PAGE = ["channels", SYSTEM_CHANNEL, "events"];
 
 /** For each type: its tone, and a sentence in which % stands for the subject. */
@@ -41,8 +42,18 @@ const OBJECTS = {
   time: "The time was",
 };
 
+/** The list ends soon after a summary of changes, because those are large and come in long runs. */
 export async function readActivity() {
-  return (await readNewest(SYSTEM_CHANNEL, { max: ROWS })).events;
+  const events = [];
+  const hasSummary = () => events.some(({ event }) => dataOf(event).changes);
+  let before;
+  while (before !== null && events.length < ROWS && !hasSummary()) {
+    const max = Math.min(ROWS_PER_READ, ROWS - events.length);
+    const page = await readNewest(SYSTEM_CHANNEL, { before, max });
+    events.push(...page.events);
+    before = page.older;
+  }
+  return events;
 }
 
 const dataOf = (event) => JSON.parse(event.data ?? "{}");
