@@ -13,7 +13,9 @@ const THIN_STATE: &[u8] = b"AQMS\x0f";
 
 #[tokio::test]
 async fn a_scattered_backlog_survives_a_snapshot_transfer_and_restarts() {
-    let mut cluster = secured_cluster(3, "snapshot_log_bytes = \"2MiB\"").await;
+    // With protocol 16 every state has a later version, which does not show whether it is thin.
+    let settings = "snapshot_log_bytes = \"2MiB\"\nprotocol_version_max = 15";
+    let mut cluster = secured_cluster(3, settings).await;
     run(&cluster, "qos set default history_events=10").await;
     run(&cluster, "proxy create default rare --type rare").await;
     let absent = cluster.leader().await % 3 + 1;
