@@ -76,5 +76,5 @@ impl Dispatcher {
 
 fn delivered_again(seq: Seq) -> Rejection {
     Rejection::new(Code::LeaseEnded, format!("event {seq} was delivered again since"))
-        .hint("leave the event to its current consumer; an ack would still count")
+        .hint("use the token of its latest delivery, if you have that; an ack would still count")
 }
