@@ -25,6 +25,7 @@ struct State {
     working_since: Duration,
     is_saving_vote: bool,
     vote_saved_at: Option<Duration>,
+    committed: u64,
 }
 
 impl LogActivity {
@@ -82,6 +83,16 @@ impl LogActivity {
         let state = self.0.state.lock();
         let time = now.saturating_sub(state.working_since);
         (state.unfinished > 0 && time >= stall_max).then_some(time)
+    }
+
+    /// Records that the entries up to `index` are committed.
+    pub fn commit(&self, index: u64) {
+        self.0.state.lock().committed = index;
+    }
+
+    /// The index that was committed last. openraft's metrics lag behind it while a vote is synced.
+    pub fn committed(&self) -> u64 {
+        self.0.state.lock().committed
     }
 
     /// Records that the log now ends before the index `end`.

@@ -215,6 +215,14 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
         saved
     }
 
+    /// Keeps the index in memory only, for the status.
+    async fn save_committed(&mut self, committed: Option<RaftLogId>) -> io::Result<()> {
+        if let Some((activity, id)) = self.activity.as_ref().zip(committed) {
+            activity.commit(id.index);
+        }
+        Ok(())
+    }
+
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types<E>>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,

@@ -354,13 +354,14 @@ impl<E: RaftRuntime> Replica<E> {
         let payloads = &self.0.shared.payloads;
         let failure = self.0.shared.failure();
         let stopped = metrics.running_state.as_ref().err().map(|error| error.to_string());
+        let reported = metrics.local_committed.index().unwrap_or(0);
         ReplicaStatus {
             role,
             term: metrics.current_term,
             leader: metrics.current_leader.map(NodeId),
             tenure: self.0.leadership.peek().tenure,
             applied: self.0.shared.read().applied(),
-            committed: metrics.local_committed.index().unwrap_or(0),
+            committed: reported.max(self.0.log_activity.committed()),
             committed_anywhere: metrics.cluster_committed.index().unwrap_or(0),
             last_log: metrics.last_log_index.unwrap_or(0),
             purged: metrics.purged.index().unwrap_or(0),
