@@ -556,6 +556,11 @@ pub enum Command {
 pub use Command::MoorImport as BindImport;
 
 impl Command {
+    /// Whether it writes the leases of a proxy to the log.
+    pub fn records_leases(&self) -> bool {
+        matches!(self, Command::RecordLeases { .. } | Command::RecordJobs { .. })
+    }
+
     /// The first block of events that it carries. Only a transaction has several.
     pub fn events(&self) -> Option<&Publish> {
         self.publishes().next()

@@ -604,8 +604,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
 }
 
 fn records_leases(output: &Output) -> bool {
-    let Output::Propose { command, .. } = output else { return false };
-    matches!(command, Command::RecordLeases { .. } | Command::RecordJobs { .. })
+    matches!(output, Output::Propose { command, .. } if command.records_leases())
 }
 
 /// Logs expired proxies, so that an operator can find out why one is gone.

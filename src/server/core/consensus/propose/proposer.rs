@@ -383,7 +383,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         let asked = inner.take(limits::BATCH_BYTES_TARGET, limits::BATCH_COMMANDS_MAX, stamp);
         drop(inner);
         // The worker that gets a lease asks for no other until its settlement is confirmed.
-        let expects_more = |command| !can_piggyback(command) && !records_leases(command);
+        let expects_more = |command: &Command| !can_piggyback(command) && !command.records_leases();
         if asked.iter().any(|asked| expects_more(&asked.command)) {
             self.piggyback_until = now + PIGGYBACK_PAUSE;
         }
@@ -489,10 +489,6 @@ fn submitter(source: u64, command: &Command) -> Submitter {
 /// Whether the command may be delayed to share an entry with others.
 fn can_piggyback(command: &Command) -> bool {
     matches!(command, Command::Settle(_) | Command::SettleUnwanted(_))
-}
-
-fn records_leases(command: &Command) -> bool {
-    matches!(command, Command::RecordLeases { .. } | Command::RecordJobs { .. })
 }
 
 /// The approximate encoded size of a command.
