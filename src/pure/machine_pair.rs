@@ -297,6 +297,12 @@ impl StateView for MachinePair<'_> {
         is_persistent.then(|| proxy.leases())
     }
 
+    fn is_of_paused_bridge(&self, proxy: ProxyId) -> bool {
+        let machine = self.replicated();
+        let bridge = machine.proxy(proxy).and_then(|proxy| machine.bridge_of(proxy));
+        bridge.is_some_and(|bridge| bridge.is_paused())
+    }
+
     fn job_records(&self, proxy: ProxyId) -> Option<&JobRecords> {
         self.replicated().proxy(proxy).map(|proxy| &proxy.jobs)
     }

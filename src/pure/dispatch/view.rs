@@ -125,6 +125,11 @@ pub trait StateView {
     /// The proxy's effective properties about keys.
     fn key_qos(&self, proxy: ProxyId) -> KeyQos;
 
+    /// Whether the proxy holds the exports of a bridge that an operator has paused.
+    fn is_of_paused_bridge(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
     /// The period of the proxy's rate limit, and the limit of its delays.
     fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
         ProxyTiming::default()

@@ -5,15 +5,15 @@ use proptest::prelude::*;
 use crate::dispatch::{
     Action, Attachment, ConsumerKey, Dispatcher, Mode, Protected, Pull, Reasons,
 };
-use crate::machine::tests::filters::{PROXY, World};
+use crate::machine::tests::filters::{PROXY, World, define_bridge};
 use crate::machine::tests::subjects::{
     CHANNEL, KEEP_LATEST, cancel_pending, event, publish, world_with,
 };
 use crate::machine::{Command, Machine, ReplayTo, Settle, SettlePart};
 use crate::machine_pair::MachinePair;
 use crate::types::{
-    ConsumerIdentity, JobPage, JobQuery, JobState, Property, ProxyCondition, QosKey, Seq,
-    SeqRanges, Tenure, Timestamp, limits,
+    ConsumerIdentity, Direction, JobPage, JobQuery, JobState, Property, ProxyCondition, Qos,
+    QosKey, Seq, SeqRanges, Subscription, Tenure, Timestamp, limits,
 };
 
 const PULLER: ConsumerKey = ConsumerKey(1);
@@ -312,5 +312,21 @@ proptest! {
                 _ => drop(leader.fail_over()),
             }
         }
+    }
+}
+
+#[test]
+fn the_proxy_of_a_paused_bridge_is_not_abandoned() {
+    let mut world = world_with(&[]);
+    world.apply(define_bridge(Direction::Export, Qos::default(), Subscription::default())).unwrap();
+    publish(&mut world, &[event("a", 0)]);
+    let bridge = world.machine.bridges().next().unwrap().id();
+    let proxy = world.machine.proxies(CHANNEL).map(|of| of.id()).find(|id| *id != PROXY).unwrap();
+    for (paused, expected) in [(true, ProxyCondition::Ok), (false, ProxyCondition::Abandoned)] {
+        world.apply(Command::PauseBridge { bridge, paused }).unwrap();
+        let view = MachinePair::new(&world.machine, None);
+        let now = Timestamp(0).plus_millis(100_000);
+        let activity = Dispatcher::new(Tenure(0)).activity(&view, proxy, now).unwrap();
+        assert_eq!(activity.condition, expected);
     }
 }

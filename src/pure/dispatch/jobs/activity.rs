@@ -82,7 +82,7 @@ struct Facts {
     was_last_attempt: bool,
     since_success_ms: u64,
     since_work_ms: u64,
-    /// The proxy is not suspended, and no consumer asks for events.
+    /// No consumer asks for events, and no operator has suspended the proxy or paused its bridge.
     lacks_demand: bool,
 }
 
@@ -137,6 +137,7 @@ impl Dispatcher {
             since_success_ms: now.millis_since(times.succeeded),
             since_work_ms: now.millis_since(times.active.max(self.recent_work.began)),
             lacks_demand: !definition.is_suspended
+                && !view.is_of_paused_bridge(proxy)
                 && !receivers.any(|key| self.consumers.wants(key)),
             ..Facts::default()
         };

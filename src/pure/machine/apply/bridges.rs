@@ -221,7 +221,7 @@ impl Machine {
 
     /// The bridge that owns a proxy. A consumer may use such a name in a channel that the bridge
     /// does not export.
-    fn bridge_of(&self, proxy: &Proxy) -> Option<&Bridge> {
+    pub(crate) fn bridge_of(&self, proxy: &Proxy) -> Option<&Bridge> {
         if self.bridges.is_empty() {
             return None;
         }
