@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import dataclasses
+import itertools
 import json
 import pickle
 import threading
@@ -169,6 +170,21 @@ def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
         client.work(out, "p", lambda _: stop.set(), stop=stop)
     assert stored(cluster, out) == ["first", "second"]
     assert attempts == [1, 1, 2]
+
+
+def test_a_job_that_is_given_back_does_not_go_to_the_cancelled_pull(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    client.ensure_channel(out, qos={"max_queue_length": 1}, update=True)
+    client.ensure_proxy(channel, "p", qos={"ack_wait": "1m"}, update=True)
+    client.publish(out, "first")
+    client.publish(channel, "job")
+    # The gateway keeps a pull open after its client has closed the connection.
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token, timeout=4) as own:
+        gateway.nodes = itertools.repeat(cluster.leader_first()[0])
+        with working(own, channel, "p", lambda job: job.publish(out, "second"), concurrency=2):
+            cluster.until(lambda: sum(path.endswith("/pull") for path, _ in gateway.requests) > 3)
+        assert client.backlog(channel, "p") == (1, 0, 0)
 
 
 def test_a_batch_is_accepted_whole_and_once(

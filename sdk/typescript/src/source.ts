@@ -24,6 +24,8 @@ const PULL_SILENCE_MS = 3_000;
 const LEAVE_MS = 2_000;
 /** A pull that is younger than this may be bringing events, so a stop waits for it. */
 const PULL_GRACE_MS = 250;
+/** The time that a pull may take to reach the leader. */
+const PULL_TRANSIT_MS = 500;
 /** A pull has the proxy's settings read again if they are older than this. */
 const SETTINGS_MS = 10_000;
 
@@ -34,6 +36,8 @@ export class Source {
   leases!: Leases;
   hasDelays = false;
   maxDeliveries = Infinity;
+  /** Until then, a pull that the stop has cancelled may take events: the leader learns of a closed connection late or never. */
+  pullOpenUntil = -Infinity;
   readonly #pin: Pin;
   /** Ends the calls after the stop. They share it, because a signal is costly to make. */
   readonly #cancel = new AbortController();
@@ -85,6 +89,7 @@ export class Source {
       const joined = attempts++ === 0 ? await this.leases.settleWith(attempt) : undefined;
       return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
     });
+    if (!answer) this.pullOpenUntil = now() + waitMs + PULL_TRANSIT_MS;
     const deliveries = answer?.deliveries ?? [];
     const since = now();
     deliveries.forEach((pulled) => this.leases.hold(pulled));

@@ -222,7 +222,10 @@ export class Worker {
   /** Waits for the running jobs. The others are released after the last pull, which would otherwise take them again. */
   async #finishJobs(): Promise<void> {
     await Promise.all(this.#watches.values());
-    while (this.#jobs.size > 0 || this.#held.length > 0) await (this.#held.length > 0 ? release(this.#held.splice(0)) : this.#change());
+    while (this.#jobs.size > 0 || this.#held.length > 0) {
+      const due = this.#take(({ source }) => now() >= source.pullOpenUntil);
+      await (due.length > 0 ? release(due) : this.#change());
+    }
   }
 
   /** Resolves when a handler or a waiting pull has ended, a job is settled, the worker is stopped, or a tick has passed. */

@@ -40,10 +40,10 @@ export function accept(request, response) {
 
 const agent = new Agent({ keepAlive: true, ca: readFileSync(access.ca) });
 
-/** Passes a request on to a node of the cluster, and its answer back. */
-export function forward(url, { method, url: path, headers, body }, response) {
+/** Passes a request on to a node of the cluster, and its answer back. Without `passesClose`, the request outlasts its client. */
+export function forward(url, { method, url: path, headers, body }, response, { passesClose = true } = {}) {
   const options = { method, agent, headers: { ...headers, host: new URL(url).host } };
   const passed = request(url + path, options, (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)));
   passed.on("error", () => response.destroy()).end(body);
-  response.on("close", () => response.writableFinished || passed.destroy());
+  if (passesClose) response.on("close", () => response.writableFinished || passed.destroy());
 }

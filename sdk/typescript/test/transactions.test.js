@@ -133,6 +133,21 @@ test("a job keeps its lease while a channel is full, and delays no other", async
   assert.deepEqual(attempts, [1, 1, 2]);
 });
 
+test("a job that is given back does not go to the cancelled pull", async (context) => {
+  const { client, channel, out, leader } = await setUpJobs(1, { max_queue_length: 1 });
+  await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m" }, update: true });
+  await client.publish(out, 1);
+  const { url, requests } = await serve(context, (request, response) => forward(leader, request, response, { passesClose: false }));
+  const stop = new AbortController();
+  context.after(() => stop.abort());
+  const own = new Client(url, { token: access.token, timeoutMs: 4_000, log() {} });
+  const worker = own.work(channel, "p", (job) => job.publish(out, 2), { concurrency: 2, signal: stop.signal });
+  await until(() => requests.filter((request) => request.url.endsWith("/pull")).length > 3);
+  stop.abort();
+  await worker;
+  assert.deepEqual(await client.backlog(channel, "p"), { ready: 1, leased: 0, delayed: 0 });
+});
+
 test("a batch is accepted whole and once", async () => {
   const { client, channel, out } = await setUpJobs(1);
   const batch = [{ channel, data: 1 }, { channel: out, data: 2, id: "b" }];

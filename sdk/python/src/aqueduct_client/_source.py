@@ -23,6 +23,8 @@ from ._session import JSON, OLDER_FOR, Pin, Request, Session, Unwanted, proxy_ro
 from ._transactions import Step, Steps
 
 LEAVE_TIMEOUT = 2
+# The time that a pull may take to reach the leader.
+PULL_TRANSIT = 0.5
 # A pull has the proxy's properties read again if they are older than this.
 QOS_AGE_MAX = 10.0
 # The limit of the API.
@@ -67,6 +69,7 @@ class Source:
         # The tokens of jobs that never ran. They are released after the last pull, which would
         # otherwise take them again.
         self._unprocessed: list[str] = []
+        self._pull_open_until = -math.inf
         self.leases = Leases(
             worker.session,
             self.path,
@@ -116,6 +119,9 @@ class Source:
             self.leases.stop_keeping_acks()
             # The same id brings the events that a failed request has leased.
             answer = call(self._request(id, count, wait))
+        if answer is None:
+            # A stop has closed the connection, but the leader may learn of that late or never.
+            self._pull_open_until = time.monotonic() + wait + PULL_TRANSIT
         self._hold(answer["deliveries"] if answer else [])
 
     def _settle_and_pull(self, request: Request, acks: list[str], call_once: Call) -> Any:
@@ -181,7 +187,7 @@ class Source:
 
     def release_unprocessed(self) -> None:
         """Gives back the jobs that will not run, once the last pull has ended."""
-        if self.is_waiting:
+        if self.is_waiting or time.monotonic() < self._pull_open_until:
             return
         while self.held:
             self.settle(self.held.pop(), None)
