@@ -514,7 +514,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         let outputs = self.cluster.read_pair(|machines| {
             has_schedules = machines.replicated().has_schedules();
             let is_current = machines.replicated().tenure() <= driver.tenure();
-            is_current.then(|| driver.poll(&machines, now))
+            // Entries may have been applied since `now`. Their events must not overtake one whose
+            // start time has passed meanwhile.
+            is_current.then(|| driver.poll(&machines, self.cluster.now()))
         });
         self.overtaken = outputs.is_none();
         let Some(outputs) = outputs else { return };

@@ -1,6 +1,6 @@
 //! A fake `Cluster` for the tests of sessions and delivery: one state machine, without Raft.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::sync::Arc;
 
@@ -39,6 +39,7 @@ struct World {
     dirty: BTreeSet<ChannelId>,
     held: Option<Vec<(Command, Done)>>,
     refusing: Option<Rejection>,
+    before_reads: VecDeque<Command>,
 }
 
 /// Small, so that tests use up many blocks.
@@ -57,6 +58,7 @@ impl FakeCluster {
             dirty: BTreeSet::new(),
             held: None,
             refusing: None,
+            before_reads: VecDeque::new(),
         };
         let (tenure, tenures) = watch(None);
         let (changed, time) = (Notify::new(), TestTime::default());
@@ -95,6 +97,12 @@ impl FakeCluster {
         drop(machines);
         self.0.changed.notify_one();
         replies.into_iter().next().unwrap()
+    }
+
+    /// Before each of the next reads, a millisecond passes and one of these commands is applied, as
+    /// if another thread had been running meanwhile.
+    pub fn apply_before_reads(&self, commands: impl IntoIterator<Item = Command>) {
+        self.0.machines.lock().before_reads.extend(commands);
     }
 
     /// From now on commands wait for [`FakeCluster::release`].
@@ -181,6 +189,11 @@ impl Cluster for FakeCluster {
     }
 
     fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        let next = self.0.machines.lock().before_reads.pop_front();
+        if let Some(command) = next {
+            self.0.time.advance(1);
+            self.apply(command);
+        }
         read(&self.0.machines.lock().machine)
     }
 

@@ -5,4 +5,5 @@ mod protocol;
 mod replicated;
 mod serving;
 mod sources;
+mod start_times;
 mod supplier_limit;
