@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::support::{cluster, finish, nothing_lost};
+use crate::support::{both, cluster, finish, nothing_lost};
 
 fn ids(cluster_answer: &Value) -> BTreeSet<u64> {
     let members = cluster_answer["members"].as_array().into_iter().flatten();
@@ -27,7 +27,7 @@ async fn a_node_joins_and_leaves_under_load() {
         .await;
     let address = cluster.local.node(id).expect("ours").ready.client_addr.clone();
     let left = cluster.run(&["cluster", "leave", "--servers", &address]).await;
-    assert!(left.status.success(), "{}", crate::support::both(&left));
+    assert!(left.status.success(), "{}", both(&left));
     cluster
         .until("the fourth node is gone", |s| s["nodes"].as_array().is_some_and(|n| n.len() == 3))
         .await;
@@ -55,6 +55,17 @@ async fn a_dead_node_is_removed_and_replaced_under_a_new_id() {
         })
         .await;
     cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_removal_is_refused_stays_the_leader() {
+    let mut cluster = cluster(3, &[]).await;
+    let leader = cluster.leader().await;
+    let dead = (1..=3).find(|id| *id != leader).expect("there are followers");
+    cluster.local.node(dead).expect("ours").kill().await.expect("kill");
+    let refusal = both(&cluster.run(&["cluster", "remove", &leader.to_string()]).await);
+    assert!(refusal.contains("no majority would be left"), "{refusal}");
+    assert_eq!(cluster.leader().await, leader);
 }
 
 #[tokio::test]
@@ -96,7 +107,7 @@ async fn a_node_away_longer_than_the_log_catches_up_by_snapshot() {
     cluster.audit().await;
     // Make the caught-up node lead, so that what it delivers comes from its own disk.
     let moved = cluster.run(&["cluster", "transfer", &away.to_string()]).await;
-    assert!(moved.status.success(), "{}", crate::support::both(&moved));
+    assert!(moved.status.success(), "{}", both(&moved));
     let deliveries = cluster.drain("default", "idle", "3").await;
     nothing_lost(&acks, &deliveries);
 }

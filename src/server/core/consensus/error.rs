@@ -78,9 +78,7 @@ pub enum MembershipError {
     #[error("node {0} is the last voter: a cluster needs one")]
     LastVoter(NodeId),
     /// The remaining voters would have no responsive majority.
-    #[error(
-        "of the {left} voters that would be left only {answering} answer, which is no majority"
-    )]
+    #[error("no majority would be left: only {answering} of the other {left} voters answered")]
     NoMajority {
         /// Voters without the one to be removed.
         left: usize,

@@ -196,6 +196,7 @@ impl<N: Net> AdminHandler<N> {
             Request::Remove { node }
                 if *node == admin.me() && admin.leadership().tenure.is_some() =>
             {
+                admin.replica().check_removable(*node).await?;
                 admin.replica().transfer(None).await?;
             }
             Request::ReportCluster { member, .. } => match principal {

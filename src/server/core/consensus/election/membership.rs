@@ -174,20 +174,26 @@ impl<E: RaftRuntime> Replica<E> {
         if membership.get_node(&node.0).is_none() {
             return Ok(guard);
         }
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        if !voters.contains(&node.0) {
+        if !membership.voter_ids().any(|id| id == node.0) {
             let learner = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
             return self.change(guard, learner).await;
         }
-        if voters.len() == 1 {
-            return Err(MembershipError::LastVoter(node));
-        }
-        self.wait_majority(voters.iter().copied().filter(|id| *id != node.0).collect()).await?;
+        self.check_removable(node).await?;
         // The remaining voters alone would commit the removal. Without this check, it would depend on
         // timing whether half of the voters can remove one of the others.
         self.linearize().await.map_err(|_| MembershipError::NotLeader { leader: None })?;
         let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
         self.change(guard, voter).await
+    }
+
+    /// Fails unless the cluster can go on without this voter.
+    pub(crate) async fn check_removable(&self, node: NodeId) -> Result<(), MembershipError> {
+        let others: BTreeSet<u64> =
+            self.membership().voter_ids().filter(|id| *id != node.0).collect();
+        if others.is_empty() {
+            return Err(MembershipError::LastVoter(node));
+        }
+        self.wait_majority(others).await
     }
 
     /// Hands leadership to `to`, or to the responsive voter with the longest log. Returns the new
