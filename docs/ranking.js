@@ -1,7 +1,8 @@
 // mdBook's search prefers short sections, so the reference would hide the page that explains a
-// feature. mdBook has no setting for the weight of a page.
+// feature. mdBook has no setting for the weight of a page. A version that keeps its URLs elsewhere
+// keeps its own order.
 {
-  const { elasticlunr, search: site } = /** @type {any} */ (window);
+  const { elasticlunr, search: site } = /** @type {any} */ (globalThis);
   const { prototype } = elasticlunr.Index;
   const { search } = prototype;
 
@@ -20,7 +21,7 @@
     /** @type {{ ref: string, score: number }[]} */
     const results = search.call(this, query, options);
     for (const result of results) {
-      result.score *= weight(site.doc_urls[result.ref], query);
+      result.score *= weight(site?.doc_urls?.[result.ref] ?? "", query);
     }
     return results.sort((a, b) => b.score - a.score);
   };

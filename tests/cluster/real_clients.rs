@@ -10,6 +10,7 @@ mod nginx;
 mod other_languages;
 mod packages;
 mod sdk;
+mod site;
 mod sqs;
 pub mod tools;
 mod tutorial;
