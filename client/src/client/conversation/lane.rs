@@ -319,8 +319,12 @@ impl Lane {
     fn accepted(&mut self, run: &AckRun) {
         let end = run.first_sequence + u64::from(run.count);
         self.accepted_high = self.accepted_high.max(end - 1);
-        // Duplicates behind a refused event are acknowledged too. They are resent after it.
-        if end <= self.base || run.first_sequence > self.base {
+        if end <= self.base {
+            return;
+        }
+        // Events behind a skipped one are accepted too, even new ones. They are resent after it.
+        if run.first_sequence > self.base {
+            self.accepted_through = self.accepted_through.max(end - 1);
             return;
         }
         let first = self.base.max(run.first_sequence);
@@ -361,9 +365,7 @@ impl Lane {
                 return self.flow.fatal(Rejection::new(Code::StorageFailed, message));
             }
             if expected > rest.first_sequence {
-                let message = format!("sequence {} was skipped earlier", rest.first_sequence);
-                let rejection = Rejection { message, ..rejection };
-                return self.flow.refused_for_good(Sent { count: 1, ..rest }, rejection);
+                return self.skipped_earlier(rest, rejection);
             }
             return self.flow.out_of_sequence(expected, now, &mut pause);
         }
@@ -383,6 +385,20 @@ impl Lane {
             }
             _ => self.flow.fatal(rejection),
         }
+    }
+
+    /// Handles the rejection of a publish whose first unanswered event an earlier run has skipped.
+    fn skipped_earlier(&mut self, rest: Sent, rejection: Rejection) {
+        let sequence = rest.first_sequence;
+        let message = format!("sequence {sequence} was skipped earlier");
+        let rejection = Rejection { message, ..rejection };
+        // Later publishes get answers of their own, so only the rest of this one needs a rewind.
+        if rest.count == 1 && sequence <= self.base && !self.flow.is_draining() {
+            self.finish_through(sequence, PublishOutcome::Refused(rejection));
+        } else {
+            self.flow.refused_for_good(Sent { count: 1, ..rest }, rejection);
+        }
+        self.flow.expect_gap_after(sequence);
     }
 
     /// Applies a rejection once every publish in flight has been answered.

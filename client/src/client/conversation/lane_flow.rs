@@ -44,7 +44,7 @@ pub struct Flow {
     draining: Option<Drained>,
     /// The end of the pause after a rejection.
     paused_until: Option<Duration>,
-    /// Events up to this sequence are sent singly, because one of them was refused permanently.
+    /// Events up to this sequence are sent singly, because one of them may be refused permanently.
     one_by_one_through: u64,
     /// The limit on events in flight since the latest rejection that was permanent or a quota's.
     window: Option<u64>,
@@ -58,6 +58,9 @@ const REFUSALS_PASSING: u32 = 8;
 
 /// The window right after a permanent rejection.
 const WINDOW_MIN: u64 = 4;
+
+/// The most events that are sent singly because they follow a skipped sequence.
+const GAP_PROBES_MAX: u64 = 256;
 
 impl Flow {
     /// The lane was opened: sending begins at `base`, and the server expects `expected`.
@@ -209,6 +212,19 @@ impl Flow {
         }
         let refused_event = alone.then_some((rest.first_sequence, rejection));
         self.draining = Some(Drained { certain: true, refused_event, fatal: None });
+    }
+
+    /// Sends the events after a skipped sequence singly, and twice as many in each round trip. They
+    /// may be skipped too, and an answer names only the first such event of its publish.
+    pub(super) fn expect_gap_after(&mut self, sequence: u64) {
+        self.window = self.window.map(|window| window.saturating_add(1));
+        let probes = self.window.unwrap_or(WINDOW_MIN).min(GAP_PROBES_MAX);
+        self.one_by_one_through = self.one_by_one_through.max(sequence.saturating_add(probes));
+    }
+
+    /// Whether a rejection waits for the answers to the publishes in flight.
+    pub(super) fn is_draining(&self) -> bool {
+        self.draining.is_some()
     }
 
     /// The most events that a frame beginning at `first` may have.

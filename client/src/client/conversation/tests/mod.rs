@@ -11,6 +11,7 @@
 mod consumers;
 mod faults;
 mod filters;
+mod gaps;
 mod lanes;
 mod transactions;
 
