@@ -1,6 +1,6 @@
 // mdBook's search prefers short sections, so the reference would hide the page that explains a
-// feature. mdBook has no setting for the weight of a page. A version that keeps its URLs elsewhere
-// keeps its own order.
+// feature. mdBook has no setting for the weight of a page. If a version of mdBook lacks `doc_urls`,
+// all pages get the same weight.
 {
   const { elasticlunr, search: site } = /** @type {any} */ (globalThis);
   const { prototype } = elasticlunr.Index;
