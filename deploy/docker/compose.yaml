@@ -9,7 +9,7 @@ x-settings: &settings
   AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
 
 x-node: &node
-  image: aqueduct:0.4.0
+  image: aqueduct:0.5.0
   restart: unless-stopped
   secrets: [cluster.token, client.token]
   # Compose restarts no unhealthy container, and `up --wait` waits for this.

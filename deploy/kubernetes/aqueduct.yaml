@@ -94,7 +94,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: aqueduct}
       containers:
         - name: aqueduct
-          image: aqueduct:0.4.0
+          image: aqueduct:0.5.0
           args: [node]
           # The image sets the data directory and the listen addresses.
           env:

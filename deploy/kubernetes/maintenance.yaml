@@ -19,7 +19,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: aqueduct
-      image: aqueduct:0.4.0
+      image: aqueduct:0.5.0
       command: [sleep, infinity]
       resources:
         requests: {cpu: 500m, memory: 1Gi}
