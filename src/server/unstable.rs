@@ -57,6 +57,7 @@ pub mod machine {
 }
 
 pub mod node {
+    pub use crate::node::journal::run as run_journal;
     pub use crate::node::listeners::LISTENERS;
 
     pub mod notify {

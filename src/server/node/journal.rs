@@ -6,10 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::consensus::Replica;
+use crate::core::consensus::{RaftRuntime, Replica};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, ProtocolLevel};
-use crate::support::env::TokioRuntime;
 use crate::support::env::disk::Disk;
 
 const LEVEL: ProtocolLevel = ProtocolLevel::V16;
@@ -18,7 +17,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 const ENTRIES_MIN: u64 = 100;
 
 /// Gives the log its journal as soon as that is allowed. A leader begins protocol 16 for it.
-pub async fn run(replica: Replica<TokioRuntime>, disk: Arc<dyn Disk>) {
+pub async fn run<E: RaftRuntime>(replica: Replica<E>, disk: Arc<dyn Disk>, env: E) {
     if replica.protocol_version() < LEVEL.version() {
         return;
     }
@@ -28,8 +27,8 @@ pub async fn run(replica: Replica<TokioRuntime>, disk: Arc<dyn Disk>) {
             // After a failure, the next round tries again.
             let _ = replica.execute(SourceId::Housekeeping.into(), Command::BeginProtocol16).await;
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        env.sleep(CHECK_EVERY).await;
     }
     let log = replica.log().clone();
-    let _ = tokio::task::spawn_blocking(move || log.use_journal(&disk)).await;
+    env.blocking(move || log.use_journal(&disk)).await;
 }

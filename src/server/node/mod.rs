@@ -23,7 +23,7 @@ mod health;
 mod hosts;
 mod http;
 mod join;
-mod journal;
+pub(crate) mod journal;
 mod known_peers;
 mod leaderless;
 pub(crate) mod listeners;

@@ -381,7 +381,7 @@ impl RunningNode {
 
     /// Gives the log its journal, once no node can return to an older release.
     pub fn run_journal(&self) -> impl Future<Output = ()> + use<> {
-        super::journal::run(self.replica(), self.disk.clone())
+        super::journal::run(self.replica(), self.disk.clone(), TokioRuntime::new())
     }
 
     /// Publishes this node's events in `@system`. Never completes.
