@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
 
-const RELEASES: [&str; 4] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551"];
+const RELEASES: [&str; 5] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551", "a67930a8"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
@@ -25,6 +25,8 @@ const NOT_STORED: &[&str] = &[
     "idle_ms",
     "lag_s",
     "oldest_due_ms",
+    "running_ms",
+    "longest_running_ms",
     "leader_node",
     // How often the running leader has scheduled a proxy: a filter's result may take a turn of its own.
     "turns",
