@@ -115,6 +115,15 @@ fn a_program_for_the_released_python_package_passes_mypy() {
 }
 
 #[test]
+fn a_project_for_the_released_django_backend_runs_its_task() {
+    let Some((python, path)) = tools::python_program("python").zip(packages::python()) else {
+        return;
+    };
+    let variables = [("PYTHON", python.as_path()), ("PYTHONPATH", path)];
+    shell(&source("tests/release/sdk"), &variables, r#""$PYTHON" -S -B django_a67930a8.py"#);
+}
+
+#[test]
 fn a_program_for_the_released_typescript_package_compiles() {
     let Some(installed) = packages::typescript() else { return };
     let script = r#"
