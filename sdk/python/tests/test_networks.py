@@ -183,12 +183,13 @@ def test_no_secret_is_in_a_log_or_an_error(caplog: pytest.LogCaptureFixture) -> 
 def test_a_proxy_of_the_environment_never_sees_a_token(
     monkeypatch: pytest.MonkeyPatch, url: str, token: str | None, is_proxied: bool
 ) -> None:
-    def refuse(address: tuple[str, int], *_: object) -> None:
-        dialled.add(address[0])
+    def refuse(target: str | tuple[str, int], *_: object, **__: object) -> None:
+        dialled.add(target if isinstance(target, str) else target[0])
         raise ConnectionRefusedError
 
     dialled: set[str] = set()
     monkeypatch.setattr(socket, "create_connection", refuse)
+    monkeypatch.setattr(socket, "getaddrinfo", refuse)
     for name in ("http_proxy", "https_proxy"):
         monkeypatch.setenv(name, "http://proxy.invalid:3128")
     monkeypatch.setenv("no_proxy", "near.invalid")

@@ -1,10 +1,10 @@
 // The addresses of nodes, with their credentials and their idle connections.
 
-import { readFileSync } from "node:fs";
 import type { RequestOptions } from "node:http";
 import { unescape } from "node:querystring";
 import { urlToHttpOptions } from "node:url";
 import { distinctText } from "./arguments.js";
+import { Authority } from "./authority.js";
 import { Pool } from "./pool.js";
 
 /** By origin and CA. All clients share them, so a client that is dropped leaves nothing behind. */
@@ -21,9 +21,9 @@ export class Address {
   readonly prefix: string;
   readonly headers: Record<string, string> = {};
   readonly pool: Pool;
-  readonly #ca?: string;
+  readonly #ca?: Authority;
 
-  constructor(url: URL, token: string, ca: string | undefined) {
+  constructor(url: URL, token: string, ca: Authority | undefined) {
     const { protocol, hostname, port } = urlToHttpOptions(new URL(url.origin));
     this.target = { protocol, hostname, port };
     this.host = url.host;
@@ -35,7 +35,7 @@ export class Address {
     } else if (url.username || url.password) {
       this.headers.authorization = `Basic ${Buffer.from(unescape(`${url.username}:${url.password}`)).toString("base64")}`;
     }
-    const key = `${url.origin} ${ca}`;
+    const key = `${url.origin} ${ca?.key}`;
     this.pool = sharedPools.get(key) ?? this.newPool();
     sharedPools.set(key, this.pool);
   }
@@ -52,20 +52,16 @@ export function addresses(urls: string | readonly string[], token = "", ca?: str
   const texts = [...new Set(listed.map((url) => String(url ?? "").trim()))].filter((url) => url);
   if (texts.length === 0) throw new TypeError("give the URL of at least one node, such as http://127.0.0.1:7403");
   if (/[^\t\x20-\x7e\x80-\xff]/.test(token.trim())) throw new TypeError("the token has a character that no token has, such as a line break");
-  const pem = ca === undefined ? undefined : certificate(ca);
+  const authority = ca === undefined ? undefined : new Authority(ca);
   return texts.map((text, index) => {
-    const full = text.includes("://") ? text : `${pem === undefined ? "http" : "https"}://${text}`;
+    const full = text.includes("://") ? text : `${authority ? "https" : "http"}://${text}`;
     const url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
     // These are what remains of a password that was not percent-encoded.
     if (!url || url.search || url.hash || url.pathname.includes("@")) {
       throw new TypeError(`URL ${index + 1} is not the URL of a node's http port, as http://node1:7403 is`);
     }
-    return new Address(url, token.trim(), pem);
+    return new Address(url, token.trim(), authority);
   });
-}
-
-function certificate(ca: string | Uint8Array): string {
-  return typeof ca === "string" && !ca.includes("-----BEGIN") ? readFileSync(ca, "utf8") : Buffer.from(ca).toString();
 }
 
 /** The path of a channel. */

@@ -48,11 +48,12 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
     const outcome: Outcome<T> = await within(wasFull ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN), attempt, signal);
     if ("value" in outcome) return outcome.value;
     signal?.throwIfAborted();
-    const { problem, status = 0 } = outcome;
+    const { status = 0 } = outcome;
+    const problem = (outcome.problem === TOO_LATE.problem && nodes.slowLookup()) || outcome.problem;
     mayHaveEffect ||= outcome.mayHaveEffect && !isEndless;
     wasFull = isFull(outcome);
-    // The message names the node.
-    if (problem.code === "untrusted") untrusted = (untrusted ?? new Set()).add(problem.message);
+    // The message names the node. If the certificates were right once, they may be in the middle of a renewal.
+    if (problem.code === "untrusted" && !nodes.hasAnswered) untrusted = (untrusted ?? new Set()).add(problem.message);
     const isForeign = problem.code === "bad_answer" && status < 500;
     const isWrongAddress = isForeign && !nodes.hasAnswered && attempts >= nodeCount && now() - began >= WRONG_ADDRESS_MS;
     const isFinal = outcome.isFinal || isWrongAddress || untrusted?.size === nodeCount;

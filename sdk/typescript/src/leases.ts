@@ -1,13 +1,14 @@
 // A worker's leases: they are renewed until they are settled.
 
-import { call, repeat } from "./calls.js";
+import type { Address } from "./addresses.js";
+import { repeat, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
-import { AqueductError, OutcomeUnknown, type Problem } from "./errors.js";
+import { AqueductError, type Problem } from "./errors.js";
 import { Joiner, type Part } from "./joiner.js";
 import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
-import { pause, type Cancellation } from "./signals.js";
+import { onAbort, pause, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
 import { every, nextTurn, now } from "./timers.js";
 
@@ -36,6 +37,8 @@ const TOKENS_MAX = 10_000;
 const SETTLEMENTS_MAX = 16;
 /** The most lease times for which a renewal asks while handlers block the event loop. */
 const BLOCKED_LEASES_MAX = 10;
+/** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
+const RENEWAL_REPEAT_MS = 1_000;
 /** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
 const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
 const OLDER_DELAY_MS_MAX = 3_600_000;
@@ -68,6 +71,8 @@ export class Leases {
   #renewal?: Promise<void>;
   #awaitedRenewal?: Promise<void>;
   #checkedAt = now();
+  /** The node that has got the latest renewal. */
+  #asked?: Address;
 
   constructor(
     private readonly nodes: Nodes,
@@ -171,7 +176,7 @@ export class Leases {
 
   #renewUnlessRenewing(): void {
     this.#checkedAt = now();
-    if (this.#held.size > 0) this.#renewal ??= this.#renew(this.leaseMs, this.pin).finally(() => (this.#renewal = undefined));
+    if (this.#held.size > 0) this.#renewal ??= this.#renewUntilAnswered().finally(() => (this.#renewal = undefined));
   }
 
   /**
@@ -184,27 +189,60 @@ export class Leases {
     if (running <= 0) return;
     this.#checkedAt = now();
     // It is not pinned, because the pin may have no idle connection.
-    void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX));
+    void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX), this.#closed.signal);
   }
 
-  async #renew(leaseMs: number, pin?: Pin): Promise<void> {
+  /** Earlier renewals stay open beside the next, because the cluster may only be slow. */
+  async #renewUntilAnswered(): Promise<void> {
+    const ended = new AbortController();
+    const endListening = onAbort(this.#closed.signal, () => ended.abort());
+    while (!ended.signal.aborted && this.#held.size > 0) {
+      void this.#renew(this.leaseMs, ended.signal, this.pin).then((isAnswered) => isAnswered && ended.abort());
+      await pause(RENEWAL_REPEAT_MS, ended.signal);
+      if (!ended.signal.aborted && this.#asked) this.nodes.leave(this.#asked);
+    }
+    ended.abort();
+    endListening();
+  }
+
+  /** Resolves with whether each lease is now renewed or known to be lost. */
+  async #renew(leaseMs: number, signal: AbortSignal, pin?: Pin): Promise<boolean> {
     const tokens = [...this.#held.keys()];
+    let isComplete = true;
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
       // A renewal takes effect also if its answer is not awaited.
       const request = { ...this.#request({ touch, lease_ms: leaseMs, consumer: this.worker }, ["consumer"]), pin, isImpatient: true };
       try {
-        const { results } = await call<Settled>(this.nodes, request, { signal: this.#closed.signal });
-        for (const { token, error } of results) {
-          if (error && !error.retryable) this.#lose(token, error);
+        const answer = await repeat(this.nodes, this.#attempts(request), { signal, isEndless: true });
+        if (!answer) return false;
+        for (const { token, error } of answer.results) {
+          if (error?.retryable) isComplete = false;
+          else if (error) this.#lose(token, error);
         }
       } catch (error) {
-        if (this.#closed.signal.aborted) return;
-        const isRefusal = error instanceof AqueductError && !(error instanceof OutcomeUnknown);
-        if (isRefusal && error.status !== 429 && error.code !== "bad_answer") touch.forEach((token) => this.#lose(token, error));
-        else this.nodes.log.warn({ message: `leases could not be renewed: ${(error as Error).message}`, hint: "trying again" });
+        if (signal.aborted) return false;
+        if (error instanceof AqueductError && error.code !== "bad_answer") touch.forEach((token) => this.#lose(token, error));
+        else return this.#warnUnrenewed(error as Error);
       }
     }
+    return isComplete;
+  }
+
+  /** The attempts of a renewal. They end without a value once the next renewal has taken over. */
+  #attempts(renewal: Request): Attempt<Settled | false> {
+    const until = now() + RENEWAL_REPEAT_MS;
+    return async (cancellation) => {
+      this.#asked = this.nodes.current;
+      const outcome = await this.nodes.attempt<Settled>(renewal, cancellation);
+      const isOver = "problem" in outcome && !outcome.isFinal && !cancellation.isCancelled && now() > until;
+      return isOver ? { value: this.#warnUnrenewed(outcome.problem) } : outcome;
+    };
+  }
+
+  #warnUnrenewed({ message }: { message: string }): false {
+    this.nodes.log.warn({ message: `leases could not be renewed: ${message}`, hint: "trying again" });
+    return false;
   }
 
   #lose(token: string, { message }: Problem): void {

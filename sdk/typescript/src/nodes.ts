@@ -1,6 +1,7 @@
 // Single attempts at a cluster: which node gets one, and how long it may be silent.
 
 import type { Address } from "./addresses.js";
+import type { Problem } from "./errors.js";
 import { exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
 import { blamesNode, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
@@ -70,11 +71,24 @@ export class Nodes {
     return Math.max(this.#usualLimitMs(silenceMs), this.#floorMs, this.#raisedMs);
   }
 
+  /** The problem of a node whose name is still being looked up. */
+  slowLookup(address = this.#current): Problem | undefined {
+    const { delay } = address.pool.hostName;
+    return delay ? { code: "unreachable", message: `${address.name}: ${delay}`, hint: "" } : undefined;
+  }
+
+  /** Moves on from a node that has failed, unless another request has done so. */
+  leave(address: Address): void {
+    if (address !== this.#current) return;
+    address.pool.closeIdle();
+    this.#current = this.#after(address);
+  }
+
   /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
   noteSilence(address: Address, limitMs: number): void {
     this.#raisedMs = Math.min(Math.max(2 * limitMs, this.#raisedMs), FLOOR_MS_MAX);
-    this.log.warn({ message: `${address.name}: no answer in time`, hint: "trying again" });
-    this.#leave(address);
+    this.log.warn({ message: this.slowLookup(address)?.message ?? `${address.name}: no answer in time`, hint: "trying again" });
+    this.leave(address);
   }
 
   /** Sends a request until it has reached a node that may take it: once, unless it is pinned. */
@@ -95,7 +109,7 @@ export class Nodes {
         pin?.noteMiss(target, this.#after(address));
         continue;
       } else if (blamesNode(outcome)) {
-        this.#leave(address);
+        this.leave(address);
         if (target) pin?.noteFailure(target);
       }
       return request.isUnrepeatable && "problem" in outcome && outcome.mayHaveEffect ? { ...outcome, isFinal: true } : outcome;
@@ -122,12 +136,15 @@ export class Nodes {
     const { waitMs = 0, silenceMs } = request;
     const limitMs = request.isImpatient ? this.#usualLimitMs(silenceMs) : this.limitMs(silenceMs);
     const began = now();
-    const answer = await exchange(address, pool, request, waitMs + limitMs, cancellation);
+    const answering = exchange(address, pool, request, waitMs + limitMs, cancellation);
+    for (const other of this.addresses) if (other !== address) other.pool.hostName.prepare();
+    const answer = await answering;
     if ("code" in answer) {
       if (answer.code === "SILENT") this.noteSilence(address, limitMs);
       // Under a floor above the timeout, every call would end before it has left a node that hangs.
-      if (answer.code === "CANCELLED" && now() - began > waitMs + this.#usualLimitMs(silenceMs)) this.#leave(address);
-      return ofBroken(address.name, answer);
+      if (answer.code === "CANCELLED" && now() - began > waitMs + this.#usualLimitMs(silenceMs)) this.leave(address);
+      const failure = ofBroken(address.name, answer);
+      return { ...failure, problem: this.slowLookup(address) ?? failure.problem };
     }
     const outcome = ofAnswer<T>(address.name + request.path, answer, request.expects);
     if ("value" in outcome || outcome.problem.code !== "bad_answer") {
@@ -144,13 +161,6 @@ export class Nodes {
 
   #usualLimitMs(silenceMs = SILENCE_MS): number {
     return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 4), SILENCE_MS_MIN);
-  }
-
-  /** Moves on from a node that has failed, unless another request has done so. */
-  #leave(address: Address): void {
-    if (address !== this.#current) return;
-    address.pool.closeIdle();
-    this.#current = this.#after(address);
   }
 
   #after(address: Address): Address {

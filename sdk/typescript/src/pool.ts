@@ -4,6 +4,8 @@ import * as http from "node:http";
 import * as https from "node:https";
 import * as net from "node:net";
 import * as tls from "node:tls";
+import type { Authority } from "./authority.js";
+import { HostName } from "./host-name.js";
 
 /** Below the time after which nodes and common load balancers close an idle connection. */
 const IDLE_MS_MAX = 30_000;
@@ -29,19 +31,29 @@ export interface Connection {
 
 /** Keeps connections for the next requests. Idle ones do not keep the process alive. */
 export class Pool {
-  /** For the requests that go through `node:http`. */
-  readonly agent: http.Agent;
+  readonly hostName: HostName;
+  readonly #agent: http.Agent;
+  readonly #authority?: Authority;
   readonly #isSecure: boolean;
-  readonly #options: { host: string; port: number; servername?: string; ca?: string; session?: Buffer };
+  readonly #options: { host: string; port: number; servername?: string; lookup: net.LookupFunction; ca?: string; session?: Buffer };
   readonly #idle: Connection[] = [];
   #isClosed = false;
 
-  constructor({ protocol, hostname, port }: http.RequestOptions, ca: string | undefined) {
+  constructor({ protocol, hostname, port }: http.RequestOptions, authority: Authority | undefined) {
     const host = String(hostname);
-    const options = { keepAlive: true, timeout: IDLE_MS_MAX, maxFreeSockets: IDLE_CONNECTIONS_MAX };
+    this.hostName = HostName.of(host);
+    this.#authority = authority;
+    const { lookup } = this.hostName;
+    const options = { keepAlive: true, timeout: IDLE_MS_MAX, maxFreeSockets: IDLE_CONNECTIONS_MAX, lookup };
     this.#isSecure = protocol === "https:";
-    this.#options = { host, port: Number(port ?? (this.#isSecure ? 443 : 80)), servername: net.isIP(host) ? undefined : host, ca };
-    this.agent = this.#isSecure ? new https.Agent({ ...options, ca }) : new http.Agent(options);
+    this.#options = { host, port: Number(port ?? (this.#isSecure ? 443 : 80)), servername: net.isIP(host) ? undefined : host, lookup };
+    this.#agent = this.#isSecure ? new https.Agent(options) : new http.Agent(options);
+  }
+
+  /** For the requests that go through `node:http`. */
+  get agent(): http.Agent {
+    this.#followAuthority();
+    return this.#agent;
   }
 
   /** The idle connection that was used last. */
@@ -51,6 +63,7 @@ export class Pool {
 
   /** A new connection. It is the timer of its request that keeps the process alive. */
   connect(): Connection {
+    this.#followAuthority();
     const socket: net.Socket = this.#isSecure ? tls.connect(this.#options) : net.connect(this.#options);
     const connection: Connection = { socket, isEstablished: false, user: undefined };
     const end = (error?: Error) => {
@@ -88,13 +101,22 @@ export class Pool {
   /** Closes the idle connections, each of which may lead to a node that has failed. */
   closeIdle(): void {
     this.#idle.splice(0).forEach(({ socket }) => socket.destroy());
-    Object.values(this.agent.freeSockets).flat().forEach((socket) => socket?.destroy());
+    Object.values(this.#agent.freeSockets).flat().forEach((socket) => socket?.destroy());
   }
 
   /** Keeps no connection any more. */
   close(): void {
     this.#isClosed = true;
     this.closeIdle();
-    this.agent.destroy();
+    this.#agent.destroy();
+  }
+
+  #followAuthority(): void {
+    const ca = this.#isSecure ? this.#authority?.pem() : undefined;
+    if (ca === this.#options.ca) return;
+    this.#options.ca = ca;
+    // A resumed session would not be checked against the new certificates. An agent keeps its sessions by `ca`.
+    this.#options.session = undefined;
+    (this.#agent as https.Agent).options.ca = ca;
   }
 }

@@ -6,6 +6,8 @@ import re
 import urllib.request
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
+from ._names import HostName
+
 
 class Address:
     """One of a client's URLs. `url` has no credentials, so it may be shown."""
@@ -35,6 +37,7 @@ class Address:
             http_proxy = _proxy_of_environment(parts.scheme, self.host, authority)
         if http_proxy:
             self._use_proxy(http_proxy, f"{host}:{self.port}")
+        self.name = HostName(self.connect_to[0])
 
     def head(self, method: str, path: str, headers: str, length: int) -> bytes:
         """The head of a request. Each of the `headers` ends with CRLF."""

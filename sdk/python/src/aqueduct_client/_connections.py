@@ -1,5 +1,6 @@
 """The connections of a client: opening, reusing and limiting them."""
 
+import asyncio
 import math
 import threading
 import time
@@ -97,12 +98,12 @@ class Pool:
             if idle_for < IDLE_UNCHECKED or (idle_for < IDLE_MAX and socket.is_usable()):
                 return socket
             socket.close()
-        socket = await self._runtime.connect(*address.connect_to, timeout)
+        socket = await self._connect(address, timeout)
         try:
             if address.tunnel:
                 await _open_tunnel(socket, address.tunnel, timeout)
             if address.is_tls:
-                await socket.start_tls(self._nodes.tls(), address.host, timeout)
+                await socket.start_tls(self._nodes.trust.context(), address.host, timeout)
         except BaseException:
             socket.close()
             raise
@@ -140,6 +141,17 @@ class Pool:
                 turn.set()
             else:
                 self._free_places += 1
+
+    async def _connect(self, address: Address, timeout: float) -> Socket:
+        for other in self._nodes.addresses:
+            if other is not address:
+                other.name.prepare()
+        port = address.connect_to[1]
+        *others, last = await address.name.addresses(self._runtime, timeout)
+        for host in others:
+            with suppress(OSError, asyncio.TimeoutError):
+                return await self._runtime.connect(host, port, timeout)
+        return await self._runtime.connect(last, port, timeout)
 
     def _stop_waiting(self, turn: Signal) -> bool:
         """Returns whether the waiter has been given a place."""

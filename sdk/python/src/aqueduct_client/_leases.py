@@ -2,13 +2,13 @@
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
 from . import _json
 from ._errors import AqueductError, OutcomeUnknown
-from ._nodes import ATTEMPT_TIMEOUT, log
+from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
 from ._runtime import complete
 from ._session import Pin, Request, Session, Unwanted
 from ._threads import Threads, Wakeup
@@ -17,6 +17,9 @@ from ._threads import Threads, Wakeup
 TOKENS_MAX = 10_000
 # Settlements with different verdicts that are under way at a time.
 REQUESTS_MAX = 16
+# A renewal without an answer is followed by another after this time. After an outage, a new leader
+# waits only five seconds for one.
+RENEWAL_REPEAT = 1.0
 # The longest delay that a node of release 0.3.0 takes.
 OLDER_DELAY_MS_MAX = 3_600_000
 NEWER_FIELDS = {"nack": ("reason",), "touch": ("consumer",)}
@@ -82,7 +85,9 @@ class Leases:
         self._closed = threading.Event()
         self._changed = Wakeup()
         self._threads = Threads("aqueduct-leases", REQUESTS_MAX, on_error)
-        self._renewer = Threads("aqueduct-leases", 1, on_error)
+        # The node that has got the latest renewal.
+        self._asked = 0
+        self._renewer = Threads("aqueduct-leases", 1 + REQUESTS_MAX, on_error)
         self._renewer.run(self._renew)
 
     def __len__(self) -> int:
@@ -181,7 +186,6 @@ class Leases:
         self._closed.set()
         self._changed.set()
         self._threads.close()
-        self._renewer.close()
 
     def _send_all(self, verdict: Verdict) -> None:
         options = {name: value for name, value in verdict._asdict().items() if value is not None}
@@ -205,20 +209,70 @@ class Leases:
         self.end(tokens)
 
     def _renew(self) -> None:
-        while True:
-            self._changed.wait(self.lease_ms / 4000)
-            if self._closed.is_set():
+        try:
+            while not self._closed.is_set():
+                self._changed.wait(self.lease_ms / 4000)
+                if self._seqs and not self._closed.is_set():
+                    # The next pull may be late, as when a large answer comes over a slow link.
+                    self.send_soon(ACK, self.take_acks())
+                    self._renew_until_answered()
+        finally:
+            self._renewer.close()
+
+    def _renew_until_answered(self) -> None:
+        """Earlier renewals stay open beside the next, because the cluster may only be slow."""
+        answered = threading.Event()
+        while self._seqs and not self._closed.is_set():
+            self._renewer.run(partial(self._renew_once, answered))
+            if answered.wait(RENEWAL_REPEAT):
                 return
-            renewal = {"lease_ms": self.lease_ms, "consumer": self._worker}
-            # The next pull may be late, as when a large answer comes over a slow link.
-            self.send_soon(ACK, self.take_acks())
-            with self._lock:
-                tokens = [token for token in self._seqs if token not in self._lost]
-            for at in range(0, len(tokens), TOKENS_MAX):
-                errors = self._send("touch", tokens[at : at + TOKENS_MAX], renewal)
-                for token, error in errors.items():
-                    if not self._session.nodes.is_temporary(error):
-                        self._lose(token, error)
+            self._session.nodes.leave(self._asked)
+        answered.set()
+
+    def _renew_once(self, answered: threading.Event) -> None:
+        def is_unwanted() -> bool:
+            return answered.is_set() or self._closed.is_set()
+
+        renewal = {"lease_ms": self.lease_ms, "consumer": self._worker}
+        with self._lock:
+            tokens = [token for token in self._seqs if token not in self._lost]
+        is_complete = True
+        for at in range(0, len(tokens), TOKENS_MAX):
+            request = self._request("touch", tokens[at : at + TOKENS_MAX], renewal)
+            request.is_patient = False  # it takes effect also if its answer is not awaited
+            request.pin = self._pin
+            request.is_unwanted = is_unwanted
+            try:
+                answer = complete(self._session.repeat(self._attempts(request), is_unwanted))
+                errors = _errors("touch", answer["results"])
+            except Unwanted:
+                return
+            except AqueductError as refusal:
+                errors = dict.fromkeys(tokens[at : at + TOKENS_MAX], refusal)
+            for token, error in errors.items():
+                if self._session.nodes.is_temporary(error):
+                    is_complete = False
+                else:
+                    self._lose(token, error)
+        if is_complete:
+            answered.set()
+
+    def _attempts(self, renewal: Request) -> Callable[[float], Awaitable[Any]]:
+        """The attempts of a renewal. None follows once the next renewal has taken over."""
+        until = time.monotonic() + RENEWAL_REPEAT
+
+        async def attempt(deadline: float) -> Any:
+            self._asked = self._session.nodes.current
+            try:
+                return await self._session.attempt(renewal, deadline)
+            except Failure as failure:
+                if failure.cause is not Cause.REFUSED and time.monotonic() > until:
+                    message = f"leases could not be renewed: {failure.error.message}"
+                    self._session.nodes.warn({"message": message, "hint": "trying again"})
+                    raise Unwanted from None
+                raise
+
+        return attempt
 
     def _lose(self, token: str, error: AqueductError) -> None:
         with self._lock:
@@ -232,23 +286,20 @@ class Leases:
         message = f"{effect}, because the node is of an older release"
         self._session.nodes.warn({"message": message, "hint": "upgrade all nodes"})
 
-    def _send(
-        self, action: str, tokens: Sequence[str], options: dict[str, Any]
-    ) -> dict[str, AqueductError]:
-        """Returns the errors by token."""
+    def _request(self, action: str, tokens: Sequence[str], options: dict[str, Any]) -> Request:
         body = _json.dumps({action: tokens, **options}).encode()
         request = Request("POST", self._path, "results", body, is_urgent=True)
         request.newer_fields = NEWER_FIELDS.get(action, ())
         # A load balancer may pick a node that hangs several times before the lease ends.
         request.attempt_timeout = min(max(self.lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
-        if action == "touch":
-            request.is_patient = False  # it takes effect also if its answer is not awaited
-            request.pin = self._pin
-            request.is_unwanted = self._closed.is_set
+        return request
+
+    def _send(
+        self, action: str, tokens: Sequence[str], options: dict[str, Any]
+    ) -> dict[str, AqueductError]:
+        """Returns the errors by token."""
         try:
-            answer = complete(self._session.call(request))
-        except Unwanted:
-            return {}
+            answer = complete(self._session.call(self._request(action, tokens, options)))
         except AqueductError as error:
             if "back_off" in options and "unknown field `back_off`" in error.message:
                 older = {name: value for name, value in options.items() if name != "back_off"}

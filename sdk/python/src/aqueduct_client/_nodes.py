@@ -8,13 +8,13 @@ import logging
 import math
 import os
 import random
-import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ._address import Address
 from ._errors import AqueductError, OutcomeUnknown, seconds
+from ._trust import Trust
 
 log = logging.getLogger("aqueduct_client")
 
@@ -87,10 +87,7 @@ class Nodes:
         listed = [url.strip() for url in listed if url and url.strip()]
         if not listed:
             raise ValueError("give the URL of at least one node, such as http://127.0.0.1:7403")
-        if ca is not None and not os.path.isfile(ca):
-            raise FileNotFoundError(f"the CA's file {os.fspath(ca)!r} does not exist")
-        if ca is not None:
-            ssl.create_default_context(cafile=ca)  # refuses a file without a certificate
+        self.trust = Trust(ca)
         self.addresses = [Address(url, token, ca is not None, http_proxy) for url in listed]
         self.timeout = TIMEOUT if timeout is None else seconds(timeout)
         self.current = 0
@@ -99,24 +96,11 @@ class Nodes:
         self.is_closed = False
         self.in_memory: Callable[[str, str, bytes], Any] | None = None
         """Answers a method, a path and a body in place of the nodes."""
-        self._ca_file = None if ca is None else os.path.abspath(ca)
-        self._tls: ssl.SSLContext | None = None
         # The silence that recent attempts have shown to be possible in a working cluster.
         self._slowness = 0.0
         # Any answer ends this: behind a load balancer it shows that only one node is silent.
         self._raised_limit = 0.0
         self._quiet_until: dict[str, float] = {}
-
-    def tls(self) -> ssl.SSLContext:
-        """The settings of TLS. They are made again after gevent has replaced their class."""
-        if self._tls is None or type(self._tls) is not ssl.SSLContext:
-            context = ssl.create_default_context(cafile=self._ca_file)
-            if self._ca_file is None and not {"SSL_CERT_FILE", "SSL_CERT_DIR"} & os.environ.keys():
-                import certifi  # some builds of Python trust no authority
-
-                context.load_verify_locations(certifi.where())
-            self._tls = context
-        return self._tls
 
     def silence_max(self, usual: float) -> float:
         """How long an attempt waits without progress. It leaves time for two more."""
@@ -140,7 +124,7 @@ class Nodes:
 
     def is_temporary(self, error: AqueductError) -> bool:
         """Whether a worker or a stream should keep trying after this error."""
-        if error.code == "bad_answer" and self.has_answered:
+        if error.code in ("bad_answer", "untrusted") and self.has_answered:
             return True
         is_away = isinstance(error, OutcomeUnknown) and (error.status or 500) >= 400
         return is_away or error.status == 429
@@ -174,7 +158,8 @@ class Retries:
         count = len(self._nodes.addresses)
         self._attempts += 1
         self._may_have_effect |= failure.may_have_effect
-        if cause is Cause.UNTRUSTED:
+        # If the certificates were right once, they may be in the middle of a renewal.
+        if cause is Cause.UNTRUSTED and not self._nodes.has_answered:
             self._untrusted.add(error.message)
 
         pause = 0.0

@@ -11,7 +11,6 @@ import ssl
 import threading
 import time
 from collections.abc import Coroutine
-from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeAlias, TypeVar, cast
 
@@ -192,29 +191,7 @@ class AsyncSocket(asyncio.Protocol):
 
 
 async def _connect(host: str, port: int) -> AsyncSocket:
-    loop = asyncio.get_running_loop()
-    # asyncio resolves names in an executor, which takes no work once the main thread has ended.
-    with suppress(RuntimeError):
-        return (await loop.create_connection(AsyncSocket, host, port))[1]
-    *others, last = await _resolve(host, port)
-    for address in others:
-        with suppress(OSError):
-            return (await loop.create_connection(AsyncSocket, address, port))[1]
-    return (await loop.create_connection(AsyncSocket, last, port))[1]
-
-
-async def _resolve(host: str, port: int) -> list[str]:
-    async def look_up() -> None:
-        try:
-            entries = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            found.set_result([str(entry[4][0]) for entry in entries])
-        except (OSError, UnicodeError) as error:
-            found.set_exception(error)
-
-    found: Future[list[str]] = Future()
-    found.set_running_or_notify_cancel()
-    Blocking().spawn(look_up())
-    return await asyncio.wrap_future(found)
+    return (await asyncio.get_running_loop().create_connection(AsyncSocket, host, port))[1]
 
 
 class Asyncio:
