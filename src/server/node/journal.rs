@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+
 use crate::core::consensus::{RaftRuntime, Replica};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, ProtocolLevel};
@@ -30,5 +32,7 @@ pub async fn run<E: RaftRuntime>(replica: Replica<E>, disk: Arc<dyn Disk>, env: 
         env.sleep(CHECK_EVERY).await;
     }
     let log = replica.log().clone();
-    env.blocking(move || log.use_journal(&disk)).await;
+    // Without the box, the compiler cannot prove that this future is `Send`.
+    let creating = env.blocking(move || log.use_journal(&disk)).boxed();
+    creating.await;
 }
