@@ -204,3 +204,41 @@ async fn an_agent_survives_sighup_and_follows_its_token_and_its_ca() {
     until("the agent hears of it", async || agent.ask("").await, |line| line.contains(" 0%")).await;
     assert_eq!(agent.terminate().await, Some(0));
 }
+
+#[tokio::test]
+async fn a_running_sub_follows_its_ca_file_and_outlasts_one_that_is_missing_or_half_written() {
+    let mut cluster = tls_cluster(1, "").await;
+    cluster.consumer("default", "w").await;
+    let own = cluster.path("client-ca.pem");
+    fs::copy(cluster.path("certs/ca.pem"), &own).unwrap();
+    let mut sub = command(&cluster.servers(), &["sub", "default", "--name", "w", "--raw"]);
+    sub.arg("--ca-file").arg(&own).arg("--token-file").arg(cluster.path("client.token"));
+    let mut sub = sub.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(sub.stdout.take().unwrap()).lines();
+    let mut receives = async |cluster: &Cluster, body: &str| {
+        cluster.lines(&["pub", "default", body]).await;
+        // An earlier event may come again after a restart.
+        let arrival = async { while lines.next_line().await.unwrap().expect("it runs") != body {} };
+        tokio::time::timeout(SOON, arrival).await.expect(body);
+    };
+    receives(&cluster, "first").await;
+
+    issue(&cluster.path("next"), 90);
+    let new = fs::read(cluster.path("next/ca.pem")).unwrap();
+    for state in ["missing", "half written", "new"] {
+        cluster.local.nodes[0].kill().await.unwrap();
+        match state {
+            "missing" => fs::remove_file(&own).unwrap(),
+            "half written" => fs::write(&own, &new[..new.len() / 2]).unwrap(),
+            _ => {
+                fs::write(&own, &new).unwrap();
+                for name in ["ca.pem", "node.pem", "node.key"] {
+                    let to = cluster.path("certs").join(name);
+                    fs::rename(cluster.path("next").join(name), to).unwrap();
+                }
+            }
+        }
+        cluster.restart(1).await;
+        receives(&cluster, state).await;
+    }
+}

@@ -40,22 +40,23 @@ pub struct Network {
 impl Network {
     /// Trusts only the certificates in a PEM file: CAs, or the server's own certificate. An address
     /// with `rpc://` or without a scheme is then dialled with TLS.
+    ///
+    /// The file is read again for each new connection, so a new CA needs no restart. While it is
+    /// missing or unusable, its former contents count.
     #[cfg(feature = "tls")]
     pub fn with_ca_file(path: impl AsRef<std::path::Path>) -> Result<Network, TlsError> {
-        let pem = super::tls::Pem::read("the CA file", path.as_ref())?;
-        Ok(Network::trusting(Trust::of(&pem)?))
+        Connector::following(path.as_ref(), CA_ADVICE).map(Network::over_tls)
     }
 
     /// Like [`Network::with_ca_file`], with the contents of the file.
     #[cfg(feature = "tls")]
     pub fn with_ca_pem(pem: &[u8]) -> Result<Network, TlsError> {
         let pem = super::tls::Pem::parse("the given CA text".into(), pem)?;
-        Ok(Network::trusting(Trust::of(&pem)?))
+        Ok(Network::over_tls(Connector::new(Trust::of(&pem)?, CA_ADVICE)))
     }
 
     #[cfg(feature = "tls")]
-    fn trusting(trust: Trust) -> Network {
-        let connector = Connector::new(trust, CA_ADVICE);
+    fn over_tls(connector: Connector) -> Network {
         Network::with_dialer(Arc::new(ByScheme {
             tls_by_default: true,
             tls_for_rpc: true,

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 
 use tokio::signal::unix::SignalKind;
 
-use self::files::Files;
+use self::files::TokenFile;
 use super::node::raise_open_file_limit;
 use crate::args::{self, Common};
 use crate::node::telemetry;
@@ -32,13 +32,14 @@ struct Ready<'a> {
 
 /// Runs `agent`.
 pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> {
-    let (hangups, mut files) = (Interrupts::of(&[SignalKind::hangup()])?, Files::default());
-    let settings = settings(common, flags, &mut files)?;
+    let hangups = Interrupts::of(&[SignalKind::hangup()])?;
+    let token = TokenFile::new(common.token_file.as_deref(), || connect::token(common))?;
+    let settings = settings(common, flags, &token)?;
     let name = settings.host.as_ref().map(|host| host.name.clone());
     telemetry::start(common.log.as_deref().unwrap_or("info,tarpc=off")).map_err(Failure::usage)?;
     raise_open_file_limit();
     let mut shutdown = Shutdown::catch_for_service()?;
-    tokio::spawn(files.follow(hangups));
+    tokio::spawn(token.follow(hangups));
     let agent = tokio::select! { biased;
         () = shutdown.requested() => return Ok(Exit::Ok),
         started = Agent::start(settings) => started.map_err(|error| failure(error, flags))?,
@@ -77,7 +78,7 @@ fn failure(error: StartError, flags: &args::Agent) -> Failure {
 fn settings(
     common: &Common,
     flags: &args::Agent,
-    files: &mut Files,
+    token: &TokenFile,
 ) -> Result<agent::Settings, Failure> {
     check_addresses(&common.servers, flags)?;
     if flags.pool.is_none() && flags.service.is_some() {
@@ -90,12 +91,12 @@ fn settings(
     }
     Ok(Settings {
         servers: common.servers.clone(),
-        network: files.network(common.ca_file.as_deref(), || connect::network(common))?,
-        token: files.token(common.token_file.as_deref(), || connect::token(common))?,
+        network: connect::network(common)?,
+        token: token.source(),
         listen: flags.listen.clone(),
         agent_check: flags.agent_check.clone(),
         pool: flags.pool.clone(),
-        host: if flags.no_report { None } else { Some(host(flags, files)?) },
+        host: if flags.no_report { None } else { Some(host(flags)?) },
         balancer: balancer_name(flags),
     })
 }
@@ -132,15 +133,13 @@ fn reaches(dialled: SocketAddr, listening: SocketAddr) -> bool {
     dialled == listening || listening.ip().is_unspecified() && dialled.ip().is_loopback()
 }
 
-fn host(flags: &args::Agent, files: &mut Files) -> Result<Host, Failure> {
+fn host(flags: &args::Agent) -> Result<Host, Failure> {
     let stat = flags.proc_dir.as_ref().map(|dir| dir.join("stat"));
     for path in stat.iter().chain([&flags.disk]) {
         path.metadata().map_err(|error| Failure::unreadable(path, &error))?;
     }
     let network = match &flags.check_ca_file {
-        Some(path) => files.network(Some(path), || {
-            Network::with_ca_file(path).map_err(|error| Failure::usage(error.message))
-        })?,
+        Some(path) => Network::with_ca_file(path).map_err(|error| Failure::usage(error.message))?,
         None => Network::default(),
     };
     let get = flags.check.clone().map(|url| Check::Get(url, network));

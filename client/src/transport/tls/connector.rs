@@ -1,5 +1,6 @@
 //! The dialling side of TLS, and the wording of its failures.
 
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
@@ -9,6 +10,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage};
 use tokio_rustls::TlsConnector;
 
+use super::current::CurrentTrust;
 use super::socket::encrypted;
 use super::{Socket, Trust, Verifier, describe, provider};
 use crate::transport::net::named;
@@ -21,7 +23,7 @@ type Observer = Arc<dyn Fn(&str, &TlsError) + Send + Sync>;
 /// Dials with TLS. Cheap to clone.
 #[derive(Clone)]
 pub struct Connector {
-    trust: Arc<Trust>,
+    trust: Arc<CurrentTrust>,
     ca_advice: &'static str,
     identity: Option<(Arc<CertifiedKey>, Observer)>,
 }
@@ -29,7 +31,15 @@ pub struct Connector {
 impl Connector {
     /// Verifies servers against `trust`. `ca_advice` is the hint for an unknown CA.
     pub fn new(trust: Trust, ca_advice: &'static str) -> Connector {
-        Connector { trust: Arc::new(trust), ca_advice, identity: None }
+        Connector { trust: Arc::new(CurrentTrust::fixed(trust)), ca_advice, identity: None }
+    }
+
+    /// Verifies each server against what the CA file at `path` holds at that moment.
+    pub(in crate::transport) fn following(
+        path: &Path,
+        ca_advice: &'static str,
+    ) -> Result<Connector, TlsError> {
+        Ok(Connector { trust: Arc::new(CurrentTrust::of_file(path)?), ca_advice, identity: None })
     }
 
     /// Presents a certificate to servers that ask for one. In TLS 1.3 a server's refusal arrives
@@ -64,7 +74,7 @@ impl Connector {
 
     /// Words the refusal of the certificate of `addr`.
     pub(in crate::transport) fn explain(&self, addr: &str, why: &CertificateError) -> TlsError {
-        describe(why, &format!("the certificate of {addr}"), &self.trust, self.ca_advice)
+        describe(why, &format!("the certificate of {addr}"), &self.trust.get(), self.ca_advice)
     }
 
     /// The settings for one handshake. `refusal` learns why the server's certificate was refused, which
@@ -73,8 +83,9 @@ impl Connector {
         &self,
         refusal: Arc<OnceLock<CertificateError>>,
     ) -> Result<ClientConfig, Error> {
-        self.trust.load().await;
-        let trust = self.trust.clone();
+        self.trust.refresh().await;
+        let trust = self.trust.get();
+        trust.load().await;
         let verifier = Verifier::new(move |presented| {
             trust.verify_server(presented).inspect_err(|error| {
                 if let Error::InvalidCertificate(why) = error {
@@ -137,7 +148,7 @@ impl Connector {
 
 impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connector").field("trust", &self.trust).finish_non_exhaustive()
+        f.debug_struct("Connector").field("trust", &self.trust.get()).finish_non_exhaustive()
     }
 }
 

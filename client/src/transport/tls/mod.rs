@@ -6,6 +6,7 @@
 mod algorithm;
 mod certificate;
 mod connector;
+mod current;
 mod pem;
 mod refusal;
 mod socket;
