@@ -59,6 +59,7 @@ mod real_clients;
 mod reference;
 mod removal;
 mod renewal;
+mod rescue;
 mod rust_worker;
 mod sqs;
 mod suppliers;

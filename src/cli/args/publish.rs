@@ -115,6 +115,7 @@ pub struct Publish {
     pub cloud_event: bool,
     /// Give events that were rescued from a diverged node a new source, so that receivers do not
     /// take them for repeats: /clusters/… becomes /rescued/…. A publisher's own source stays.
+    /// On a channel with keep_last, an event is left out and named if its subject has a newer value.
     #[arg(long, requires = "cloud_event")]
     pub rescued: bool,
     /// Print only the summary, not a line per event.

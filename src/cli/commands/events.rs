@@ -26,6 +26,9 @@ pub async fn run(common: &Common, command: &Events) -> Result<Exit, Failure> {
 async fn list(common: &Common, flags: &EventsLs) -> Result<(), Failure> {
     let EventsLs { channel, max, .. } = flags;
     let mut query = query(&flags.selection, flags.from)?;
+    if flags.for_rescue {
+        return super::rescue::save(channel, Pages::new(common, channel, query)?).await;
+    }
     query.max = Some(*max);
     let printer = Printer { common, flags: &flags.format, channel, single: *max == 1 };
     printer.print_all(Pages::new(common, channel, query)?, *max).await

@@ -30,6 +30,7 @@ pub(crate) mod quotas;
 pub mod receive;
 pub mod recover;
 pub mod repair;
+mod rescue;
 pub mod scheduler;
 pub mod serve;
 pub mod shell;

@@ -9,6 +9,7 @@ mod waiting;
 
 use std::io::{BufRead, Cursor, Read};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::prelude::*;
@@ -20,6 +21,7 @@ use self::input::Input;
 use self::records::{Records, too_large};
 use self::report::Report;
 use self::waiting::WaitNotes;
+use super::rescue::LastValues;
 use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
 use crate::server::qos_warnings;
@@ -48,7 +50,9 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
-    let mut source = supply.start(input::event_bytes_max(&client));
+    let last_values = LastValues::of(common, flags).await?;
+    let left_out = last_values.as_ref().map(|values| values.left_out.clone());
+    let mut source = supply.start(input::event_bytes_max(&client), last_values);
     let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));
     let publisher = loop {
@@ -73,6 +77,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
+    report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
     let exit = report.end(pumped.map_err(|failure| match flags.file {
         Some(_) => as_usage(failure),
         None => failure,
@@ -197,11 +202,16 @@ impl Supply {
     }
 
     /// Starts reading, for events of at most `max` bytes.
-    fn start(self, max: usize) -> Source {
+    fn start(self, max: usize, mut last_values: Option<LastValues>) -> Source {
         match self {
             Supply::Repeat { event, times } => Source::Repeat { event, left: times },
             Supply::Stream { input, form } => {
-                Source::Input(Input::read(Records::new(input, form.framing(), max), form, max))
+                let check = move |record| match (record, &mut last_values) {
+                    (Ok(record), Some(values)) => values.check(record).transpose(),
+                    (record, _) => Some(record),
+                };
+                let records = Records::new(input, form.framing(), max).filter_map(check);
+                Source::Input(Input::read(records, form, max))
             }
         }
     }

@@ -26,6 +26,8 @@ pub struct Report {
     unknown: u64,
     /// Records of the input that an earlier run published.
     pub skipped: u64,
+    /// Rescued events that would have replaced a newer last value.
+    pub left_out: u64,
     /// The timeout of events that have none of their own, if it is known.
     pub inherited_timeout_ms: u64,
     /// The reason for the current outage, if there is one.
@@ -54,6 +56,7 @@ impl Report {
             refused: 0,
             unknown: 0,
             skipped: 0,
+            left_out: 0,
             inherited_timeout_ms: 0,
             outage: None,
             positions: VecDeque::new(),
@@ -208,11 +211,14 @@ impl Report {
     }
 
     fn print_counts(&self) {
-        let Report { acked, refused, unknown, skipped, .. } = *self;
+        let Report { acked, refused, unknown, skipped, left_out, .. } = *self;
         let counts = format!("{acked} acked, {refused} refused, {unknown} unknown");
         match self.format {
             Format::Table if skipped > 0 => {
                 output::say(format_args!("{counts}; {skipped} skipped as published before"));
+            }
+            Format::Table if left_out > 0 => {
+                output::say(format_args!("{counts}; {left_out} left out to keep newer values"));
             }
             Format::Table if self.answered() == 1 && !self.quiet => {}
             Format::Table => output::say(counts),
@@ -226,6 +232,9 @@ impl Report {
                 });
                 if skipped > 0 {
                     line["skipped"] = skipped.into();
+                }
+                if left_out > 0 {
+                    line["left_out"] = left_out.into();
                 }
                 if let Some(number) = self.first_failed_line {
                     line["first_failed_line"] = number.into();

@@ -1,0 +1,150 @@
+//! The rescue of events from a diverged node: `events ls --for-rescue` saves them, and
+//! `pub --rescued` publishes them without reverting a subject's last value.
+//!
+//! A saved event with a subject carries the time at which it was first accepted. It keeps that field
+//! in the live cluster, so that it is also compared rightly with the events that are rescued later.
+
+use std::collections::HashSet;
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::runtime::Handle;
+
+use super::events::pages::Pages;
+use super::publish::records::Record;
+use super::receive::{rfc3339, say};
+use crate::args::{Common, Publish};
+use crate::server::filter::Origin;
+use crate::support::connect::{self, Admin};
+use crate::support::exit::Failure;
+use crate::support::output;
+use crate::types::{CloudDefaults, Event, Name, QosKey, Value};
+use crate::wire::admin::Target;
+
+/// The field with the time of an event's first acceptance, in microseconds since the Unix epoch.
+const ACCEPTED: &str = "aqacceptedus";
+
+fn first_accepted(event: &Event) -> Option<u64> {
+    event.header.fields.iter().find_map(|(name, value)| match value {
+        Value::Text(text) if name == ACCEPTED => text.parse().ok(),
+        _ => None,
+    })
+}
+
+/// Prints the events of all pages as CloudEvents, for `pub --rescued`.
+pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
+    let mut saved = 0;
+    while let Some(page) = pages.next().await? {
+        let origin =
+            Origin::restored(page.cluster_id, channel, page.channel_id, &page.predecessors);
+        let mut lines = String::new();
+        for retained in &page.events {
+            let mut event = retained.event.decode().map_err(anyhow::Error::from)?;
+            if !event.header.name.is_empty() && first_accepted(&event).is_none() {
+                let accepted = Value::Text(retained.accepted_us.to_string());
+                event.header.fields.push((ACCEPTED.into(), accepted));
+            }
+            let source = origin.source(retained.seq);
+            lines +=
+                &event.to_cloud_event_json(CloudDefaults::in_channel(&event, retained.seq, source));
+            lines.push('\n');
+            saved += 1;
+        }
+        let mut stdout = std::io::stdout();
+        if !output::is_still_read(stdout.write_all(lines.as_bytes()).and_then(|()| stdout.flush()))?
+        {
+            return Ok(());
+        }
+    }
+    say(format_args!("note: saved {}", output::events(saved)));
+    Ok(())
+}
+
+/// Keeps rescued events from replacing the newer last values of a channel with `keep_last`.
+pub struct LastValues {
+    admin: Admin,
+    channel: Name,
+    runtime: Handle,
+    /// The subjects that had no value when an event without a time was published for them. The
+    /// channel's `max_subjects` bounds their number.
+    begun: HashSet<String>,
+    /// Counts the events that were left out.
+    pub left_out: Arc<AtomicU64>,
+}
+
+impl LastValues {
+    /// `None` if the events are not rescued ones, or if the channel keeps no last values.
+    pub async fn of(common: &Common, flags: &Publish) -> Result<Option<LastValues>, Failure> {
+        if !flags.rescued {
+            return Ok(None);
+        }
+        let admin = connect::admin(common)?;
+        let channel = flags.channel.clone();
+        let qos = admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value.qos;
+        if QosKey::KEEP_LAST.resolve(&[&qos]) == 0 {
+            if QosKey::ON_SAME_SUBJECT.resolve(&[&qos]) != 0 {
+                say(format_args!(
+                    "warning: channel '{channel}' has on_same_subject, and takes rescued events for \
+                     the newest of their subjects: they can replace newer ones, or be duplicates"
+                ));
+            }
+            return Ok(None);
+        }
+        if flags.sequence.is_some() || flags.count.is_some() {
+            let message =
+                "with --sequence or --count, rescued events could replace newer last values";
+            return Err(Failure::usage(message)
+                .hint("leave that option out; a repeat is recognized by the events' ids"));
+        }
+        let runtime = Handle::current();
+        Ok(Some(LastValues {
+            admin,
+            channel,
+            runtime,
+            begun: HashSet::new(),
+            left_out: Arc::default(),
+        }))
+    }
+
+    /// Passes a record on, or says why it is left out. It blocks, so call it outside the runtime.
+    pub fn check(&mut self, record: Record) -> Result<Option<Record>, Failure> {
+        // An invalid record is reported when it is encoded.
+        let Ok(event) = Event::from_cloud_event(&record.bytes) else { return Ok(Some(record)) };
+        let Some(why) = self.objection(&event)? else { return Ok(Some(record)) };
+        let subject = output::escape(&event.header.name);
+        say(format_args!(
+            "note: {} is left out, because subject '{subject}' {why}",
+            record.position
+        ));
+        self.left_out.fetch_add(1, Ordering::Relaxed);
+        Ok(None)
+    }
+
+    fn objection(&mut self, event: &Event) -> Result<Option<String>, Failure> {
+        let subject = &event.header.name;
+        let accepted = first_accepted(event);
+        if subject.is_empty() || (accepted.is_none() && self.begun.contains(subject)) {
+            return Ok(None);
+        }
+        let last = self.runtime.block_on(self.admin.last_event(&self.channel, subject))?;
+        Ok(match (last, accepted) {
+            (Some(last), Some(accepted)) => {
+                let value = last.event.decode().map_err(anyhow::Error::from)?;
+                let since = first_accepted(&value).unwrap_or(last.accepted_us);
+                (since > accepted)
+                    .then(|| format!("has a newer value: event {} of {}", last.seq, rfc3339(since)))
+            }
+            (Some(last), None) => Some(format!(
+                "has a value that may be newer: event {}; to compare their times, save the events \
+                 with `aqueduct events ls --for-rescue`",
+                last.seq
+            )),
+            (None, Some(_)) => None,
+            (None, None) => {
+                self.begun.insert(subject.clone());
+                None
+            }
+        })
+    }
+}
