@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Stdio;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -107,6 +108,31 @@ async fn the_last_node_of_a_lost_cluster_begins_a_new_one() {
     let deliveries = cluster.drain("default", "all", "3").await;
     nothing_lost(&acks, &deliveries);
     cluster.audit().await;
+}
+
+#[tokio::test]
+async fn recover_says_up_to_what_time_it_has_data() {
+    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+    let mut cluster = cluster(1, &[]).await;
+    let began_ms = now_ms();
+    cluster.lines(&["pub", "default", "x"]).await;
+    cluster.local.nodes[0].terminate().await.expect("terminate");
+    let ended_ms = now_ms();
+    let dir = cluster.local.nodes[0].data_dir.display().to_string();
+
+    let text = both(&cluster.run(&["recover", &dir, "--dry-run"]).await);
+    let dry = cluster.lines(&["recover", &dir, "--dry-run"]).await.remove(0);
+    let until_ms = dry["data_until_ms"].as_u64().expect("a time");
+    // The cluster's clock may differ a little from the machine's.
+    assert!((began_ms - 1000..ended_ms + 1000).contains(&until_ms), "{began_ms}: {dry:#}");
+    let shown = text.lines().find_map(|line| line.strip_prefix("until     ")?.split(',').next());
+    let time = UNIX_EPOCH + std::time::Duration::from_millis(until_ms);
+    assert_eq!(shown, Some(&*humantime::format_rfc3339_seconds(time).to_string()), "{text}");
+    // The second recovery reads the time from the snapshot that the first has written.
+    for _ in 0..2 {
+        let done = cluster.lines(&["recover", &dir, "--yes-data-may-be-lost"]).await.remove(0);
+        assert_eq!(done["data_until_ms"], until_ms);
+    }
 }
 
 #[tokio::test]

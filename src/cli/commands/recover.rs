@@ -23,11 +23,13 @@ pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
         (Some(new), false) => Destination::Into(new.clone()),
         (None, false) => Destination::InPlace,
     };
-    let (recovery, outgoing) = recover_as(&flags.dir, &target, new_cluster(flags.as_copy))?;
+    let (recovery, outgoing, until) = recover_as(&flags.dir, &target, new_cluster(flags.as_copy))?;
+    let until_ms = (until.0 > 0).then_some(until.0 / 1000);
     let mut document = json!(recovery);
     output::merge(&mut document, &outgoing);
     document["dry_run"] = json!(flags.dry_run);
-    output::result(common.output, &document, |_| recovery_text(&recovery, &outgoing));
+    document["data_until_ms"] = json!(until_ms);
+    output::result(common.output, &document, |_| recovery_text(&recovery, &outgoing, until_ms));
     Ok(Exit::Ok)
 }
 
@@ -87,7 +89,7 @@ fn occupant(dir: &Path) -> String {
     format!("it holds node {node} of cluster {cluster}{state}: start that, or move its files away")
 }
 
-fn recovery_text(recovery: &Recovery, outgoing: &Outgoing) -> String {
+fn recovery_text(recovery: &Recovery, outgoing: &Outgoing, until_ms: Option<u64>) -> String {
     let Recovery { from, known, .. } = recovery;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".into());
     let mut lines = vec![format!(
@@ -103,6 +105,10 @@ fn recovery_text(recovery: &Recovery, outgoing: &Outgoing) -> String {
         known.snapshot_index.map_or("it has no readable snapshot".into(), |index| {
             format!("its snapshot ends with {index}")
         }),
+    ));
+    lines.push(format!(
+        "until     {}, the time of that entry; this node has nothing that came later",
+        or_unknown(until_ms.map(output::time))
     ));
     if let (Some(term), Some(node), Some(led)) = (known.vote_term, known.vote_for, known.vote_led) {
         let what = if led { "led by" } else { "with a vote for" };

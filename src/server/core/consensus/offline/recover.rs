@@ -11,7 +11,7 @@ use crate::core::storage::{
     finish_moving,
 };
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, NodeId, SeqRanges};
+use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -109,15 +109,16 @@ pub fn recover(
     target: &Destination,
     cluster: ClusterId,
 ) -> Result<Recovery, OfflineError> {
-    recover_as(dir, target, cluster.into()).map(|(recovery, _)| recovery)
+    recover_as(dir, target, cluster.into()).map(|(recovery, ..)| recovery)
 }
 
-/// Like [`recover`], and also for a copy.
+/// Like [`recover`], and also for a copy. It also returns the date of the last entry that is kept,
+/// which is 0 if no entry has one.
 pub fn recover_as(
     dir: &Path,
     target: &Destination,
     cluster: NewCluster,
-) -> Result<(Recovery, Outgoing), OfflineError> {
+) -> Result<(Recovery, Outgoing, Timestamp), OfflineError> {
     if *target != Destination::Nowhere {
         finish_moving(dir)?;
     }
@@ -129,7 +130,7 @@ pub fn recover_as(
         let disk = disk.map_err(StorageError::io(format!("opening {}", to.display())))?;
         recover_on(inspector, Some(Arc::new(disk)), cluster, &name)
     };
-    let ((recovery, outgoing), data_dir, kept) = match target {
+    let ((recovery, outgoing, until), data_dir, kept) = match target {
         Destination::Nowhere => return recover_on(&inspector, None, cluster, &name),
         Destination::Into(new) => {
             let staging = NestedStaging::in_empty(new)?;
@@ -149,7 +150,7 @@ pub fn recover_as(
             (recovery, dir, Some(staging.replace()?))
         }
     };
-    Ok((Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery }, outgoing))
+    Ok((Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery }, outgoing, until))
 }
 
 /// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.
@@ -158,7 +159,7 @@ pub(super) fn recover_on(
     disk: Option<Arc<dyn Disk>>,
     cluster: NewCluster,
     dir: &str,
-) -> Result<(Recovery, Outgoing), OfflineError> {
+) -> Result<(Recovery, Outgoing, Timestamp), OfflineError> {
     let salvaged = inspector.events()?;
     let mut replayed = replay_state(inspector, &salvaged, dir)?;
     let vote = vote(inspector, &mut replayed.findings);
@@ -182,11 +183,12 @@ pub(super) fn recover_on(
         ),
     }
     let outgoing = Outgoing::of(&replayed.machine, cluster.is_copy);
+    let until = replayed.machine.date();
     let recovery = report(inspector, &replayed, vote, &first_member, &losses);
     if let (Some(fresh), Some(writer)) = (fresh, writer) {
         first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
-    Ok((recovery, outgoing))
+    Ok((recovery, outgoing, until))
 }
 
 fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {

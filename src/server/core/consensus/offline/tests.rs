@@ -58,7 +58,7 @@ fn inspector(disk: &MemDisk) -> Inspector {
 
 fn recover(from: &MemDisk, to: &MemDisk) -> Result<Recovery, super::OfflineError> {
     recover_on(&inspector(from), Some(Arc::new(to.clone())), NEW.into(), "the disk")
-        .map(|(recovery, _)| recovery)
+        .map(|(recovery, ..)| recovery)
 }
 
 fn reopen(disk: &MemDisk) -> Result<Opened, StorageError> {
@@ -75,7 +75,7 @@ async fn the_last_node_founds_a_new_incarnation_and_others_join_it() {
     let (mut rig, mut supplier) = dead_cluster(3, 60).await;
     let (survivor, new) = (rig.disks[&3].clone(), MemDisk::new());
     let before = content(&survivor);
-    let (dry, _) = recover_on(&inspector(&survivor), None, NEW.into(), "the disk").unwrap();
+    let (dry, ..) = recover_on(&inspector(&survivor), None, NEW.into(), "the disk").unwrap();
     let recovery = recover(&survivor, &new).unwrap();
     assert_eq!(dry, recovery, "a dry run says what will be");
     assert_eq!(content(&survivor), before, "the old disk is untouched");
