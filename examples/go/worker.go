@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,7 +24,7 @@ const (
 	leaseMs    = 60_000 // It outlasts a failover and several attempts to renew it.
 	waitMs     = 2_000
 	timeout    = 5 * time.Second // A node that takes longer may hang. Keep it above waitMs.
-	renewEvery = 3 * time.Second
+	renewEvery = time.Second     // After an outage, a new leader waits five seconds for a renewal.
 )
 
 // handle is where your work goes. An event can come twice: its source and id identify it.
@@ -73,10 +74,23 @@ func main() {
 func (w *worker) run(token string, event json.RawMessage) {
 	done := make(chan error)
 	go func() { done <- handle(event) }()
+	var unanswered atomic.Bool
 	for {
 		select {
 		case <-time.After(renewEvery):
-			w.settle(fields{"touch": []string{token}, "lease_ms": leaseMs})
+			// No renewal waits for the one before, whose node may hang.
+			if unanswered.Swap(true) {
+				w.nextNode()
+			}
+			touch := fields{"touch": []string{token}, "lease_ms": leaseMs, "consumer": w.name}
+			go func(url string) {
+				if result, err := post(url, touch); err != nil {
+					log.Printf("a renewal failed: %v", err)
+				} else {
+					unanswered.Store(false)
+					report(touch, result)
+				}
+			}(w.url("settle"))
 		case err := <-done:
 			if err == nil {
 				w.settle(fields{"ack": []string{token}})
@@ -90,7 +104,11 @@ func (w *worker) run(token string, event json.RawMessage) {
 }
 
 func (w *worker) settle(request fields) {
-	for _, result := range w.call("settle", request).Results {
+	report(request, w.call("settle", request))
+}
+
+func report(request fields, settled answer) {
+	for _, result := range settled.Results {
 		if result.Error != nil {
 			log.Printf("%v had no effect: %s", request, result.Error)
 		}
@@ -101,14 +119,22 @@ func (w *worker) settle(request fields) {
 func (w *worker) call(route string, request fields) answer {
 	request["consumer"] = w.name
 	for {
-		result, err := post(strings.TrimRight(w.nodes[0], "/")+w.path+route, request)
+		result, err := post(w.url(route), request)
 		if err == nil {
 			return result
 		}
 		log.Printf("%s failed, trying the next node: %v", w.nodes[0], err)
-		w.nodes = append(w.nodes[1:], w.nodes[0])
+		w.nextNode()
 		time.Sleep(time.Second)
 	}
+}
+
+func (w *worker) url(route string) string {
+	return strings.TrimRight(w.nodes[0], "/") + w.path + route
+}
+
+func (w *worker) nextNode() {
+	w.nodes = append(w.nodes[1:], w.nodes[0])
 }
 
 // post ends the program at a refusal that no repeat can change, such as that of a wrong token.

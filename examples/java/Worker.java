@@ -3,6 +3,7 @@ import java.net.http.*;
 import java.nio.charset.StandardCharsets;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.*;
 
 /**
@@ -16,7 +17,7 @@ record Worker(List<String> nodes, String path, String name) {
     static final int LEASE_MS = 60_000; // It outlasts a failover and several attempts to renew it.
     static final int WAIT_MS = 2_000;
     static final int TIMEOUT_MS = 5_000; // A node that takes longer may hang. Keep it above WAIT_MS.
-    static final int RENEW_EVERY_MS = 3_000;
+    static final int RENEW_EVERY_MS = 1_000; // After an outage, a new leader waits 5 s for a renewal.
     static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
     static final Pattern STRING_OR_BRACE = Pattern.compile("\"(?:[^\"\\\\]|\\\\.)*+\":?|[{}]");
 
@@ -51,13 +52,14 @@ record Worker(List<String> nodes, String path, String name) {
             return null;
         });
         new Thread(job).start();
+        AtomicBoolean unanswered = new AtomicBoolean();
         while (true) {
             try {
                 job.get(RENEW_EVERY_MS, TimeUnit.MILLISECONDS);
                 settle("\"ack\": [%s]".formatted(token));
                 return;
             } catch (TimeoutException stillRunning) {
-                settle("\"touch\": [%s], \"lease_ms\": %s".formatted(token, LEASE_MS));
+                renew(token, unanswered);
             } catch (ExecutionException failed) {
                 failed.getCause().printStackTrace();
                 String reason = "%.512s".formatted(failed.getCause()).replaceAll("\\p{Cntrl}", " ");
@@ -68,26 +70,51 @@ record Worker(List<String> nodes, String path, String name) {
         }
     }
 
-    void settle(String fields) throws InterruptedException {
-        field(call("settle", fields), "error")
-                .ifPresent(error -> System.err.println(fields + " had no effect: " + error));
+    /** Does not wait for the answer, because the node may hang. Without one, the next renewal goes elsewhere. */
+    void renew(String token, AtomicBoolean unanswered) {
+        if (unanswered.getAndSet(true)) {
+            Collections.rotate(nodes, -1);
+        }
+        String fields = "\"touch\": [%s], \"lease_ms\": %s".formatted(token, LEASE_MS);
+        send("settle", fields).whenComplete((response, noAnswer) -> {
+            if (response != null && response.statusCode() == 200) {
+                unanswered.set(false);
+                report(fields, response.body());
+            } else {
+                System.err.println("a renewal failed: " + (response == null ? noAnswer : response.body()));
+            }
+        });
     }
 
-    /** Repeats a request at one node after another, until one of them carries it out. */
-    String call(String route, String fields) throws InterruptedException {
+    void settle(String fields) throws InterruptedException {
+        report(fields, call("settle", fields));
+    }
+
+    static void report(String fields, String answer) {
+        field(answer, "error").ifPresent(error -> System.err.println(fields + " had no effect: " + error));
+    }
+
+    /** Sends a request to the node in use. */
+    CompletableFuture<HttpResponse<String>> send(String route, String fields) {
         String body = "{\"consumer\": \"%s\", %s}".formatted(name, fields);
-        var request = HttpRequest.newBuilder().POST(HttpRequest.BodyPublishers.ofString(body));
+        var request = HttpRequest.newBuilder(URI.create(nodes.get(0) + path + route).normalize());
+        request.POST(HttpRequest.BodyPublishers.ofString(body));
         String token = System.getenv().getOrDefault("TOKEN", "");
         if (!token.isEmpty()) {
             request.header("Authorization", "Bearer " + token);
         }
+        var pending = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
+        // A request's own timeout would not cover a node that hangs in the middle of its answer.
+        CompletableFuture.delayedExecutor(TIMEOUT_MS, TimeUnit.MILLISECONDS).execute(() -> pending.cancel(true));
+        return pending;
+    }
+
+    /** Repeats a request at one node after another, until one of them carries it out. */
+    String call(String route, String fields) throws InterruptedException {
         while (true) {
-            request.uri(URI.create(nodes.get(0) + path + route).normalize());
-            // A request's own timeout would not cover a node that hangs in the middle of its answer.
-            var pending = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
             String problem;
             try {
-                HttpResponse<String> response = pending.get(TIMEOUT_MS, TimeUnit.MILLISECONDS);
+                HttpResponse<String> response = send(route, fields).get();
                 int status = response.statusCode();
                 if (status == 200) {
                     return response.body();
@@ -96,8 +123,7 @@ record Worker(List<String> nodes, String path, String name) {
                 if (status < 500 && status != 408 && status != 429) {
                     exit(problem); // No repeat can change this refusal.
                 }
-            } catch (ExecutionException | TimeoutException noAnswer) {
-                pending.cancel(true);
+            } catch (ExecutionException | CancellationException noAnswer) {
                 problem = noAnswer.toString();
             }
             System.err.println(nodes.get(0) + " failed, trying the next node: " + problem);

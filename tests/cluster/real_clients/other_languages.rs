@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
@@ -115,9 +115,31 @@ async fn until_both_finish(cluster: &Cluster, workers: &mut [Worker], seq: u64, 
     cluster.until("both have acknowledged the event", are_acked).await;
 }
 
+/// Gives a worker a job that runs on, because nobody reads its output, and answers no renewal.
+async fn assert_renews_at_a_node_that_hangs(dir: &Path, language: &'static str) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let _worker = Worker::start(dir, language, &url, "");
+    let (mut pull, _) = timeout(SOON, listener.accept()).await.unwrap().unwrap();
+    while pull.read_u8().await.unwrap() != b'}' {}
+    let job = json!({ "deliveries": [{ "token": "t", "event": { "data": "x".repeat(200_000) } }] });
+    let answer = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{job}");
+    pull.write_all(answer.as_bytes()).await.unwrap();
+    drop(pull);
+    let mut renewals = vec![timeout(SOON, listener.accept()).await.unwrap().unwrap()];
+    for _ in 0..2 {
+        // A new leader waits five seconds for a renewal.
+        let next = timeout(Duration::from_secs(4), listener.accept()).await;
+        renewals.push(next.unwrap_or_else(|_| panic!("{language} renews too late")).unwrap());
+    }
+}
+
 #[tokio::test]
 async fn go_and_java_pass_their_linters_and_work_through_a_lost_answer_a_hang_and_a_kill() {
     let Some(dir) = build() else { return };
+    let renewing =
+        LANGUAGES.map(|language| assert_renews_at_a_node_that_hangs(dir.path(), language));
+    futures::future::join_all(renewing).await;
     let mut cluster = secured_cluster(3, "").await;
     // With one attempt, only the pull's id can bring back the event of a lost answer.
     cluster.lines(&["channel", "create", "orders", "--qos", "max_deliveries=1"]).await;
