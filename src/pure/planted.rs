@@ -199,6 +199,11 @@ bugs! {
         "A format is known by its magic bytes, so nobody looks at its version.",
         "what a newer build wrote is refused";
 
+    // Time.
+    ClockLosesCommits, "clock-loses-commits", Simulation,
+        "A stamp in the log that is later than the stored one is news, so the clock restarts from it.",
+        "every stamp lies between the sending and the acknowledgement";
+
     // The machine and its snapshots.
     WallClockInApply, "wall-clock-in-apply", Simulation,
         "Apply takes the time from the node's clock instead of from the entry.",

@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::core::machine::TimeOffset;
 use crate::support::env::Runtime;
+use crate::support::planted::{Bug, planted};
 use crate::types::Timestamp;
 
 /// Slew: at most one part in this many.
@@ -28,6 +29,8 @@ const SLEW_PARTS: u64 = 10;
 pub struct Clock {
     stamp: Timestamp,
     at: Duration,
+    /// The highest stamp that this clock has given. It may be a little later than `stamp`.
+    given: Timestamp,
     /// The newest timestamp from the log, and when it was observed.
     logged: Option<(Timestamp, Duration)>,
     offset: TimeOffset,
@@ -39,7 +42,11 @@ impl Clock {
         if stamp > self.logged.unwrap_or_default().0 {
             self.logged = Some((stamp, monotonic));
         }
-        if stamp > self.stamp {
+        if planted(Bug::ClockLosesCommits) {
+            self.given = Timestamp(0);
+        }
+        // A stamp of this clock comes back after its commit. A restart from it would lose that time.
+        if stamp > self.stamp.max(self.given) {
             (self.stamp, self.at) = (stamp, monotonic);
         }
     }
@@ -55,6 +62,7 @@ impl Clock {
         let time = time.max(self.logged.unwrap_or_default().0);
         if time < self.now(monotonic, wall) {
             (self.stamp, self.at) = (time, monotonic);
+            self.given = time;
         }
     }
 
@@ -73,7 +81,8 @@ impl Clock {
         if lean > 0 {
             (self.stamp, self.at) = (Timestamp(leaned), self.at.max(monotonic));
         }
-        Timestamp(leaned)
+        self.given = self.given.max(Timestamp(leaned));
+        self.given
     }
 
     /// Jumps forward to `time`, if that is later than log time.
@@ -180,6 +189,21 @@ mod tests {
         clock.observe(Timestamp(5_000_000), ms(0));
         clock.observe(Timestamp(4_000_000), ms(900));
         assert_eq!(clock.now(ms(1_000), ms(6_000)), Timestamp(6_000_000));
+    }
+
+    #[test]
+    fn a_stamp_that_comes_back_after_its_commit_loses_no_time() {
+        let mut clock = Clock::default();
+        let wall = |monotonic| ms(1_000_000) + monotonic;
+        for publish in 0..1000 {
+            // The proposer reads the clock twice, too close together to slew.
+            let submitted = ms(2 * publish);
+            let formed = submitted + Duration::from_micros(5);
+            clock.now(submitted, wall(submitted));
+            let stamp = clock.now(formed, wall(formed));
+            assert_eq!(stamp.0, micros(wall(formed)));
+            clock.observe(stamp, formed + ms(1));
+        }
     }
 
     #[test]
