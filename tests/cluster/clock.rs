@@ -238,3 +238,23 @@ async fn a_time_that_is_set_holds_through_failover_and_restart() {
     cluster.offsets_are(&[0; 3]).await;
     cluster.run(&["audit"]).await;
 }
+
+#[tokio::test]
+async fn events_from_before_a_start_with_a_wrong_clock_keep_their_dates() {
+    let mut cluster = Shifted::start(&[0]).await;
+    cluster.run(&["proxy", "create", "default", "work"]).await;
+    cluster.run(&["pub", "default", "before"]).await;
+    cluster.restart(&[24 * HOUR]).await;
+    cluster.run(&["pub", "default", "meanwhile"]).await;
+    cluster.set_clock(1, 0);
+    let said = both(&cluster.run(&["cluster", "set-time", "--yes"]).await);
+    assert!(said.contains("will start or stop early"), "{said}");
+    cluster.restart(&[0]).await;
+
+    cluster.run(&["proxy", "seek", "default", "work", "--from", "-10m", "--yes"]).await;
+    let pull = ["pull", "default", "--name", "work", "--batch", "9", "-o", "jsonl"];
+    let events = json_lines(&cluster.run(&pull).await);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
+    let is_recent = |event: &Value| is_near(event["accepted_us"].as_f64().unwrap() / 1e6, now);
+    assert!(events.len() == 2 && events.iter().all(is_recent), "{events:?}");
+}

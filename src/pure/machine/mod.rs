@@ -59,6 +59,7 @@ mod admin;
 mod apply;
 mod batch;
 mod block;
+mod calendar;
 mod capacity;
 mod channel;
 mod command;
@@ -94,6 +95,7 @@ pub use batch::BatchError;
 pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
 };
+pub use calendar::Calendar;
 pub use capacity::{is_reserved_for_others, largest_share};
 pub use channel::Channel;
 pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};

@@ -25,6 +25,7 @@ pub struct Machine {
     pub(super) stamp: Timestamp,
     /// `None` until the time is first set.
     pub(super) time_offset: Option<super::TimeOffset>,
+    pub(super) earlier_offsets: super::calendar::EarlierOffsets,
     pub(super) tenure: Tenure,
     /// The last id given to a channel or proxy.
     pub(super) last_id: u64,
@@ -82,6 +83,7 @@ impl Machine {
             applied: 0,
             stamp: Timestamp::default(),
             time_offset: None,
+            earlier_offsets: None,
             tenure: Tenure::default(),
             last_id: 0,
             channels: BTreeMap::new(),
@@ -351,7 +353,7 @@ impl Machine {
             .chain(webhooks)
             .chain(self.schedule_terms())
             .chain(self.quota_terms())
-            .chain(self.time_offset_term())
+            .chain(self.time_offset_terms())
             .chain(clusters)
             .chain(member_extras)
             .chain(cluster_reports)

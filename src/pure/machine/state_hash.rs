@@ -64,6 +64,7 @@ pub(super) enum HashKind {
     Obsolete = 58,
     Schedule = 64,
     TimeOffset = 65,
+    EarlierOffset = 66,
     ScheduleExtras = 70,
     Jobs = 78,
     RateUsed = 79,

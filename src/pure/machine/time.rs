@@ -2,15 +2,15 @@
 //!
 //! Leases, timeouts and delays use the log's time, which never goes back. A *date* is a time that users
 //! give or see. It is converted where it enters or leaves, so a new offset changes no wait. Only
-//! schedules store dates.
+//! schedules store dates. Dates of the past are in [`super::calendar`].
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::state_hash::{self, HashKind};
-use super::{Machine, Reply};
-use crate::types::{Code, EventQos, Rejection, Start, Timestamp};
+use super::{Calendar, Machine, Reply};
+use crate::types::{Code, EventQos, Rejection, Timestamp};
 
 /// The date minus the log's time, in milliseconds. Snapshots and log entries hold it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,32 +25,19 @@ impl TimeOffset {
         TimeOffset(self.0.saturating_add(millis))
     }
 
-    /// The date of a time of the log.
-    pub fn date(self, time: Timestamp) -> Timestamp {
+    /// The date of a time of the log, if this offset applies to it. [`Calendar`] knows which does.
+    pub fn shifted(self, time: Timestamp) -> Timestamp {
         Timestamp(shift(time.0, self.0.saturating_mul(1000)))
     }
 
-    /// The log's time at a date.
+    /// The log's time at a date that is not in the past.
     pub fn log_time(self, date: Timestamp) -> Timestamp {
         Timestamp(shift(date.0, self.0.saturating_mul(-1000)))
-    }
-
-    /// Like [`TimeOffset::date`], in milliseconds.
-    pub fn date_ms(self, time_ms: u64) -> u64 {
-        shift(time_ms, self.0)
     }
 
     #[inline]
     fn log_ms(self, date_ms: u64) -> u64 {
         shift(date_ms, self.0.saturating_neg())
-    }
-
-    /// The same position, in the log's time.
-    pub fn log_start(self, start: Start) -> Start {
-        match start {
-            Start::Time(ms) => Start::Time(self.log_ms(ms)),
-            other => other,
-        }
     }
 
     /// The same QoS, with its start and stop in the log's time.
@@ -67,9 +54,19 @@ fn shift(time: u64, by: i64) -> u64 {
 }
 
 impl Machine {
-    /// What converts between the log's time and dates.
+    /// The offset for the present and the future.
     pub fn time_offset(&self) -> TimeOffset {
         self.time_offset.unwrap_or_default()
+    }
+
+    /// What converts between the log's time and dates, also those of the past.
+    pub fn calendar(&self) -> Calendar {
+        Calendar::new(self.earlier_offsets.clone(), self.time_offset())
+    }
+
+    /// Whether past times have other offsets, which only nodes of protocol 17 can follow.
+    pub fn has_earlier_offsets(&self) -> bool {
+        self.earlier_offsets.is_some()
     }
 
     /// Whether the log has set the time, which only nodes of protocol 16 can follow.
@@ -79,7 +76,19 @@ impl Machine {
 
     /// The date of the last entry.
     pub fn date(&self) -> Timestamp {
-        self.time_offset().date(self.stamp)
+        self.time_offset().shifted(self.stamp)
+    }
+
+    /// Like [`Machine::set_time`], but the times whose dates lie before the new date keep those.
+    pub(super) fn set_time_back(
+        &mut self,
+        offset: TimeOffset,
+        next_times: &BTreeMap<u64, Option<Timestamp>>,
+    ) -> Result<Reply, Rejection> {
+        let before = self.calendar();
+        self.set_time(offset, next_times)?;
+        self.earlier_offsets = Some(before.offsets_until(self.date()));
+        Ok(Reply::Done)
     }
 
     pub(super) fn set_time(
@@ -102,10 +111,10 @@ impl Machine {
         for schedule in self.schedules_mut().values_mut() {
             // No time up to the last one would fire.
             if let Some((_, last)) = schedule.last.as_mut().filter(|(_, last)| *last > now) {
-                *last = offset.date(old.log_time(*last));
+                *last = offset.shifted(old.log_time(*last));
             }
             schedule.extras.late_since =
-                schedule.extras.late_since.map(|since| offset.date(old.log_time(since)));
+                schedule.extras.late_since.map(|since| offset.shifted(old.log_time(since)));
             if !schedule.paused {
                 let next = next_times.get(&schedule.revision).copied().flatten();
                 schedule.next = schedule.next.into_iter().chain(next).min();
@@ -114,8 +123,12 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// The term of the offset in the state hash.
-    pub(super) fn time_offset_term(&self) -> Option<u64> {
-        self.time_offset.map(|offset| state_hash::of_value(HashKind::TimeOffset, &offset))
+    /// The terms of the offsets in the state hash.
+    pub(super) fn time_offset_terms(&self) -> impl Iterator<Item = u64> {
+        let present = self.time_offset.iter();
+        let earlier = self.earlier_offsets.iter().flat_map(|offsets| offsets.iter());
+        present
+            .map(|offset| state_hash::of_value(HashKind::TimeOffset, offset))
+            .chain(earlier.map(|offset| state_hash::of_value(HashKind::EarlierOffset, offset)))
     }
 }

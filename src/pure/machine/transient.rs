@@ -75,6 +75,7 @@ impl Machine {
             && self.pinned_clusters().eq(replicated.pinned_clusters())
             && self.member_clusters == replicated.member_clusters
             && self.time_offset == replicated.time_offset
+            && self.earlier_offsets == replicated.earlier_offsets
             && self.quota_specs == replicated.quota_specs
     }
 
@@ -88,6 +89,7 @@ impl Machine {
     pub fn mirror(&mut self, replicated: &Machine) {
         self.sequence_block = replicated.sequence_block;
         self.time_offset = replicated.time_offset;
+        self.earlier_offsets = replicated.earlier_offsets.clone();
         self.bridges = replicated.bridges.clone();
         self.member_clusters = replicated.member_clusters.clone();
         let known: Vec<ChannelId> = self.channels.keys().copied().collect();

@@ -112,6 +112,11 @@ pub struct Overview {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compared: Option<ComparedValues>,
+    /// For restored nodes: whether the cluster has accepted events since it was founded or restored.
+    /// Absent over HTTP.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_own_events: Option<bool>,
 }
 
 /// The mean rates of an interval, and the backlog at its end.
@@ -359,6 +364,10 @@ pub struct TimeChange {
     pub schedules_repeating: u64,
     /// How many schedules fire at once, because their next time is skipped.
     pub schedules_due: u64,
+    /// Whether the events whose dates lie before the new time keep those dates. Otherwise all dates
+    /// move. It is true if the time goes back and all nodes speak protocol 17.
+    #[serde(default)]
+    pub keeps_past_dates: bool,
 }
 
 /// One node's clock in a [`ClockReport`].

@@ -102,7 +102,7 @@ impl Machine {
         if let Some(target) = request.qos.dead_letter_channel() {
             self.check_dead_letter_channel(channel, target)?;
         }
-        let start_seq = found.start_seq(self.time_offset().log_start(request.start));
+        let start_seq = found.start_seq(self.calendar().log_start(request.start));
         let place = (channel, request.admin.cloned().unwrap_or_else(Name::default_admin));
         let mut proxy = Proxy::new(ProxyId(self.next_id()), place, request.name.clone(), start_seq);
         (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());

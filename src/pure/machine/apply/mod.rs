@@ -243,6 +243,7 @@ impl Machine {
             Command::SetQuota { name, spec } => self.set_quota(name, spec),
             Command::RemoveQuota { name } => self.remove_quota(name),
             Command::SetTime { offset, next_times } => self.set_time(*offset, next_times),
+            Command::SetTimeBack { offset, next_times } => self.set_time_back(*offset, next_times),
             Command::AddAccessKey(record) => self.add_access_key(record),
             Command::RemoveAccessKey { id } => self.remove_access_key(id),
             Command::EndDelays { proxy, sequences } => self.end_delays(*proxy, sequences),

@@ -91,7 +91,7 @@ impl Machine {
 
     /// Whether a seek may skip a pending event. Those of a best-effort channel are not known here.
     fn seek_skips(&self, id: ProxyId, start: Start) -> bool {
-        let start = self.time_offset().log_start(start);
+        let start = self.calendar().log_start(start);
         let channel = self.proxy(id).map(Proxy::channel).and_then(|id| self.channel(id));
         channel.is_some_and(|channel| {
             channel.admission().best_effort

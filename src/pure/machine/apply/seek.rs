@@ -27,7 +27,7 @@ impl Machine {
         let old = self.proxies.get(&id).ok_or_else(unknown_proxy)?.clone();
         let channel = self.channel(old.channel()).ok_or_else(unknown_channel)?;
         check_seek(&old, channel, start, self.date())?;
-        let start = self.time_offset().log_start(start);
+        let start = self.calendar().log_start(start);
         let (position, dead_letters) = (channel.start_seq(start), channel.name().dead_letter());
         let (first, end) = (position.min(old.floor()), channel.next_seq());
         let place = (old.channel(), old.admin.clone());

@@ -550,6 +550,11 @@ pub enum Command {
         lanes: Vec<LaneId>,
         reporter: Option<ReporterId>,
     },
+    /// Like `SetTime`, but the times whose dates lie before the new date keep those dates.
+    SetTimeBack {
+        offset: TimeOffset,
+        next_times: BTreeMap<u64, Option<Timestamp>>,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -81,6 +81,7 @@ impl Command {
             | Command::RemoveQuota { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,
+            Command::SetTimeBack { .. } => 17,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

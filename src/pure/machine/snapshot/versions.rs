@@ -216,4 +216,13 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |_, _| {},
         read: |_, _| Ok(()),
     },
+    // Protocol 17: the offsets of the times before the date was set back.
+    Section {
+        version: 32,
+        is_needed: Machine::has_earlier_offsets,
+        write: |machine, out| put(out, &machine.earlier_offsets.as_deref()),
+        read: |machine, rest| {
+            take(rest).map(|read: Option<_>| machine.earlier_offsets = read.map(Arc::new))
+        },
+    },
 ];

@@ -1,5 +1,7 @@
 //! Setting the time: which dates are converted, and the stored samples.
 
+use proptest::prelude::*;
+
 use super::batch;
 use super::filters::{PROXY, World};
 use super::stored::sample;
@@ -71,6 +73,81 @@ fn a_seek_takes_a_date() {
     assert!(world.apply(seek(1500)).is_err());
     world.apply(seek(500)).unwrap();
     assert_eq!(world.proxy().floor(), 2);
+}
+
+fn set_time_back(offset_ms: i64) -> Command {
+    let offset = TimeOffset::ZERO.plus_millis(offset_ms);
+    Command::SetTimeBack { offset, next_times: Default::default() }
+}
+
+#[test]
+fn setting_the_time_back_keeps_the_dates_that_were_right() {
+    let mut world = World::new(None);
+    // The log's time jumps by 50,000 ms after the second event, and again after the fourth.
+    for (time_ms, offset_ms) in [
+        (1000, None),
+        (2000, None),
+        (53_000, Some(-50_000)),
+        (54_000, None),
+        (105_000, Some(-100_000)),
+    ] {
+        advance(&mut world, time_ms);
+        world.publish(1);
+        if let Some(offset_ms) = offset_ms {
+            world.apply(set_time_back(offset_ms)).unwrap();
+        }
+    }
+    let channel = world.machine.channel(CHANNEL).unwrap();
+    let date_ms = |seq| world.machine.calendar().date(channel.slot(seq).unwrap().accepted).0 / 1000;
+    assert_eq!([1, 2, 3, 4, 5].map(date_ms), [1000, 2000, 3000, 4000, 5000]);
+    for (from_ms, first) in [(500, 1), (2000, 2), (2001, 3), (3500, 4), (5000, 5)] {
+        let proxy = *world.machine.proxies.keys().last().unwrap();
+        world.apply(Command::Seek { proxy, start: Start::Time(from_ms) }).unwrap();
+        assert_eq!(world.machine.proxies.values().last().unwrap().floor(), first, "{from_ms}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_start_by_date_skips_no_time_that_has_a_later_date(
+        steps in prop::collection::vec((1u64..5000, -5000i64..5000), 1..80),
+        date_ms in 900_000u64..1_200_000,
+    ) {
+        let mut world = World::new(None);
+        let mut times = vec![1_000_000];
+        let mut offset_ms = 0;
+        for (passed_ms, by_ms) in steps {
+            times.push(times[times.len() - 1] + passed_ms);
+            advance(&mut world, times[times.len() - 1]);
+            offset_ms += by_ms;
+            let command = if by_ms < 0 { set_time_back(offset_ms) } else { set_time(offset_ms, &[]) };
+            world.apply(command).unwrap();
+            let machine = &world.machine;
+            prop_assert_eq!(machine.calendar().date(machine.stamp()), machine.date());
+        }
+        let calendar = world.machine.calendar();
+        let Start::Time(first_ms) = calendar.log_start(Start::Time(date_ms)) else { unreachable!() };
+        prop_assert!(calendar.date_ms(first_ms) >= date_ms);
+        for skipped in times.into_iter().filter(|time_ms| *time_ms < first_ms) {
+            prop_assert!(calendar.date_ms(skipped) < date_ms);
+        }
+    }
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_of_a_time_that_was_set_back_are_read() {
+    let entry = batch(Tenure(0), Timestamp(1_000_000), vec![set_time_back(-900)]);
+    let stored = sample("entry-set-time-back", &entry.encode());
+    assert_eq!(Batch::decode(stored.into()).as_ref(), Ok(&entry));
+    let mut world = World::new(None);
+    world.machine.apply_batch(4, &entry);
+    let stored = sample("machine-version-32", &world.machine.encode());
+    assert_eq!(stored[4], 32);
+    let mut machine = Machine::decode(&stored).unwrap();
+    assert_eq!(machine.encode(), stored);
+    assert_eq!([99, 950].map(|time_ms| machine.calendar().date_ms(time_ms)), [99, 50]);
+    machine.earlier_offsets = None;
+    assert_ne!(machine.hash(), world.machine.hash());
 }
 
 #[test]

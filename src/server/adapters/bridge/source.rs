@@ -140,7 +140,7 @@ impl<C: Cluster> SourceProxy<C> {
                 .map_or(Start::New, ImportBinding::start)
             {
                 // The peer reads a position as a date.
-                Start::Time(ms) => Start::Time(machine.time_offset().date_ms(ms)),
+                Start::Time(ms) => Start::Time(machine.calendar().date_ms(ms)),
                 other => other,
             }
         })

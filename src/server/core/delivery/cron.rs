@@ -90,7 +90,7 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
         loop {
             let stamp = cluster.now();
             let (now, mut due) = cluster.read(|machine| {
-                let now = machine.time_offset().date(stamp);
+                let now = machine.calendar().date(stamp);
                 (now, self.find_due(machine, now))
             });
             while !due.is_empty() {

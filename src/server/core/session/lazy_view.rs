@@ -34,7 +34,7 @@ impl<C: Cluster> View for LazyView<'_, C> {
     }
 
     fn now(&self) -> Timestamp {
-        self.cluster.read(|machine| machine.time_offset()).date(self.cluster.now())
+        self.cluster.read(|machine| machine.calendar()).date(self.cluster.now())
     }
 
     fn wall(&self) -> Timestamp {

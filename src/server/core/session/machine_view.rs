@@ -50,7 +50,7 @@ impl View for MachineView<'_> {
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {
         let Some(channel) = self.0.channel(channel) else { return 1 };
-        let since = self.0.time_offset().log_time(Timestamp(0).plus_millis(ms));
+        let since = self.0.calendar().first_time_at(Timestamp(0).plus_millis(ms));
         channel.retained_since(since).unwrap_or(channel.next_seq())
     }
 

@@ -15,7 +15,7 @@ use crate::core::delivery::{
     Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId,
 };
 use crate::core::dispatch;
-use crate::core::machine::{Machine, TimeOffset, is_of_bridge};
+use crate::core::machine::{Calendar, Machine, is_of_bridge};
 use crate::support::env::Runtime;
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
@@ -168,18 +168,18 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 message.events = message.events.into_iter().map(undated).collect();
             }
             if !message.events.is_empty() {
-                let (earlier, offset) = self.cluster.read(|machine| {
-                    (predecessors(machine, &heads, &frame), time_offset(machine, &heads))
+                let (earlier, calendar) = self.cluster.read(|machine| {
+                    (predecessors(machine, &heads, &frame), calendar(machine, &heads))
                 });
-                if offset != TimeOffset::ZERO {
+                if calendar != Calendar::default() {
                     for delivery in &mut message.events {
-                        delivery.accepted = offset.date(delivery.accepted);
+                        delivery.accepted = calendar.date(delivery.accepted);
                     }
                 }
                 if let Some(earlier) = earlier {
                     self.feed(&earlier.into()).await?;
                 }
-                self.send_backlog(&heads, offset).await?;
+                self.send_backlog(&heads, &calendar).await?;
                 self.feed(&ServerMessage::Deliver(message)).await?;
             }
             if !missing.is_empty() {
@@ -210,14 +210,14 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     }
 
     /// Sends the backlog of a durable proxy.
-    async fn send_backlog(&mut self, heads: &Heads, offset: TimeOffset) -> Result<(), End> {
+    async fn send_backlog(&mut self, heads: &Heads, calendar: &Calendar) -> Result<(), End> {
         let Some(id) = heads.proxy.filter(|_| self.version >= ROUTES_SINCE) else { return Ok(()) };
         let (consumer, channel) = (heads.consumer, heads.channel);
         let backlog = self.cluster.read_pair(|machines| {
             let machine = machines.of(channel);
             let proxy = machine.proxy(id)?;
             let (settled_below, pending) = (proxy.floor(), machine.pending(proxy));
-            let now = offset.date(self.cluster.now());
+            let now = calendar.date(self.cluster.now());
             let ack_wait_ms = proxy.service().ack_wait_ms;
             let spared_bytes = machine.spared_bytes(id);
             Some(Backlog { consumer, settled_below, pending, now, ack_wait_ms, spared_bytes })
@@ -280,17 +280,17 @@ fn predecessors(
         .then(|| Predecessors::new(heads.consumer, clusters.to_vec()))
 }
 
-/// The offset of the times that a consumer is told. A bridge gets the log's time, by which it
+/// The calendar of the times that a consumer is told. A bridge gets the log's time, by which it
 /// recognizes repeats. A proxy that is gone may have been a bridge's.
-fn time_offset(machine: &Machine, heads: &Heads) -> TimeOffset {
+fn calendar(machine: &Machine, heads: &Heads) -> Calendar {
     let may_be_bridge = |id| {
         let proxy = machine.proxy(id).or_else(|| machine.moved_proxy(id));
         proxy.is_none_or(|proxy| is_of_bridge(proxy.name()))
     };
     if machine.was_time_set() && !heads.proxy.is_some_and(may_be_bridge) {
-        machine.time_offset()
+        machine.calendar()
     } else {
-        TimeOffset::ZERO
+        Calendar::default()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::context::{AdminContext, after_change};
 use crate::core::access::random_bytes;
-use crate::core::machine::{Command, KeyRecord, TimeOffset, unknown_access_key, unknown_user};
+use crate::core::machine::{Calendar, Command, KeyRecord, unknown_access_key, unknown_user};
 use crate::transport::Net;
 use crate::types::{AccessKey, Name, Rejection, TokenDigest};
 use crate::wire::admin::{AccessKeyList, AccessKeyReport};
@@ -30,7 +30,7 @@ impl<N: Net> AdminContext<N> {
             let mut list = AccessKeyList::default();
             let keys =
                 machine.access_keys().filter(|key| user.is_none_or(|user| key.user == *user));
-            list.keys.extend(keys.map(|key| report(key, machine.time_offset())));
+            list.keys.extend(keys.map(|key| report(key, &machine.calendar())));
             list.keys.sort_by(|a, b| (&a.user, a.created_ms).cmp(&(&b.user, b.created_ms)));
             Ok(list)
         })
@@ -54,15 +54,15 @@ impl<N: Net> AdminContext<N> {
     fn access_key(&self, id: &str) -> Result<AccessKeyReport, Rejection> {
         let found = self
             .replica()
-            .read(|machine| machine.access_key(id).map(|key| report(key, machine.time_offset())));
+            .read(|machine| machine.access_key(id).map(|key| report(key, &machine.calendar())));
         found.ok_or_else(unknown_access_key)
     }
 }
 
-fn report(record: &KeyRecord, offset: TimeOffset) -> AccessKeyReport {
+fn report(record: &KeyRecord, calendar: &Calendar) -> AccessKeyReport {
     AccessKeyReport::new(
         record.key.access_key_id.clone(),
         record.user.clone(),
-        offset.date(record.created),
+        calendar.date(record.created),
     )
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::context::AdminContext;
 use crate::adapters::bridge::{BridgeState, BridgeStatus, LegState, Observed};
 use crate::core::delivery::MachinePair;
-use crate::core::machine::{Bridge, Machine, TimeOffset};
+use crate::core::machine::{Bridge, Calendar, Machine};
 use crate::transport::Net;
 use crate::types::{ClusterId, Direction, Leg, Name, Outcome, ProxyId, Timestamp};
 use crate::wire::admin::{
@@ -39,7 +39,7 @@ impl<N: Net> AdminContext<N> {
 
     fn reports_with(&self, ledgers: &Ledgers) -> (BridgeList, BridgeDetailList) {
         let (now, wall) = (self.replica().now(), self.replica().wall());
-        let offset = self.time_offset();
+        let calendar = self.calendar();
         let mut list = BridgeList { bridges: Vec::new() };
         let mut details = BridgeDetailList::default();
         self.read_state(|machines| {
@@ -54,9 +54,9 @@ impl<N: Net> AdminContext<N> {
                 let legs: Vec<_> = bridge.spec().legs.iter().map(of_leg).collect();
                 details.bridges.insert(
                     bridge.name().clone(),
-                    bridge_details(bridge, &legs, &observed, offset),
+                    bridge_details(bridge, &legs, &observed, &calendar),
                 );
-                list.bridges.push(self.bridge_report(bridge, &legs, status, offset));
+                list.bridges.push(self.bridge_report(bridge, &legs, status, &calendar));
             }
         });
         (list, details)
@@ -89,7 +89,7 @@ impl<N: Net> AdminContext<N> {
         bridge: &Bridge,
         ledgers: &[(LegLedger, bool)],
         status: BridgeStatus,
-        offset: TimeOffset,
+        calendar: &Calendar,
     ) -> BridgeReport {
         let leads = self.leadership().tenure.is_some();
         let spec = bridge.spec();
@@ -141,7 +141,7 @@ impl<N: Net> AdminContext<N> {
                 .sum(),
             last_error: status
                 .last_error
-                .or_else(|| last_loss(bridge, offset).map(|(_, text)| text)),
+                .or_else(|| last_loss(bridge, calendar).map(|(_, text)| text)),
             servers: spec.servers.clone(),
             legs,
             priorities: spec.priorities.iter().map(|(from, to)| (from.to_string(), *to)).collect(),
@@ -156,7 +156,7 @@ fn bridge_details(
     bridge: &Bridge,
     ledgers: &[(LegLedger, bool)],
     observed: &Observed,
-    offset: TimeOffset,
+    calendar: &Calendar,
 ) -> BridgeDetails {
     let mut details = BridgeDetails::default();
     for (ledger, is_known) in ledgers {
@@ -170,7 +170,7 @@ fn bridge_details(
         details.ledgers.push(leg);
     }
     details.lag_known = ledgers.iter().all(|(_, is_known)| *is_known);
-    let failed = observed.last_error_at.or_else(|| last_loss(bridge, offset).map(|(at, _)| at));
+    let failed = observed.last_error_at.or_else(|| last_loss(bridge, calendar).map(|(at, _)| at));
     details.last_error_ms = failed.map(|at| at.millis_since(Timestamp(0)));
     details
 }
@@ -244,11 +244,11 @@ fn import_ledger(
 }
 
 /// Describes the last time that an import found its proxy deleted.
-fn last_loss(bridge: &Bridge, offset: TimeOffset) -> Option<(Timestamp, String)> {
+fn last_loss(bridge: &Bridge, calendar: &Calendar) -> Option<(Timestamp, String)> {
     let bindings =
         bridge.spec().legs.iter().filter_map(|leg| Some((leg, bridge.import_binding(leg)?)));
     let (leg, binding) = bindings.filter(|(_, at)| at.lost > 0).max_by_key(|(_, at)| at.found)?;
-    let date = offset.date(binding.found);
+    let date = calendar.date(binding.found);
     let found = UNIX_EPOCH + Duration::from_micros(date.0);
     let (from, at) = (&leg.remote, humantime::format_rfc3339_seconds(found));
     let text =

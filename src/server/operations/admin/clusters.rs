@@ -147,7 +147,7 @@ impl<N: Net> AdminContext<N> {
                 let details = list.members.entry(member.name.clone()).or_default();
                 details.relay = extras.relay;
                 details.old_token_until_ms =
-                    until.map(|until| machine.time_offset().date(until).millis_since(Timestamp(0)));
+                    until.map(|until| machine.calendar().date(until).millis_since(Timestamp(0)));
             }
         });
         list

@@ -20,7 +20,7 @@ use crate::core::access::{Access, Principal};
 use crate::core::consensus::{ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, route};
 use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Reply, TimeOffset};
+use crate::core::machine::{Calendar, Command, Reply};
 use crate::core::session;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
 use crate::transport::Net;
@@ -32,7 +32,7 @@ const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// The parts of the enclosing node that the admin service uses.
 pub trait LocalNode: Send + Sync + 'static {
-    /// The node's health: `healthy`, `stopping` or `disk short`.
+    /// The node's health: `healthy`, `stopping`, `disk short` or `memory short: …`.
     fn state(&self) -> String;
     /// Called when the node has left the cluster at its own request and may stop.
     fn left(&self);
@@ -190,13 +190,13 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// What converts between the log's time and dates. It takes the machine's lock.
-    pub(super) fn time_offset(&self) -> TimeOffset {
-        self.replica().read(|machine| machine.time_offset())
+    pub(super) fn calendar(&self) -> Calendar {
+        self.replica().read(|machine| machine.calendar())
     }
 
     /// The cluster's time, as users see it. It takes the machine's lock.
     pub(super) fn date(&self) -> Timestamp {
-        self.time_offset().date(self.replica().now())
+        self.calendar().date(self.replica().now())
     }
 
     pub(super) fn last_hour(&self) -> &parking_lot::Mutex<LastHour> {

@@ -280,7 +280,7 @@ fn report(
     slot: &Slot,
     now_us: u64,
 ) -> DeadLetterReport {
-    let given_up_us = machine.time_offset().date(slot.accepted).0;
+    let given_up_us = machine.calendar().date(slot.accepted).0;
     DeadLetterReport {
         seq,
         channel: machine.channel(letter.channel).map(|channel| channel.name().clone()),

@@ -152,7 +152,7 @@ impl Baseline {
 impl Seek {
     fn new(machine: &Machine, channel: &Channel, proxy: &Proxy, start: Start) -> Seek {
         let from = proxy.floor();
-        let to = position(channel, machine.time_offset().log_start(start));
+        let to = position(channel, machine.calendar().log_start(start));
         let run_from =
             |seq: Seq| machine.unsettled_from(proxy.id(), seq).filter(|run| run.first < to);
         let runs = std::iter::successors(run_from(from), |run| run_from(run.last + 1));

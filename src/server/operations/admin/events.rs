@@ -26,7 +26,7 @@ impl<N: Net> AdminContext<N> {
             criteria.subscription = proxy.map(|proxy| subscription(machine, proxy));
             let mut page = self.empty_page(channel);
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
-            let start = machine.time_offset().log_start(query.from);
+            let start = machine.calendar().log_start(query.from);
             let range = position(channel, start)..page.end;
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
             Ok::<_, Rejection>((page, candidates))

@@ -35,8 +35,8 @@ impl<N: Net> AdminContext<N> {
             let message = format!("proxy '{name}' was removed or moved during the request");
             Rejection::new(Code::UnknownProxy, message).hint("try again")
         })?;
-        let offset = self.time_offset();
-        let date = |us| offset.date(Timestamp(us)).0;
+        let calendar = self.calendar();
+        let date = |us| calendar.date(Timestamp(us)).0;
         for job in &mut page.jobs {
             job.lease_ends_us = job.lease_ends_us.map(date);
             job.next_try_us = job.next_try_us.map(date);

@@ -30,7 +30,7 @@ impl<N: Net> AdminContext<N> {
             let channel = machine.channel_by_name(name);
             let events = seqs.iter().filter_map(|seq| {
                 let mut past = channel?.provenance(*seq)?.clone();
-                past.sent = machine.time_offset().date(past.sent);
+                past.sent = machine.calendar().date(past.sent);
                 Some((*seq, past))
             });
             Provenances::new(machine.date(), events.collect())
@@ -60,8 +60,8 @@ impl<N: Net> AdminContext<N> {
             find_proxy(machine, channel, &source.proxy)?;
             let mut tasks = machine.move_tasks_of(channel.id(), &source.proxy);
             for task in &mut tasks {
-                task.started = machine.time_offset().date(task.started);
-                task.due = machine.time_offset().date(task.due);
+                task.started = machine.calendar().date(task.started);
+                task.due = machine.calendar().date(task.due);
             }
             Ok(tasks)
         })

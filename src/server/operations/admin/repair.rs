@@ -85,7 +85,7 @@ impl<N: Net> AdminContext<N> {
         let now = self.date();
         let (before, warning) = self.read_proxy(channel, name, |machine, channel, proxy| {
             start.check(channel.name(), channel.next_seq(), now)?;
-            let start = machine.time_offset().log_start(start);
+            let start = machine.calendar().log_start(start);
             Ok((report::proxy(machine, proxy), not_retained(channel, start)))
         })?;
         match self.execute(Command::Seek { proxy: before.id, start }).await? {

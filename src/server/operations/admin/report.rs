@@ -176,7 +176,7 @@ pub fn proxy(machine: &Machine, proxy: &Proxy) -> ProxyReport {
         max_deliveries: service.max_deliveries,
         max_in_flight: service.max_in_flight,
         inactivity_expiry_ms: service.inactivity_ms,
-        last_active_us: machine.time_offset().date(proxy.last_active()).0,
+        last_active_us: machine.calendar().date(proxy.last_active()).0,
         exclusive: service.exclusive,
         holder: proxy.holder().filter(|_| service.exclusive).map(|member| member.to_string()),
         fencing_token: Some(proxy.fencing()).filter(|token| service.exclusive && *token > 0),

@@ -121,7 +121,7 @@ impl Candidates {
         let mut next = after(range.start).unwrap_or(range.end);
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
             if let Some(mut slot) = channel.slot(next) {
-                slot.accepted = machine.time_offset().date(slot.accepted);
+                slot.accepted = machine.calendar().date(slot.accepted);
                 let event_type = channel.event_type(slot.kind).cloned();
                 let dead_letter = dead_letter(machine, channel, next);
                 let first_seq = channel.first_seq_of_replay(next);

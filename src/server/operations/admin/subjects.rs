@@ -38,7 +38,7 @@ impl<N: Net> AdminContext<N> {
         })?;
         if let Some((seq, payload)) = last.filter(|(seq, _)| *seq > after) {
             let event = origin.delivered(payload.event, seq, None);
-            let accepted = self.time_offset().date(payload.accepted);
+            let accepted = self.calendar().date(payload.accepted);
             page.events.push(RetainedEvent::new(seq, Payload { accepted, event, ..payload }));
         }
         Ok(self.answer(Some(applied), page))
@@ -82,7 +82,7 @@ impl<N: Net> AdminContext<N> {
         let criteria = criteria(query)?;
         let (page, candidates) = self.replica().read(|machine| {
             let channel = machine.channel_with_last_events(name)?;
-            let start = machine.time_offset().log_start(query.from);
+            let start = machine.calendar().log_start(query.from);
             let range = position(channel, start)..channel.next_seq();
             let next = |from| channel.next_last_of_subject(from);
             let candidates =

@@ -59,6 +59,8 @@ impl<N: Net> AdminContext<N> {
             ("the state of a restore", PREDECESSORS_SINCE)
         } else if version < 16 && self.replica().read(|machine| machine.was_time_set()) {
             ("a time that was set with `cluster set-time`", 16)
+        } else if version < 17 && self.replica().read(|machine| machine.has_earlier_offsets()) {
+            ("a time that was set back with `cluster set-time`", 17)
         } else {
             return Ok(());
         };

@@ -18,19 +18,25 @@ impl<N: Net> AdminContext<N> {
         let _alone = self.time_change().write().await;
         self.linearize().await?;
         self.replica().check_version(16, "`cluster set-time`")?;
-        let old = self.time_offset();
+        let old = self.replica().read(|machine| machine.time_offset());
         let list = self.node_list().await;
         let by_ms = median_offset_ms(&list.clocks.offsets, list.nodes.len())?;
         let offset = old.plus_millis(by_ms);
         let stamp = self.replica().now();
-        let before = old.date(stamp);
-        let after = offset.date(stamp);
+        let before = old.shifted(stamp);
+        let after = offset.shifted(stamp);
         let schedules: Vec<Schedule> = self
             .replica()
             .read(|machine| machine.schedules().map(|(.., schedule)| schedule.clone()).collect());
         let (mut change, next_times) = off_runtime(move || plan(&schedules, before, after)).await?;
+        change.keeps_past_dates = by_ms < 0 && self.replica().common_version() >= 17;
         if !dry_run {
-            self.execute(Command::SetTime { offset, next_times }).await?;
+            let command = if change.keeps_past_dates {
+                Command::SetTimeBack { offset, next_times }
+            } else {
+                Command::SetTime { offset, next_times }
+            };
+            self.execute(command).await?;
             // Best-effort channels take the offset at a read, and need it for the next publish.
             self.read_state(|_| ());
             info!("the cluster's time was moved by {by_ms} ms");

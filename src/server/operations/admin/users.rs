@@ -94,7 +94,7 @@ impl<N: Net> AdminContext<N> {
     fn user_report(&self, user: &User) -> UserReport {
         let mut report = UserReport::new(user, self.replica().now());
         report.previous_token_until_ms =
-            report.previous_token_until_ms.map(|until| self.time_offset().date_ms(until));
+            report.previous_token_until_ms.map(|until| self.calendar().date_ms(until));
         report
     }
 

@@ -7,7 +7,7 @@ use super::qos::find_channel;
 use super::rejections::find_proxy;
 use crate::adapters::webhook::{self, State};
 use crate::core::access::Principal;
-use crate::core::machine::{Command, Machine, Proxy, TimeOffset, WebhookUpdate, no_webhook};
+use crate::core::machine::{Calendar, Command, Machine, Proxy, WebhookUpdate, no_webhook};
 use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl};
 use crate::wire::admin::{
@@ -103,7 +103,7 @@ impl<N: Net> AdminContext<N> {
             let reports = asked.map(|(proxy, webhook)| {
                 let mut report = WebhookReport::new(channel.clone(), proxy.name().clone(), webhook);
                 if let Some(status) = self.webhook_handle().status(proxy.first_id()) {
-                    add_status(&mut report, status, now, machine.time_offset());
+                    add_status(&mut report, status, now, &machine.calendar());
                 }
                 add_obstacle(&mut report, machine, proxy, webhook);
                 (proxy.id(), report)
@@ -132,7 +132,7 @@ impl<N: Net> AdminContext<N> {
         let first_id = self.replica().read(|machine| machine.proxy(id).map(Proxy::first_id))?;
         self.webhook_handle()
             .last_failure_of(first_id, seq)
-            .map(|from| answer(from, self.time_offset()))
+            .map(|from| answer(from, &self.calendar()))
     }
 
     /// Checks that this node would call `url`.
@@ -160,12 +160,13 @@ fn add_status(
     report: &mut WebhookReport,
     status: webhook::Status,
     now: Timestamp,
-    offset: TimeOffset,
+    calendar: &Calendar,
 ) {
     (report.state, report.reason) = (status.state.as_str().into(), status.reason);
-    report.next_attempt_us = status.next_attempt.filter(|at| *at > now).map(|at| offset.date(at).0);
-    report.last_answer = status.last_answer.map(|from| answer(from, offset));
-    report.last_failure = status.last_failure.map(|from| answer(from, offset));
+    report.next_attempt_us =
+        status.next_attempt.filter(|at| *at > now).map(|at| calendar.date(at).0);
+    report.last_answer = status.last_answer.map(|from| answer(from, calendar));
+    report.last_failure = status.last_failure.map(|from| answer(from, calendar));
     (report.delivered, report.failed) = (status.delivered, status.failed);
 }
 
@@ -192,9 +193,9 @@ fn add_obstacle(report: &mut WebhookReport, machine: &Machine, proxy: &Proxy, we
     report.next_attempt_us = None;
 }
 
-fn answer(from: webhook::Answer, offset: TimeOffset) -> WebhookAnswer {
+fn answer(from: webhook::Answer, calendar: &Calendar) -> WebhookAnswer {
     let mut answer = WebhookAnswer::default();
-    answer.at_us = offset.date(from.at).0;
+    answer.at_us = calendar.date(from.at).0;
     answer.seq = from.seq;
     answer.took_ms = from.took_ms;
     (answer.status, answer.text) = (from.status, from.text);

@@ -631,6 +631,7 @@ impl Model {
                 self.cancel_subject(*channel, *subject, true)
             }
             Command::SetTime { .. }
+            | Command::SetTimeBack { .. }
             | Command::EndDelays { .. }
             | Command::StartEvents { .. }
             | Command::SetQuota { .. }

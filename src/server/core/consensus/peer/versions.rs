@@ -131,7 +131,7 @@ fn feature(command: &Command) -> &'static str {
         Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
         Command::UpdateBridge { .. } => "changes of bridges",
         Command::RotateCluster { .. } => "new tokens for member clusters",
-        Command::SetTime { .. } => "`cluster set-time`",
+        Command::SetTime { .. } | Command::SetTimeBack { .. } => "`cluster set-time`",
         Command::SetQuota { .. } | Command::RemoveQuota { .. } => "quotas",
         Command::Transact(_) => "transactions",
         Command::EndDelays { .. } => "the early end of a delay",

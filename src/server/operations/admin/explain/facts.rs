@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome, Slot, TimeOffset};
+use crate::core::machine::{Calendar, Channel, Machine, Proxy, RecordedOutcome, Slot};
 use crate::types::{
     Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, QosKey, Seq, Timestamp,
 };
@@ -31,7 +31,7 @@ pub(super) struct ChannelFacts {
     pub is_last: bool,
     pub now: Timestamp,
     /// Turns the times of the facts into dates.
-    pub offset: TimeOffset,
+    pub calendar: Calendar,
 }
 
 impl ChannelFacts {
@@ -39,7 +39,7 @@ impl ChannelFacts {
         channel: &Channel,
         seq: Option<Seq>,
         now: Timestamp,
-        offset: TimeOffset,
+        calendar: Calendar,
     ) -> ChannelFacts {
         let best_effort = channel.admission().best_effort;
         ChannelFacts {
@@ -55,7 +55,7 @@ impl ChannelFacts {
             is_superseded: seq.is_some_and(|seq| channel.is_superseded(seq)),
             is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),
             now,
-            offset,
+            calendar,
         }
     }
 }

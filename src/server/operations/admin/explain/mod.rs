@@ -82,7 +82,7 @@ impl<N: Net> AdminContext<N> {
                 proxy.has_webhook = machines.replicated().webhook(proxy.id).is_some();
             }
             Ok::<_, Rejection>((
-                ChannelFacts::new(channel, seq, now, machine.time_offset()),
+                ChannelFacts::new(channel, seq, now, machine.calendar()),
                 self.origin(channel),
                 proxies,
             ))
@@ -99,7 +99,7 @@ impl<N: Net> AdminContext<N> {
             };
             let mut report = ExplainReport::new(channel.name.clone(), seq);
             report.retained = channel.slot.is_some();
-            report.accepted_us = channel.slot.map(|slot| channel.offset.date(slot.accepted).0);
+            report.accepted_us = channel.slot.map(|slot| channel.calendar.date(slot.accepted).0);
             report.summary = overview::summary(&channel, seq);
             report.proxies = proxies.iter().zip(&selections).map(explain).collect();
             report

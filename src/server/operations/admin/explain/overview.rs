@@ -130,7 +130,7 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
             };
             format!(
                 "Event {seq} of channel '{name}' was accepted at {}.{note}",
-                time(channel.offset.date(slot.accepted))
+                time(channel.calendar.date(slot.accepted))
             )
         }
         (Some(seq), None) if seq >= next => {

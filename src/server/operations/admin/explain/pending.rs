@@ -127,7 +127,7 @@ impl Case<'_> {
         let details = &mut explanation.details;
         (details.consumer, details.in_flight_ms) = (consumer.map(str::to_string), Some(ms));
         details.deliveries = Some(delivery);
-        details.until_us = Some(self.channel.offset.date(lease_ends).0);
+        details.until_us = Some(self.channel.calendar.date(lease_ends).0);
         explanation
     }
 
@@ -138,7 +138,7 @@ impl Case<'_> {
             self.say(EventState::Waiting, cause, format!("{subject} waits for {rest}"));
         match wait {
             Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) => {
-                explanation.details.until_us = Some(self.channel.offset.date(at).0);
+                explanation.details.until_us = Some(self.channel.calendar.date(at).0);
             }
             Wait::Key(seq) | Wait::Unreadable(seq) => explanation.details.waits_for = Some(seq),
             _ => {}
@@ -150,7 +150,7 @@ impl Case<'_> {
     fn wait_words(&self, wait: Wait) -> (&'static str, String) {
         let (channel, proxy) = (&self.channel.name, &self.proxy.name);
         let when = |at: Timestamp| {
-            let date = time(self.channel.offset.date(at));
+            let date = time(self.channel.calendar.date(at));
             format!("{date}, in {}", duration(at.millis_since(self.channel.now)))
         };
         let explain = |seq| format!("`aqueduct explain {channel} {seq} --proxy {proxy}`");

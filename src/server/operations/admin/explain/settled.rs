@@ -114,7 +114,7 @@ impl Case<'_> {
         let timeout = (service.timeout_ms > 0)
             .then(|| (slot.accepted.plus_millis(service.timeout_ms), "timeout"));
         let end = stop.into_iter().chain(timeout).min().filter(|(at, _)| *at <= self.channel.now);
-        let end = end.map(|(at, cause)| (self.channel.offset.date(at), cause));
+        let end = end.map(|(at, cause)| (self.channel.calendar.date(at), cause));
         let (cause, why) = match end {
             Some((at, cause @ "stop_time")) => {
                 (cause, format!("Its own stop time or timeout ended at {}.", time(at)))

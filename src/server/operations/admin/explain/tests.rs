@@ -59,7 +59,7 @@ impl Facts {
             proxies: 1,
             slot: Some(slot),
             now: at(100),
-            offset: Default::default(),
+            calendar: Default::default(),
         };
         let proxy = ProxyFacts {
             id: ProxyId(2),

@@ -116,8 +116,9 @@ fn cluster_hint(offset_ms: i64) -> String {
         ("early", "run `aqueduct cluster set-time`".to_string())
     };
     format!(
-        "start and stop times of events pass that much too {effect}. Set any clock that is wrong. If \
-         none is, {remedy}; {MANUAL}"
+        "start and stop times of events pass that much too {effect}, and setting the time does not \
+         change that for the events that wait now. Set any clock that is wrong. If none is, \
+         {remedy}; {MANUAL}"
     )
 }
 
