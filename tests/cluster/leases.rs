@@ -137,6 +137,23 @@ async fn a_job_outlasts_the_restart_of_the_only_node() {
 }
 
 #[tokio::test]
+async fn a_pulled_lease_that_ends_during_an_outage_can_still_be_renewed() {
+    let mut cluster = cluster(1, &[]).await;
+    ask(&cluster, "proxy create default w").await;
+    ask(&cluster, "pub default job").await;
+    let token = token(&cluster, "--commit-lease --lease 2s").await;
+    let lease_ends = tokio::time::Instant::now() + Duration::from_secs(2);
+    cluster.local.node(1).expect("a member").kill().await.expect("kill");
+    // The cluster's time makes up only for an outage of over a second.
+    tokio::time::sleep_until(lease_ends + Duration::from_secs(1)).await;
+    cluster.restart(1).await;
+    assert_eq!(ask(&cluster, "pull default --name w --wait 0.5").await, [] as [Value; 0]);
+    ask(&cluster, &format!("touch default w {token} --lease 1m")).await;
+    ask(&cluster, &format!("ack default w {token}")).await;
+    assert_eq!(ledger(&cluster, "w").await, [1, 0]);
+}
+
+#[tokio::test]
 async fn a_worker_that_dies_with_the_leader_holds_its_job_for_seconds() {
     let mut cluster = cluster(3, &[]).await;
     ask(&cluster, "proxy create default w --ack-wait-ms 1h").await;

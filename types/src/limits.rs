@@ -98,7 +98,8 @@ pub const START_AHEAD_MS_MAX: u64 = 5_000;
 pub const ACK_WAIT_MS: u64 = 30_000;
 /// The longest lease that a pull or a touch may ask for: 12 hours. A longer one is refused.
 pub const LEASE_MS_MAX: u64 = 43_200_000;
-/// How long a push consumer that lost its leader or its relay has to come back and claim its events.
+/// How long a worker has under a new leader to claim or renew its leases, and a push consumer after it
+/// has lost its relay.
 /// A lease of less than two seconds shortens it, to that lease plus three seconds.
 pub const CLAIM_WAIT_MS: u64 = 5_000;
 /// The default limit on unsettled deliveries per proxy.

@@ -145,3 +145,23 @@ def test_a_failed_renewal_is_repeated_every_second(
         worker.work(channel, "long", lambda _: is_back.wait(SOON), until_empty=True)
     assert is_back.is_set()
     assert max(later - earlier for earlier, later in itertools.pairwise(times)) < 2
+
+
+def test_a_job_that_ends_during_a_long_outage_is_acknowledged_after_it(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    def handle(job: Delivery) -> None:
+        back = time.monotonic() + 2
+        gateway.own_status = lambda _: 503 if time.monotonic() < back else None
+        runs.append(job.delivery)
+
+    client.ensure_proxy(channel, "long", qos={"ack_wait": "10m"})
+    client.publish(channel, 1)
+    runs: list[int] = []
+    with (
+        Gateway(cluster) as gateway,
+        Client(gateway.url, gateway.token, timeout=0.5) as worker,
+        working(worker, channel, "long", handle),
+    ):
+        cluster.until(lambda: cluster.api("GET", f"{channel}/proxies/long")["acked"] == 1)
+    assert runs == [1]

@@ -79,6 +79,7 @@ export class Leases {
     private readonly path: string,
     private readonly worker: string,
     private readonly pin: Pin,
+    private readonly stop: AbortSignal,
   ) {
     allLeases.add(this);
   }
@@ -102,12 +103,12 @@ export class Leases {
     this.#held.set(token, seq);
   }
 
-  /** Tries for the client's timeout to settle an event, and logs a failure. Resolves with whether it is settled. */
+  /** Settles an event, and logs a failure. Resolves with whether it is settled. */
   async settle(pulled: Pulled, verdict: Verdict): Promise<boolean> {
     const key = JSON.stringify(verdict);
     this.expectEnd(pulled);
     try {
-      await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
+      await this.#repeatUntilStopped((cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
       return true;
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
@@ -172,6 +173,23 @@ export class Leases {
     allLeases.delete(this);
     this.#endRenewals();
     this.#closed.abort();
+  }
+
+  /** Outlasts an outage, after which an unsettled job would run again. */
+  async #repeatUntilStopped(attempt: Attempt<void>): Promise<void> {
+    let isFinal = false;
+    const noted: Attempt<void> = async (cancellation) => {
+      const outcome = await attempt(cancellation);
+      isFinal = "problem" in outcome && outcome.isFinal;
+      return outcome;
+    };
+    for (;;) {
+      try {
+        return await repeat(this.nodes, noted);
+      } catch (error) {
+        if (isFinal || this.stop.aborted || !(error instanceof AqueductError)) throw error;
+      }
+    }
   }
 
   #renewUnlessRenewing(): void {

@@ -59,7 +59,7 @@ export class Source {
   async open(): Promise<void> {
     const proxy = await this.#call(this.#report);
     if (!proxy) return;
-    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin);
+    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, this.stop);
     this.#adopt(proxy);
   }
 

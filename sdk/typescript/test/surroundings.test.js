@@ -131,3 +131,19 @@ for (const hangs of [false, true]) {
     assert.ok(times.every((time, index) => index === 0 || time - times[index - 1] < 2000), String(times));
   });
 }
+
+test("a job that ends during a long outage is acknowledged after it", async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "long", { qos: { ack_wait: "10m" } });
+  await client.publish(channel, 1);
+  const leader = await leaderUrl();
+  let back = 0;
+  const front = await serve(context, (request, response) => (Date.now() < back ? reply(response, 503, {}) : forward(leader, request, response)));
+  const stop = new AbortController();
+  context.after(() => stop.abort());
+  const handle = () => void (back = Date.now() + 2000);
+  const working = new Client(front.url, { timeoutMs: 500, ...quiet }).work(channel, "long", handle, { signal: stop.signal });
+  await until(async () => (await api("GET", `${channel}/proxies/long`)).acked === 1);
+  stop.abort();
+  await working;
+});

@@ -10,7 +10,7 @@ from . import _json
 from ._errors import AqueductError, OutcomeUnknown
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
 from ._runtime import complete
-from ._session import Pin, Request, Session, Unwanted
+from ._session import STOP_CHECK, Pin, Request, Session, Unwanted
 from ._threads import Threads, Wakeup
 
 # The API's limit on the tokens of a request.
@@ -60,6 +60,7 @@ class Leases:
         worker: str,
         lease_ms: int,
         pin: Pin,
+        is_stopped: Callable[[], bool],
         on_settled: Callable[[], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
@@ -68,6 +69,7 @@ class Leases:
         self.lease_ms = lease_ms
         self._worker = worker
         self._pin = pin
+        self._is_stopped = is_stopped
         self._on_settled = on_settled
         self._lock = threading.Lock()
         # The sequence of each event, by its token.
@@ -294,12 +296,22 @@ class Leases:
         request.attempt_timeout = min(max(self.lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         return request
 
+    def _call_until_stopped(self, request: Request) -> Any:
+        """Outlasts an outage, after which an unsettled job would run again."""
+        while True:
+            try:
+                return complete(self._session.call(request))
+            except AqueductError as error:
+                if self._is_stopped() or not self._session.nodes.is_temporary(error):
+                    raise
+            time.sleep(STOP_CHECK)
+
     def _send(
         self, action: str, tokens: Sequence[str], options: dict[str, Any]
     ) -> dict[str, AqueductError]:
         """Returns the errors by token."""
         try:
-            answer = complete(self._session.call(self._request(action, tokens, options)))
+            answer = self._call_until_stopped(self._request(action, tokens, options))
         except AqueductError as error:
             if "back_off" in options and "unknown field `back_off`" in error.message:
                 older = {name: value for name, value in options.items() if name != "back_off"}

@@ -76,6 +76,7 @@ class Source:
             worker.name,
             self._lease_ms,
             self._pin,
+            worker.is_stopped,
             worker.wake,
             worker.on_error,
         )

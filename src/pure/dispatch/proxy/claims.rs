@@ -57,8 +57,9 @@ impl Queue {
             let by = Protected { identity, pulls: holder.pulled };
             let unused = ConsumerKey(INHERITED_KEYS + 1 + keys.len() as u64);
             let consumer = *keys.entry((by.identity, by.pulls)).or_insert(unused);
-            let wait = if by.pulls { Timestamp(0) } else { self.claim_deadline(now) };
-            let state = State::InFlight { consumer, since: now, due: holder.until.max(wait) };
+            // Nobody could renew a lease while there was no leader.
+            let due = holder.until.max(self.claim_deadline(now));
+            let state = State::InFlight { consumer, since: now, due };
             for seq in range.first..=range.last {
                 let entry = self.entry_for(view, seq, record.lease, state);
                 let Some(mut entry) = entry else { continue };
