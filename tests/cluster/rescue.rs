@@ -109,4 +109,10 @@ async fn a_rescue_replaces_older_last_values_and_names_the_newer_ones_that_it_le
     {
         assert_eq!(last(&live, subject).await, value, "{subject}");
     }
+
+    // A script that numbers its events still runs, and is warned.
+    let event = r#"{"specversion":"1.0","id":"1","source":"/t","type":"t","subject":"a"}"#;
+    let flags = ["--cloud-event", "--rescued", "--lane", "script", "--sequence", "1"];
+    let output = live.run(&[&["pub", "orders", event], &flags[..]].concat()).await;
+    assert!(output.status.success() && both(&output).contains("can replace newer"), "{output:?}");
 }

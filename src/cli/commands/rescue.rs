@@ -15,11 +15,12 @@ use super::events::pages::Pages;
 use super::publish::records::Record;
 use super::receive::{rfc3339, say};
 use crate::args::{Common, Publish};
+use crate::client::AdminError;
 use crate::server::filter::Origin;
 use crate::support::connect::{self, Admin};
 use crate::support::exit::Failure;
 use crate::support::output;
-use crate::types::{CloudDefaults, Event, Name, QosKey, Value};
+use crate::types::{CloudDefaults, Code, Event, Name, QosKey, Value};
 use crate::wire::admin::Target;
 
 /// The field with the time of an event's first acceptance, in microseconds since the Unix epoch.
@@ -61,11 +62,17 @@ pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
     Ok(())
 }
 
+fn warn_unchecked(why: &str) {
+    say(format_args!("warning: rescued events can replace newer last values, because {why}"));
+}
+
 /// Keeps rescued events from replacing the newer last values of a channel with `keep_last`.
 pub struct LastValues {
     admin: Admin,
     channel: Name,
     runtime: Handle,
+    /// False once the cluster has refused to show a last value.
+    may_read: bool,
     /// The subjects that had no value when an event without a time was published for them. The
     /// channel's `max_subjects` bounds their number.
     begun: HashSet<String>,
@@ -81,7 +88,14 @@ impl LastValues {
         }
         let admin = connect::admin(common)?;
         let channel = flags.channel.clone();
-        let qos = admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value.qos;
+        let qos = match admin.qos_values(&Target::Channel { channel: channel.clone() }).await {
+            Ok(answer) => answer.value.qos,
+            Err(AdminError::Refused(refusal)) if refusal.code == Code::NotAllowed => {
+                warn_unchecked(&refusal.message);
+                return Ok(None);
+            }
+            Err(error) => return Err(error.into()),
+        };
         if QosKey::KEEP_LAST.resolve(&[&qos]) == 0 {
             if QosKey::ON_SAME_SUBJECT.resolve(&[&qos]) != 0 {
                 say(format_args!(
@@ -92,16 +106,15 @@ impl LastValues {
             return Ok(None);
         }
         if flags.sequence.is_some() || flags.count.is_some() {
-            let message =
-                "with --sequence or --count, rescued events could replace newer last values";
-            return Err(Failure::usage(message)
-                .hint("leave that option out; a repeat is recognized by the events' ids"));
+            warn_unchecked("no event can be left out with --sequence or --count");
+            return Ok(None);
         }
         let runtime = Handle::current();
         Ok(Some(LastValues {
             admin,
             channel,
             runtime,
+            may_read: true,
             begun: HashSet::new(),
             left_out: Arc::default(),
         }))
@@ -124,10 +137,20 @@ impl LastValues {
     fn objection(&mut self, event: &Event) -> Result<Option<String>, Failure> {
         let subject = &event.header.name;
         let accepted = first_accepted(event);
-        if subject.is_empty() || (accepted.is_none() && self.begun.contains(subject)) {
+        if !self.may_read
+            || subject.is_empty()
+            || (accepted.is_none() && self.begun.contains(subject))
+        {
             return Ok(None);
         }
-        let last = self.runtime.block_on(self.admin.last_event(&self.channel, subject))?;
+        let last = match self.runtime.block_on(self.admin.last_event(&self.channel, subject)) {
+            Err(AdminError::Refused(refusal)) if refusal.code == Code::NotAllowed => {
+                warn_unchecked(&refusal.message);
+                self.may_read = false;
+                return Ok(None);
+            }
+            last => last?,
+        };
         Ok(match (last, accepted) {
             (Some(last), Some(accepted)) => {
                 let value = last.event.decode().map_err(anyhow::Error::from)?;
