@@ -7,6 +7,7 @@
  * state of its own, so any thread may come by at any time, before main() too.
  *
  * With AQUEDUCT_SHIM_NAMES, host names are looked up in that directory alone: see names.rs.
+ * AQUEDUCT_SHIM_LOOKUP_MS makes each of those lookups take that long.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -188,7 +189,10 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     snprintf(link, sizeof link, "%s/%s", names, name);
     struct addrinfo numeric = hints ? *hints : (struct addrinfo){0};
     numeric.ai_flags |= AI_NUMERICHOST;
-    return real(readlink(link, ip, sizeof ip - 1) > 0 ? ip : name, service, &numeric, found);
+    const char *delay_ms = getenv("AQUEDUCT_SHIM_LOOKUP_MS");
+    int is_known = readlink(link, ip, sizeof ip - 1) > 0;
+    if (is_known && delay_ms) sleep_ms((uint32_t)atoi(delay_ms));
+    return real(is_known ? ip : name, service, &numeric, found);
 }
 
 static int64_t offset_of(clockid_t clock) {

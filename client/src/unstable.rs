@@ -9,6 +9,7 @@ pub use crate::debug_without_token;
 pub use crate::transport::by_scheme::ByScheme;
 pub use crate::transport::network::destination;
 pub use crate::transport::resolve::{STAGGER, dial_each};
+pub use crate::transport::resolver::{LOOKUPS_MAX, Resolver, await_name, cause_of_silence};
 pub use crate::transport::splice::splice_with_last;
 pub use crate::types::unstable::*;
 #[cfg(feature = "admin")]

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use crate::transport::resolver::cause_of_silence;
 use crate::transport::{FrameError, Net, Reader, TlsError, Writer, exchange};
 use crate::types::{Rejection, limits};
 use crate::wire::{Encoded, Greeting, Welcome, WireError};
@@ -22,7 +23,10 @@ pub enum HandshakeError {
     #[error("{addr} does not answer as an Aqueduct node: {error}")]
     Nonsense { addr: String, error: WireError },
     /// The server did not answer within `ms` milliseconds.
-    #[error("{addr} does not answer within {ms} ms: is the node alive, and reachable from here?")]
+    #[error(
+        "{addr} does not answer within {ms} ms: {}",
+        cause_of_silence(addr, "is the node alive, and reachable from here?")
+    )]
     Timeout { addr: String, ms: u128 },
 }
 

@@ -29,6 +29,7 @@ pub(crate) mod network;
 pub(crate) mod quic;
 mod reader;
 pub(crate) mod resolve;
+pub(crate) mod resolver;
 #[cfg(feature = "rpc")]
 pub(crate) mod rpc;
 pub(crate) mod splice;

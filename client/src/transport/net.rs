@@ -86,7 +86,7 @@ impl Net for TcpNet {
     }
 
     async fn resolve(&self, addr: &str) -> Vec<SocketAddr> {
-        resolve::lookup_detached(addr).await
+        super::resolver::addresses(addr).await.unwrap_or_default()
     }
 }
 

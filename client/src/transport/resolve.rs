@@ -8,15 +8,15 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tokio::sync::oneshot;
 
+use super::resolver;
 use crate::runtime::Runtime;
 
 /// The most addresses of one name that are dialled.
@@ -37,7 +37,8 @@ pub(super) async fn lookup(addr: &str) -> io::Result<Vec<SocketAddr>> {
     if let Some(one) = address_of_turn(addr) {
         return Ok(vec![one]);
     }
-    let all: Vec<SocketAddr> = tokio::net::lookup_host(addr).await?.take(ADDRESSES_MAX).collect();
+    let mut all = resolver::addresses(addr).await?;
+    all.truncate(ADDRESSES_MAX);
     let _ = TURN.try_with(|(resolved, _)| resolved.set((addr.into(), all.clone())));
     Ok(address_of_turn(addr).map_or(all, |one| vec![one]))
 }
@@ -48,18 +49,6 @@ fn address_of_turn(addr: &str) -> Option<SocketAddr> {
         all.get(turn.checked_rem(all.len())?).copied()
     });
     chosen.ok().flatten()
-}
-
-/// The addresses of `HOST:PORT`, or none. A runtime waits for its blocking tasks when it ends, so a
-/// lookup that nobody may need runs on a thread of its own.
-pub(super) async fn lookup_detached(addr: &str) -> Vec<SocketAddr> {
-    if let Ok(literal) = addr.parse() {
-        return vec![literal];
-    }
-    let ((sender, answer), addr) = (oneshot::channel(), addr.to_string());
-    let resolve = move || sender.send(addr.to_socket_addrs().into_iter().flatten().collect());
-    drop(std::thread::Builder::new().name("aqueduct-lookup".into()).spawn(resolve));
-    answer.await.unwrap_or_default()
 }
 
 /// Makes `attempt`, a dial with its handshake, for each address of the name that it dials, from the

@@ -127,7 +127,9 @@ fn note_if_unreachable(common: &Common) {
             let why = match tokio::time::timeout(NOTE_AFTER, select_ok(dials)).await {
                 Ok(Ok(_)) => return,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "no answer".into(),
+                Err(_) => addresses.iter().fold("no answer".into(), |why, address| {
+                    aqueduct_client::unstable::cause_of_silence(address, why)
+                }),
             };
             let servers = servers.join(", ");
             let how_long = match seconds < values::FOREVER_SECS {

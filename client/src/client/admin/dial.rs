@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use crate::client::greet::{HandshakeError, greet};
 use crate::client::tls_failures::Attempt;
+use crate::transport::resolver::cause_of_silence;
 use crate::transport::{Net, reunite};
 use crate::types::Rejection;
 use crate::wire::admin::AdminServiceClient;
@@ -71,6 +72,9 @@ pub(super) async fn attempt<N: Net>(
     };
     match tokio::time::timeout(patience, dialled).await {
         Ok(done) => done,
-        Err(_) => Err((unreachable(format!("no answer within {patience:?}")), Attempt::Undecided)),
+        Err(_) => {
+            let why = cause_of_silence(addr, format!("no answer within {patience:?}"));
+            Err((unreachable(why), Attempt::Undecided))
+        }
     }
 }

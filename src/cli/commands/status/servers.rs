@@ -43,7 +43,10 @@ pub async fn check(common: &Common) -> Result<(), Failure> {
 async fn greet(common: &Common) -> Result<Vec<(&String, Welcome)>, Failure> {
     let network = connect::network(common)?;
     let hello = Hello { token: connect::token(common)?, ..Hello::new(Service::Admin, "admin") };
-    let dials = common.servers.iter().map(|addr| dial_admin(&network, addr, &hello, ANSWER_MAX));
+    let dials = common.servers.iter().map(async |addr| {
+        aqueduct_client::unstable::await_name(addr).await;
+        dial_admin(&network, addr, &hello, ANSWER_MAX).await
+    });
     let answers = common.servers.iter().zip(join_all(dials).await);
     let answers = answers.filter_map(|(addr, answer)| Some((addr, answer.ok()?.1)));
     Ok(answers.filter(|(_, welcome)| welcome.cluster != ClusterId(0)).collect())

@@ -14,7 +14,7 @@ use super::connection::{Connection, describe};
 use super::limits::CONNECT_TIME_MAX;
 use super::message::Message;
 use super::outcome::Outcome;
-use super::resolve::Resolver;
+use super::resolve::{Resolver, resolve};
 use crate::types::Webhook;
 
 /// The last step of a request, in which the endpoint has it.
@@ -85,7 +85,7 @@ impl Endpoint {
         let (allow, url) = (&self.policy.allow, &self.webhook.url);
         let not_allowed = |refusal| Outcome::not_allowed(&refusal);
         allow.check_host(url.host(), url.port()).map_err(not_allowed)?;
-        let ips = self.resolver.resolve(url.host()).await;
+        let ips = resolve(&self.resolver, url.host()).await;
         let ips = ips.map_err(|why| Outcome::unsent(&why))?;
         allow.select(url.host(), url.port(), &ips).map_err(not_allowed)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::resolve::Resolver;
+use super::resolve::{Resolver, resolve};
 use super::status::SharedRecord;
 use super::{Answer, Policy, Status};
 use crate::types::{ProxyId, Rejection, Seq, WebhookUrl};
@@ -49,7 +49,7 @@ impl Handle {
     pub async fn check(&self, url: &WebhookUrl) -> Result<(), Rejection> {
         let (policy, host, port) = (self.policy(), url.host(), url.port());
         policy.allow.check_host(host, port)?;
-        match tokio::time::timeout(CHECK_TIME_MAX, self.resolver.resolve(host)).await {
+        match tokio::time::timeout(CHECK_TIME_MAX, resolve(&self.resolver, host)).await {
             Ok(Ok(ips)) => policy.allow.select(host, port, &ips).map(drop),
             _ if policy.allow.has_name(host, port) => Ok(()),
             _ => {

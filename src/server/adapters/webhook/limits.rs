@@ -12,7 +12,7 @@ pub const REQUEST_BYTES_MAX: usize = 128 << 20;
 /// Bytes of events that a webhook takes at once, unless a single event is larger.
 pub const FETCH_BYTES_MAX: u64 = 256 << 10;
 /// Names that are looked up at a time. A further lookup fails.
-pub const LOOKUPS_MAX: usize = 512;
+pub const LOOKUPS_MAX: usize = aqueduct_client::unstable::LOOKUPS_MAX;
 
 /// The longest time for a request. Below it, the proxy's `ack_wait` is the limit.
 pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(900);

@@ -1,6 +1,7 @@
 //! Checks the advertised addresses, and the settings by which a node finds its cluster.
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::cell::LazyCell;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use super::check::{Findings, is_loopback, is_remote};
 use super::{Config, Level, Settings};
@@ -78,13 +79,11 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
     let is_local = |(listener, at): &(&Listener, &str)| !listener.is_optional() && is_loopback(at);
     let mut local: Vec<_> = listeners::enabled(settings).filter(is_local).collect();
     // Address translation can lead to another address, but not from one loopback address to another.
-    let leads_to = |at: &str| {
-        let port = at.rsplit_once(':').map_or("0", |(_, port)| port);
-        let bound: Vec<_> = at.to_socket_addrs().into_iter().flatten().collect();
-        format!("{host}:{port}")
-            .to_socket_addrs()
-            .is_ok_and(|mut all| all.any(|a| bound.contains(&a)))
+    let ips = |found: std::io::Result<std::vec::IntoIter<SocketAddr>>| -> Vec<IpAddr> {
+        found.into_iter().flatten().map(|address| address.ip()).collect()
     };
+    let advertised = LazyCell::new(|| ips(format!("{host}:0").to_socket_addrs()));
+    let leads_to = |at: &str| ips(at.to_socket_addrs()).iter().any(|ip| advertised.contains(ip));
     local.retain(|(_, at)| !leads_to(at));
     if local.is_empty() {
         return findings.ok(key, format!("others reach this node at {host}"));

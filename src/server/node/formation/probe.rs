@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::cause_of_silence;
 use futures::future::{BoxFuture, join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -58,9 +59,10 @@ impl Peer {
 /// Probes all these addresses at once. The results are in their order.
 pub async fn probe_all(context: &NodeContext, addresses: Vec<String>) -> Vec<(String, Peer)> {
     let probes = addresses.into_iter().map(|addr| async move {
-        let late = |_| Err(format!("no answer within {PROBE_MAX:?}"));
+        let late = |_| Err(cause_of_silence(&addr, format!("no answer within {PROBE_MAX:?}")));
         let answer = tokio::time::timeout(PROBE_MAX, probe(context, &addr)).await;
-        (addr, answer.unwrap_or_else(late).unwrap_or_else(Peer::Silent))
+        let peer = answer.unwrap_or_else(late).unwrap_or_else(Peer::Silent);
+        (addr, peer)
     });
     join_all(probes).await
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::await_name;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tarpc::context::Context;
@@ -55,6 +56,7 @@ pub struct OccupantProbe<N> {
 impl<N: Net> OccupantProbe<N> {
     /// Looks for `node` at `addr`; with `None`, for any node of the cluster.
     pub async fn call(&self, node: Option<NodeId>, addr: &str) -> Occupant {
+        await_name(addr).await;
         // The hello names no node, so it causes no call in return.
         let hello =
             Hello { token: self.token.clone(), ..Hello::new(Service::RelayAdmin, "copy check") };

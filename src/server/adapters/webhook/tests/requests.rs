@@ -31,7 +31,7 @@ async fn endpoint(allow: &str) -> (TcpListener, Endpoint) {
     let secret = WebhookSecret::from_key([7; 32]);
     let webhook = Arc::new(Webhook::new(url.parse().unwrap(), secret, Name::new("root").unwrap()));
     let policy = Arc::new(Policy::new(AllowList::parse(&[allow]).unwrap(), None).unwrap());
-    let resolver = Resolver::asking(|_| Ok(vec![Ipv4Addr::LOCALHOST.into()]));
+    let resolver = Resolver::asking(|_| Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]));
     (listener, Endpoint { webhook, policy, resolver })
 }
 
@@ -119,7 +119,7 @@ async fn a_slow_name_is_looked_up_once_and_delays_no_other() {
             counted.fetch_add(1, Ordering::Relaxed);
             ended.wait();
         }
-        Ok(vec![Ipv4Addr::LOCALHOST.into()])
+        Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()])
     });
     let (_listener, endpoint) = endpoint("127.0.0.1").await;
     let endpoint = Endpoint { resolver: resolver.clone(), ..endpoint };
@@ -127,7 +127,7 @@ async fn a_slow_name_is_looked_up_once_and_delays_no_other() {
         let (outcome, _) = endpoint.post(&message(), None, Duration::from_millis(10)).await;
         assert_eq!(outcome.text, "no address from DNS within 10ms");
     }
-    assert!(resolver.resolve("other.test").await.is_ok());
+    assert!(resolver.fresh("other.test").await.is_ok());
     end.wait();
     assert_eq!(lookups.load(Ordering::Relaxed), 1);
 }

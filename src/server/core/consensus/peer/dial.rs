@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use aqueduct_client::unstable::cause_of_silence;
 use thiserror::Error;
 
 use crate::support::env::Runtime;
@@ -47,7 +48,7 @@ pub(crate) enum DialError {
     Refused(Rejection),
     #[error("{addr} is node {found} of cluster {cluster}, not the one that was dialled")]
     Stranger { addr: String, found: NodeId, cluster: ClusterId },
-    #[error("{0} does not answer")]
+    #[error("{}", cause_of_silence(&.0.peer_addr, format!("{} does not answer", .0)))]
     Silent(Member),
 }
 
