@@ -15,6 +15,8 @@ use crate::types::ClusterId;
 
 /// How long an election may take before the other voters are asked, and the pause between rounds.
 const ASK_AFTER: Duration = Duration::from_secs(2);
+/// A write that takes this long is the reason, whatever the other voters say.
+const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Keeps the reason in `health` up to date. Never completes.
 pub async fn explain_outages(
@@ -32,7 +34,12 @@ pub async fn explain_outages(
             let peers = probe_all(context, voters.iter().map(|v| v.peer_addr.clone()).collect());
             let answers: Vec<_> =
                 voters.into_iter().zip(peers.await).map(|(v, p)| (v, p.1)).collect();
-            let mut why = explain(replica.cluster_id(), replica.member(), &answers);
+            // A node follows a new leader only when it has synced its vote.
+            let mut why = if replica.disk_wait() >= DISK_WAIT_MAX {
+                "this node waits for a write to its disk; check that disk".into()
+            } else {
+                explain(replica.cluster_id(), replica.member(), &answers)
+            };
             if let Some(evidence) = replica.refused_candidate() {
                 why += &format!(
                     ". Also, {evidence}, so neither votes for the other. If no majority that agrees \
@@ -74,7 +81,10 @@ fn explain(cluster: ClusterId, own: &Member, voters: &[(Member, Peer)]) -> Strin
         voters
             .iter()
             .filter(|answer| wanted(answer))
-            .map(|(v, _)| v.to_string())
+            .map(|(voter, peer)| match peer {
+                Peer::Silent(why) if !why.is_empty() => format!("{voter} ({why})"),
+                _ => voter.to_string(),
+            })
             .collect::<Vec<_>>()
     };
     let lost = list(&|(_, peer)| matches!(peer, Peer::Empty(_)));

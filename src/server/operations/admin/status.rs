@@ -93,7 +93,9 @@ fn keep_one_leader(
     let (term, leader) = latest.unwrap_or(known);
     for node in nodes.iter_mut().filter(|node| node.role == Role::Leader && node.term < term) {
         node.role = Role::Follower;
-        node.state = "catching up".into();
+        if node.state == "healthy" {
+            node.state = "catching up".into();
+        }
     }
     (term, leader)
 }

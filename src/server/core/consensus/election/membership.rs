@@ -32,6 +32,8 @@ const CAUGHT_UP_ENTRIES: u64 = 256;
 const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 /// Longest wait for a leadership transfer, besides the time of its election.
 pub(in crate::core::consensus) const TRANSFER_MAX: Duration = Duration::from_secs(5);
+/// How often a leader looks whether its successor has the whole log.
+const FIT_CHECK_EVERY: Duration = Duration::from_millis(5);
 
 impl<E: RaftRuntime> Replica<E> {
     /// The members of the effective configuration, by id. One that has moved has the peer address
@@ -213,11 +215,14 @@ impl<E: RaftRuntime> Replica<E> {
                 None => MembershipError::LastVoter(me),
             });
         };
+        let time_max = TRANSFER_MAX + 2 * self.times().election(0);
+        if to.is_some() {
+            self.wait_fit_to_lead(target, time_max).await?;
+        }
         let _prepared = self.preparation().run(self.env()).await;
         self.check_leading()?;
         let started = self.raft().trigger().transfer_leader(target.0).await;
         started.map_err(|error| MembershipError::Failed(error.to_string()))?;
-        let time_max = TRANSFER_MAX + 2 * self.times().election(0);
         let mut leadership = self.leadership();
         let gone =
             leadership.wait_for(|seen| seen.leader.as_ref().is_some_and(|leader| leader.id != me));
@@ -228,6 +233,33 @@ impl<E: RaftRuntime> Replica<E> {
             () = self.env().sleep(time_max) => {
                 Err(MembershipError::Behind { node: target, seconds: time_max.as_secs() })
             }
+        }
+    }
+
+    /// Waits until `node` answers and has the log as it is now. A handover ends the heartbeats for
+    /// good, so one to a stalled node would leave the cluster without a leader until an election.
+    async fn wait_fit_to_lead(
+        &self,
+        node: NodeId,
+        time_max: Duration,
+    ) -> Result<(), MembershipError> {
+        let last = self.status().last_log;
+        let until = self.env().monotonic() + time_max;
+        loop {
+            self.check_leading()?;
+            let has_log = |info: &MemberInfo| info.member.id == node && info.matched >= Some(last);
+            if self.members().iter().any(has_log)
+                && self.heard_within(self.patience()).contains(&node.0)
+            {
+                return Ok(());
+            }
+            if self.env().monotonic() >= until {
+                return Err(MembershipError::Failed(format!(
+                    "node {node} cannot lead now, because it is down, stalled or far behind; \
+                     `aqueduct status` shows its state"
+                )));
+            }
+            self.env().sleep(FIT_CHECK_EVERY).await;
         }
     }
 

@@ -91,6 +91,11 @@ impl<E: RaftRuntime> Replica<E> {
         *self.stall_state().found.lock()
     }
 
+    /// For how long this node has been waiting for a write to its log.
+    pub(crate) fn disk_wait(&self) -> Duration {
+        self.log_activity().busy_for(self.env().monotonic())
+    }
+
     /// Runs until it is dropped.
     pub(in crate::core::consensus) async fn watch_for_stalls(self) {
         let mut waiting = None;

@@ -31,6 +31,8 @@ const ELECTION_STRETCH_MAX: f64 = 128.0;
 const DELAYS_PER_LEASE: f64 = 3.0;
 /// The longest time of an election is this many syncs. The shortest covers two saved votes.
 const SYNCS_PER_ELECTION: f64 = 8.0;
+/// A slow sync that has not recurred counts as this long at most: the disk has only paused.
+const SINGLE_SYNC_MAX: Duration = Duration::from_secs(1);
 /// Each failed election doubles the time of the next, up to this many times.
 const DOUBLINGS_MAX: u32 = 3;
 /// A disk that has finished nothing for this long counts as hung, at the default timing.
@@ -181,7 +183,9 @@ impl Delays {
             Cause::Processor => estimate(&self.scheduling, now),
             // One long gap is a fault that has ended, and says nothing about the next.
             Cause::Heartbeats => self.heartbeat_gaps.recurring(now),
-            Cause::Disk => estimate(&self.syncs, now),
+            Cause::Disk => {
+                estimate(&self.syncs, now).min(self.syncs.recurring(now).max(SINGLE_SYNC_MAX))
+            }
             Cause::Elections => Duration::ZERO,
         };
         let of = |cause| factor(cause, delay(cause, Samples::expected)).max(1.0);
@@ -399,6 +403,8 @@ mod tests {
             (with_round_trips([500, 900]), [1500, 2250, 750], Some(Cause::Network)),
             (Delays { syncs: samples(5, 1000), ..quick() }, [500, 750, 4000], Some(Cause::Disk)),
             (Delays { syncs: samples(1, 1000), ..quick() }, [500, 750, 4000], None),
+            (Delays { syncs: samples(1, 5000), ..quick() }, [500, 750, 4000], None),
+            (Delays { syncs: samples(3, 2000), ..quick() }, [500, 750, 8000], Some(Cause::Disk)),
             (Delays { heartbeat_gaps: samples(1, 500), ..quick() }, [500, 750, 250], None),
             (
                 Delays { heartbeat_gaps: samples(3, 500), ..quick() },

@@ -77,12 +77,15 @@ impl LogActivity {
         self.0.state.lock().unfinished > 0
     }
 
-    /// For how long the disk has had work and finished none, if that is so long that it counts as hung.
-    pub fn hung_for(&self, now: Duration) -> Option<Duration> {
-        let stall_max = self.0.timeouts.current().disk_stall();
+    /// For how long the disk has had work and finished none.
+    pub fn busy_for(&self, now: Duration) -> Duration {
         let state = self.0.state.lock();
-        let time = now.saturating_sub(state.working_since);
-        (state.unfinished > 0 && time >= stall_max).then_some(time)
+        if state.unfinished > 0 { now.saturating_sub(state.working_since) } else { Duration::ZERO }
+    }
+
+    /// [`LogActivity::busy_for`], if that is so long that the disk counts as hung.
+    pub fn hung_for(&self, now: Duration) -> Option<Duration> {
+        Some(self.busy_for(now)).filter(|time| *time >= self.0.timeouts.current().disk_stall())
     }
 
     /// Records that the entries up to `index` are committed.
