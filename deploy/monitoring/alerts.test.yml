@@ -258,6 +258,34 @@ tests:
             exp_annotations:
               summary: "n1 refuses publishes for want of disk space on a majority"
               runbook: docs/operate/alerts.md#aqueductpublishesrefused
+  - name: AqueductMemoryLow
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_memory_used_bytes{job="aqueduct",instance="n1"}', values: 90x60}
+      - {series: 'aqueduct_memory_threshold_bytes{job="aqueduct",instance="n1"}', values: 100x60}
+      - {series: 'aqueduct_memory_used_bytes{job="aqueduct-quiet",instance="n1"}', values: 90x60}
+      - {series: 'aqueduct_memory_threshold_bytes{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductMemoryLow
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations:
+              summary: "The memory of n1 nears the use at which publishes stop"
+              runbook: docs/operate/alerts.md#aqueductmemorylow
+  - name: AqueductMemoryShort
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_memory_short{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_memory_short{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductMemoryShort
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations:
+              summary: "n1 is short of memory, so publishes are refused"
+              runbook: docs/operate/alerts.md#aqueductmemoryshort
   - name: AqueductDamageFound
     interval: 1m
     input_series:

@@ -140,6 +140,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses publishes for want of disk space on a majority"
           runbook: docs/operate/alerts.md#aqueductpublishesrefused
+      - alert: AqueductMemoryLow
+        expr: aqueduct_memory_used_bytes > 0.8 * (aqueduct_memory_threshold_bytes > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The memory of {{ $labels.instance }} nears the use at which publishes stop"
+          runbook: docs/operate/alerts.md#aqueductmemorylow
+      - alert: AqueductMemoryShort
+        expr: aqueduct_memory_short == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is short of memory, so publishes are refused"
+          runbook: docs/operate/alerts.md#aqueductmemoryshort
       - alert: AqueductDamageFound
         expr: increase(aqueduct_damage_found_total[10m]) > 0
         labels: {severity: warning}

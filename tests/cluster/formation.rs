@@ -3,8 +3,10 @@
 mod copies;
 mod hosts;
 mod hung_disk;
+mod memory;
 mod restored;
 mod reverted;
+mod slow_names;
 
 use aqueduct::client::{AdminClient, AdminOptions};
 

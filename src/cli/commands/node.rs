@@ -17,7 +17,7 @@ use crate::support::parent;
 
 /// Runs a node until it is told to stop.
 pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
-    let hangups = Server::catch_hangups();
+    let signals = Server::catch_signals();
     if let Some(parent) = flags.end_with_parent {
         parent::end_with(parent)?;
     }
@@ -37,8 +37,8 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     raise_open_file_limit();
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);
-    let reread = move || Ok(load()?.settings);
-    let running = async { Server::new(loaded.settings)?.run_with(hangups, reread).await };
+    let reread = Box::new(move || Ok(load()?.settings));
+    let running = async { Server::new(loaded.settings)?.run_with(signals, reread).await };
     running.await.map_err(|error| {
         let exit = exit_of(&error);
         Failure { exit, ..Failure::from(anyhow::Error::from(error)) }

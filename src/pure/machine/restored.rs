@@ -46,6 +46,14 @@ impl Machine {
         }
     }
 
+    /// Whether this cluster itself has accepted an event of a channel that still exists, besides `@system`.
+    pub fn has_own_events(&self) -> bool {
+        self.channels().any(|channel| {
+            let last = channel.next_seq().saturating_sub(1);
+            !channel.is_system() && last > 0 && channel.predecessor(last).is_none()
+        })
+    }
+
     /// Whether an earlier cluster accepted events of a channel that still exists.
     pub fn has_predecessor(&self) -> bool {
         self.channels().any(|channel| !channel.predecessors.is_empty())

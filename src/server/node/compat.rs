@@ -44,8 +44,9 @@ impl Announcement {
 
 /// [`Server::run`] with only the basic settings. SIGHUP reads the token files again.
 pub async fn run(config: Config) -> Result<(), NodeError> {
-    let (settings, hangups) = (Settings::from(config), Server::catch_hangups());
-    Server::new(settings.clone())?.run_with(hangups, move || Ok(settings.clone())).await
+    let signals = Server::catch_signals();
+    let settings = Settings::from(config);
+    Server::new(settings.clone())?.run_with(signals, Box::new(move || Ok(settings.clone()))).await
 }
 
 /// [`Server::run_until`] with only the basic settings.

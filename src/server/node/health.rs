@@ -23,7 +23,7 @@ use self::state::State;
 use super::http::HealthSource;
 use super::ports::Ports;
 use super::router::Services;
-use super::{comparison, process};
+use super::{comparison, memory, process};
 use crate::core::consensus::{Cause, Replica};
 use crate::operations::admin::LocalNode;
 use crate::operations::handover;
@@ -45,6 +45,7 @@ struct Inner<N> {
     ports: Ports,
     handover: handover::Handle,
     comparison: comparison::Handle,
+    memory: memory::Handle,
     http_addr: Mutex<Option<SocketAddr>>,
     outage: Mutex<Option<String>>,
     stopping: AtomicBool,
@@ -77,6 +78,7 @@ impl<N> Health<N> {
             ports,
             handover,
             comparison: comparison::Handle::default(),
+            memory: memory::Handle::default(),
             http_addr,
             outage: Mutex::default(),
             stopping,
@@ -99,6 +101,11 @@ impl<N> Health<N> {
     /// Where the comparison of the members keeps its counts.
     pub fn comparison(&self) -> comparison::Handle {
         self.0.comparison.clone()
+    }
+
+    /// Where the measurements of the memory are kept.
+    pub fn memory(&self) -> memory::Handle {
+        self.0.memory.clone()
     }
 
     /// Turns true when the node has left its cluster at its own request.
@@ -145,7 +152,7 @@ impl<N: Net> LocalNode for Health<N> {
         }
         match self.services() {
             Ok(services) if services.replica.room().short => DISK_SHORT.into(),
-            _ => "healthy".into(),
+            _ => self.0.memory.state().unwrap_or_else(|| "healthy".into()),
         }
     }
 
@@ -209,6 +216,7 @@ impl<N: Net> HealthSource for Health<N> {
                 timing_metrics(&services.replica, &mut sample);
                 super::clock::metrics(&services.admin_context, &mut sample);
                 self.0.comparison.metrics(&mut sample);
+                self.0.memory.metrics(&mut sample);
                 capacity::connection_metrics(&self.0.ports, services.sessions_max, &mut sample);
                 services.gather(&mut sample).await;
                 state = Some(State::of(&services).await);

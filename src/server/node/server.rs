@@ -1,15 +1,24 @@
 //! The entry points for running a node.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::mpsc;
+
 use super::config::{ConfigError, Settings};
 use super::context::NodeContext;
 use super::credentials::{Credentials, Reloader};
 use super::error::NodeError;
 use super::notify::Notifier;
 use super::ready::Announcement;
-use super::signals::{self, Hangups};
+use super::signals::Signals;
 use super::sockets::Addresses;
 use super::{listeners, supervisor};
 use crate::support::env::{Watch, WatchSender, watch};
+
+/// Reads the settings again.
+type Reread = Box<dyn Fn() -> Result<Settings, ConfigError> + Send + Sync>;
 
 /// A node whose settings have been checked, and that does not run yet.
 pub struct Server {
@@ -40,36 +49,34 @@ impl Server {
     }
 
     /// Runs the node until SIGTERM or SIGINT, and prints its [`Announcement`]s on standard output. A
-    /// second signal exits the process immediately. SIGHUP reloads the settings that `reread` returns.
+    /// second signal exits the process immediately, and so does a shutdown that hangs. SIGHUP reloads the
+    /// settings that `reread` returns.
     /// With `NOTIFY_SOCKET` in the environment, it tells systemd when it is ready and when it stops.
     pub async fn run(
         self,
         reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     ) -> Result<(), NodeError> {
-        self.run_with(Hangups::catch(), reread).await
+        self.run_with(Signals::catch(), Box::new(reread)).await
     }
 
-    /// Catches SIGHUP before there is a server, whose creation may wait for files and names.
+    /// Catches signals before there is a server, whose creation may wait for files and names. Until
+    /// [`Server::run_with`] has them, SIGTERM and SIGINT exit the process.
     #[doc(hidden)]
-    pub fn catch_hangups() -> Hangups {
-        Hangups::catch()
+    pub fn catch_signals() -> Signals {
+        Signals::catch()
     }
 
     /// [`Server::run`], which also handles the SIGHUPs that came before.
     #[doc(hidden)]
-    pub async fn run_with(
-        self,
-        hangups: Hangups,
-        reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
-    ) -> Result<(), NodeError> {
-        let (stop, stopping) = watch(false);
+    pub async fn run_with(self, mut signals: Signals, reread: Reread) -> Result<(), NodeError> {
         let reloader = self.reloader();
         let reload = move || match reread() {
             // The reloader logs the outcome.
             Ok(settings) => drop(reloader.reload(&settings)),
             Err(error) => reloader.failed(&error),
         };
-        let signals = tokio::spawn(signals::handle(stop, hangups, std::sync::Arc::new(reload)));
+        let stopping =
+            signals.stopping(Duration::from_millis(self.settings.config.shutdown_grace_ms));
         let addresses = self.addresses();
         let notifier = Notifier::default();
         let joining = notifier.ready_while_joining(self.listening.1.clone());
@@ -77,12 +84,11 @@ impl Server {
             line.print_line(Some(&addresses.peek()));
             notifier.announce(&line);
         });
-        let ended = tokio::select! { biased;
+        tokio::select! { biased;
             never = joining => match never {},
+            never = signals.reload_at_hangups(Arc::new(reload)) => match never {},
             ended = running => ended,
-        };
-        signals.abort();
-        ended
+        }
     }
 
     /// Runs the node until `stopping` turns true or the node has left its cluster. Several nodes may
@@ -92,12 +98,36 @@ impl Server {
         stopping: Watch<bool>,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
+        let (sender, mut lines) = mpsc::unbounded_channel();
+        let mut running = self.supervise(stopping, sender);
+        let ended = loop {
+            tokio::select! { biased;
+                Some(line) = lines.recv() => announce(line),
+                ended = &mut running => break ended,
+            }
+        };
+        std::iter::from_fn(|| lines.try_recv().ok()).for_each(announce);
+        ended
+    }
+
+    /// Boxed and not generic, or each crate that runs a node would compile all of it again. The lines
+    /// pass through a channel because a caller's closure need not be `Send`; a run has only a few.
+    #[inline(never)]
+    fn supervise(
+        self,
+        stopping: Watch<bool>,
+        lines: mpsc::UnboundedSender<Announcement>,
+    ) -> BoxFuture<'static, Result<(), NodeError>> {
         let Server { settings, credentials, addresses: (addresses, _read), listening } = self;
-        let renewing = credentials.clone().renew();
-        let context = NodeContext::new(settings, credentials, addresses, listening.0, stopping)?;
-        tokio::select! { biased;
-            never = renewing => match never {},
-            ended = supervisor::supervise(context, announce) => ended,
-        }
+        Box::pin(async move {
+            let renewing = credentials.clone().renew();
+            let context =
+                NodeContext::new(settings, credentials, addresses, listening.0, stopping)?;
+            let announce = move |line| drop(lines.send(line));
+            tokio::select! { biased;
+                never = renewing => match never {},
+                ended = supervisor::supervise(context, announce) => ended,
+            }
+        })
     }
 }

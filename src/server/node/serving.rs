@@ -10,6 +10,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
@@ -17,11 +18,12 @@ use super::accept::{Handler, Requires};
 use super::context::{NodeContext, RunOutcome};
 use super::copy::{self, CopyCheck, GatedNetwork};
 use super::error::NodeError;
-use super::formation::restored::RestoreCheck;
+use super::formation::restored::{RestoreCheck, Rival};
 use super::formation::second_cluster;
 use super::health::Health;
 use super::http::HealthSource;
 use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
+use super::mark::Mark;
 use super::ports::Ports;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services, unavailable_router};
@@ -92,8 +94,8 @@ enum StopReason {
     Removed,
     /// It is the founder of a second cluster; the error if that could not be stored.
     SecondCluster(Result<(), NodeError>),
-    /// It was restored, and gives way to another cluster. The next run waits for that to end.
-    GivesWay,
+    /// It was restored, and gives way to this other cluster.
+    GivesWay(Rival),
     /// It is a copy of another node, by this evidence.
     Copy(String),
     Failed,
@@ -251,6 +253,36 @@ impl RunningNode {
             return Ok(None);
         }
         let why = "starting: this node has a new address, and checks whether it is a copy";
+        let check = self.copy_check(context);
+        let evidence = check.before_move(&self.replica, &self.health);
+        self.refuse_while_checking(context, listeners, why, Mark::Copy, Box::pin(evidence)).await
+    }
+
+    /// Checks that a restored node has no rival, and refuses clients meanwhile. Returns how the run ends
+    /// if the node must not serve.
+    pub async fn rule_out_other_cluster(
+        &self,
+        context: &NodeContext,
+        listeners: &Sockets,
+    ) -> Result<Option<RunOutcome>, NodeError> {
+        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.identity) else {
+            return Ok(None);
+        };
+        let why = "starting: this node was restored or recovered, and checks whether its peers serve \
+                   another cluster";
+        let evidence = Box::pin(check.before_service(self.is_first_start));
+        self.refuse_while_checking(context, listeners, why, Mark::OtherCluster, evidence).await
+    }
+
+    /// Refuses all requests until `evidence` completes, and stores `mark` if there is some.
+    async fn refuse_while_checking(
+        &self,
+        context: &NodeContext,
+        listeners: &Sockets,
+        why: &str,
+        mark: Mark,
+        evidence: BoxFuture<'_, Option<String>>,
+    ) -> Result<Option<RunOutcome>, NodeError> {
         self.health.set_unavailable(why);
         let router = unavailable_router(
             Rejection::new(Code::NoLeader, why).hint("use another node"),
@@ -259,38 +291,15 @@ impl RunningNode {
             self.replica.protocol_version(),
         );
         let answering = context.serve_borrowed(listeners, Arc::new(router))?;
-        let check = self.copy_check(context);
         let mut stopping = context.stopping.clone();
         let evidence = tokio::select! { biased;
             _ = stopping.wait_for(|stop| *stop) => return Ok(Some(RunOutcome::Stopped)),
-            evidence = check.before_move(&self.replica, &self.health) => evidence,
+            evidence = evidence => evidence,
             never = answering => match never {},
         };
         match evidence {
-            Some(evidence) => copy::mark::store(context, &evidence).await.map(Some),
+            Some(evidence) => mark.store(context, &evidence).await.map(Some),
             None => Ok(None),
-        }
-    }
-
-    /// Keeps a restored node out of service while its peers belong to another cluster. Returns how the
-    /// run ends if the node is stopped meanwhile.
-    pub async fn rule_out_other_cluster(
-        &self,
-        context: &NodeContext,
-        listeners: &Sockets,
-        http_addr: &str,
-        announce: &impl Fn(Announcement),
-    ) -> Result<Option<RunOutcome>, NodeError> {
-        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.identity) else {
-            return Ok(None);
-        };
-        // As for any node with data, the ready line waits for no other node.
-        let on_wait = || self.announce_ready(http_addr, announce);
-        let waiting = Box::pin(check.before_service(listeners, &self.health, on_wait));
-        let mut stopping = context.stopping.clone();
-        tokio::select! { biased;
-            _ = stopping.wait_for(|stop| *stop) => Ok(Some(RunOutcome::Stopped)),
-            waited = waiting => waited.map(|()| None),
         }
     }
 
@@ -379,6 +388,15 @@ impl RunningNode {
         )
     }
 
+    /// Refuses publishes while a voter is short of memory. Never completes.
+    pub fn run_memory_watch(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        super::memory::watch(
+            self.replica(),
+            context.ports.credentials.clone(),
+            self.health.memory(),
+        )
+    }
+
     /// Gives the log its journal, once no node can return to an older release.
     pub fn run_journal(&self) -> impl Future<Output = ()> + use<> {
         super::journal::run(self.replica(), self.disk.clone(), TokioRuntime::new())
@@ -442,8 +460,12 @@ impl RunningNode {
         match reason {
             StopReason::Requested => Ok(RunOutcome::Stopped),
             StopReason::SecondCluster(stored) => stored.map(|()| RunOutcome::Restart),
-            StopReason::GivesWay => Ok(RunOutcome::Restart),
-            StopReason::Copy(evidence) => copy::mark::store(context, &evidence).await,
+            // The node may have acknowledged its first event while it stopped.
+            StopReason::GivesWay(rival) if !rival.displaces(&self.replica) => {
+                Ok(RunOutcome::Restart)
+            }
+            StopReason::GivesWay(rival) => Mark::OtherCluster.store(context, &rival.evidence).await,
+            StopReason::Copy(evidence) => Mark::Copy.store(context, &evidence).await,
             StopReason::Left => {
                 info!("this node has left its cluster");
                 announce(Announcement::Removed { node_id: self.member.id });
@@ -517,7 +539,7 @@ impl RunningNode {
                 }
                 reason = &mut registering => return reason,
                 stored = &mut second_cluster => return StopReason::SecondCluster(stored),
-                () = &mut giving_way => return StopReason::GivesWay,
+                rival = &mut giving_way => return StopReason::GivesWay(rival),
                 evidence = &mut copied => return StopReason::Copy(evidence),
                 never = &mut confirming => match never {},
                 never = &mut explaining => match never {},

@@ -16,7 +16,8 @@ use self::run::Run;
 use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
-use super::formation::{Admission, second_cluster};
+use super::formation::Admission;
+use super::mark::{self, Mark};
 use super::ready::Announcement;
 use super::{copy, disk_full};
 use crate::core::storage::{self, Identity, Opened, Owner, StorageError};
@@ -59,10 +60,8 @@ fn busy_poll(polling: Polling) -> Option<BusyPoll> {
 enum Directory {
     Empty,
     Opened(Box<Opened>),
-    /// It is marked as a copy of another node's, for this reason.
-    Copy(String),
-    /// It is marked as that of a second cluster's founder, for this reason.
-    SecondCluster(String),
+    /// It has this mark, for this reason.
+    Marked((Mark, String)),
 }
 
 impl Directory {
@@ -114,23 +113,25 @@ impl Supervisor {
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
         let directory = self.inspect_directory().await?;
-        if let Some(identity) = directory.identity().map(|stored| self.context.presented(stored))
-            && let Some(evidence) =
-                copy::check_advertised(&self.context, identity, directory.is_damaged()).await
-        {
-            return copy::mark::store(&self.context, &evidence).await;
+        let identity = directory.identity().map(|stored| self.context.presented(stored));
+        let checking = async {
+            copy::check_advertised(&self.context, identity?, directory.is_damaged()).await
+        };
+        let mut stopping = self.context.stopping.clone();
+        let evidence = tokio::select! { biased;
+            _ = stopping.wait_for(|stop| *stop) => return Ok(RunOutcome::Stopped),
+            evidence = checking => evidence,
+        };
+        if let Some(evidence) = evidence {
+            return Mark::Copy.store(&self.context, &evidence).await;
         }
         let run = Run::bind(&mut self.context).await?;
         match directory {
-            Directory::Copy(reason) => run.serve_as_copy(&self.context, reason, announce).await,
-            Directory::SecondCluster(reason) => {
-                run.serve_as_second_cluster(&self.context, &reason, announce).await
-            }
+            Directory::Marked(marked) => run.serve_as_marked(&self.context, marked, announce).await,
             Directory::Opened(opened) => {
                 run.serve(&self.context, *opened, Vec::new(), announce).await
             }
             Directory::Empty => {
-                let mut stopping = self.context.stopping.clone();
                 let found = tokio::select! { biased;
                     _ = stopping.wait_for(|stop| *stop) => return Ok(RunOutcome::Stopped),
                     found = run.find_cluster(&self.context) => found?,
@@ -149,14 +150,11 @@ impl Supervisor {
         let config = self.context.settings.config.clone();
         let marks = self.context.env.blocking(move || {
             storage::finish_clearing(&config.data_dir)?;
-            Ok((second_cluster::stored(&config)?, copy::mark::stored(&config.data_dir)?))
+            mark::stored(&config)
         });
         Ok(match marks.await.unwrap_or(Err(StorageError::Closed))? {
-            (_, Some(reason)) => Directory::Copy(reason),
-            (Some(reason), None) => Directory::SecondCluster(reason),
-            (None, None) => {
-                self.reopen().await?.map(Box::new).map_or(Directory::Empty, Directory::Opened)
-            }
+            Some(marked) => Directory::Marked(marked),
+            None => self.reopen().await?.map(Box::new).map_or(Directory::Empty, Directory::Opened),
         })
     }
 

@@ -89,17 +89,33 @@ impl Host {
         self.node.take().expect("a node runs").kill().await.expect("kill the node");
     }
 
-    /// Stops the node in order.
-    pub async fn stop(&mut self) {
+    /// Builds the chaos tests' shim, which a process loads by `LD_PRELOAD`.
+    #[cfg(target_os = "linux")]
+    pub async fn shim(&self) -> PathBuf {
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/chaos/shim/shim.c");
+        let library = self.dir.path().join("shim.so");
+        let mut build = Command::new("cc");
+        build.args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(&library);
+        let built = build.output().await.expect("run cc");
+        assert!(built.status.success(), "{}", both(&built));
+        library
+    }
+
+    /// Stops the node in order, and returns its exit code.
+    pub async fn stop(&mut self) -> Option<i32> {
         self.signal(Signal::TERM);
         let mut node = self.node.take().expect("a node runs");
         let ended = tokio::time::timeout(SOON, node.wait()).await;
-        ended.expect("the node stops in time").expect("wait for the node");
+        ended.expect("the node stops in time").expect("wait for the node").code()
+    }
+
+    pub fn pid(&self) -> Pid {
+        let id = self.node.as_ref().and_then(Child::id).expect("a node runs");
+        Pid::from_raw(id as i32).expect("a process id")
     }
 
     pub fn signal(&self, signal: Signal) {
-        let id = self.node.as_ref().and_then(Child::id).expect("a node runs");
-        kill_process(Pid::from_raw(id as i32).expect("a process id"), signal).expect("signal it");
+        kill_process(self.pid(), signal).expect("signal it");
     }
 
     /// Another machine, with an image of this one's volume.

@@ -1,10 +1,10 @@
-//! A follower whose syncs do not return.
+//! Nodes whose syncs do not return.
 
 #![cfg(target_os = "linux")]
 
 use std::os::unix::fs::FileExt;
 
-use tokio::process::Command;
+use tempfile::NamedTempFile;
 
 use super::hosts::{Host, three};
 use super::{assert_kept, publish, start_staying};
@@ -12,7 +12,6 @@ use crate::agent::process::until;
 use crate::http::client::Http;
 use crate::support::{both, json_lines};
 
-const SHIM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/chaos/shim/shim.c");
 /// Where the shim's control file has `slow_sync_ms`, and the value at which syncs hang.
 const SLOW_SYNC_AT: u64 = 4;
 const HANG: u32 = u32::MAX;
@@ -31,25 +30,51 @@ async fn until_reported(hosts: &[&Host], wanted: &str) {
     until(wanted, scrape, |text: &String| text.lines().any(|line| line == wanted)).await;
 }
 
+/// Starts a node, and returns the function that sets the delay of its syncs in milliseconds.
+async fn start_with_shim(host: &mut Host, flags: &[&str]) -> impl Fn(u32) + use<> {
+    let control = NamedTempFile::new().unwrap();
+    control.as_file().set_len(4096).unwrap();
+    let mut node = host.node(flags);
+    node.env("LD_PRELOAD", host.shim().await).env("AQUEDUCT_SHIM_CONTROL", control.path());
+    node.env("AQUEDUCT_SHUTDOWN_GRACE_MS", "0");
+    host.run(node);
+    host.ready().await;
+    move |ms: u32| control.as_file().write_all_at(&ms.to_ne_bytes(), SLOW_SYNC_AT).unwrap()
+}
+
+#[tokio::test]
+async fn a_former_leader_whose_disk_hangs_says_so_gets_no_transfer_and_still_stops() {
+    let ([mut hung, mut second, mut third], _, _slot) = three().await;
+    let delay_syncs = start_with_shim(&mut hung, &["--bootstrap"]).await;
+    start_staying(&mut second, &["--join", &hung.peer()]).await;
+    start_staying(&mut third, &["--join", &hung.peer()]).await;
+    hung.lines(&["cluster", "transfer", "1"]).await;
+
+    delay_syncs(HANG);
+    publish(&second).await;
+    let status = async || second.lines(&["status"]).await.remove(0);
+    let is_replaced = |status: &serde_json::Value| {
+        status["leader"] != 1 && status["nodes"][0]["state"].to_string().contains(STALLED)
+    };
+    let before = until("the former leader is shown as stalled", status, is_replaced).await;
+    until_reported(&[&second, &third], "aqueduct_voters_missing 1.0").await;
+    assert!(!hung.log().contains("DNS"), "{}", hung.log());
+
+    let transfer = second.ask(&["cluster", "transfer", "1"]).await;
+    assert!(both(&transfer).contains("node 1 cannot lead now"), "{transfer:?}");
+    assert_eq!(status().await["term"], before["term"], "the leader has stayed");
+
+    assert_eq!(hung.stop().await, Some(1));
+    assert!(hung.log().contains("does its disk hang?"), "{}", hung.log());
+    assert_kept(&second).await;
+}
+
 #[tokio::test]
 async fn a_follower_is_neither_ready_nor_spare_while_its_disk_hangs() {
     let ([mut first, mut second, mut hung], _, _slot) = three().await;
-    let library = hung.volume().with_file_name("shim.so");
-    let mut build = Command::new("cc");
-    build.args(["-shared", "-fPIC", SHIM, "-ldl", "-o"]).arg(&library);
-    let built = build.output().await.unwrap();
-    assert!(built.status.success(), "{}", both(&built));
-    let control = tempfile::NamedTempFile::new().unwrap();
-    control.as_file().set_len(4096).unwrap();
-    let delay_syncs =
-        |ms: u32| control.as_file().write_all_at(&ms.to_ne_bytes(), SLOW_SYNC_AT).unwrap();
-
     start_staying(&mut first, &["--bootstrap"]).await;
     start_staying(&mut second, &["--join", &first.peer()]).await;
-    let mut node = hung.node(&["--join", &first.peer()]);
-    node.env("LD_PRELOAD", library).env("AQUEDUCT_SHIM_CONTROL", control.path());
-    hung.run(node);
-    hung.ready().await;
+    let delay_syncs = start_with_shim(&mut hung, &["--join", &first.peer()]).await;
     first.lines(&["cluster", "transfer", "1"]).await;
 
     delay_syncs(HANG);

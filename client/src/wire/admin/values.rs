@@ -135,8 +135,8 @@ pub struct NodeReport {
     pub addr: String,
     pub role: Role,
     /// The node's health, for example `healthy`, `unreachable`, `catching up`, `stopping`,
-    /// `quarantined: REASON`, `disk short` (running, but low on space) or `disk full: REASON` (out
-    /// of service until space is freed).
+    /// `quarantined: REASON`, `disk short` (running, but low on space), `memory short: DETAILS` or
+    /// `disk full: REASON` (out of service until space is freed).
     pub state: String,
     /// The node's Raft term, or 0 if Raft is not running on it.
     #[serde(default)]

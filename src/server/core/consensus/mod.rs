@@ -38,6 +38,7 @@ mod divergence;
 mod election;
 mod error;
 mod member;
+mod memory;
 pub mod offline;
 mod payload;
 mod peer;

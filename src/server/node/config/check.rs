@@ -13,6 +13,7 @@ use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
 use super::{Config, Settings};
 use crate::node::listeners::{self, Listener, Serves};
+use crate::support::env::memory;
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -20,6 +21,8 @@ use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 const TOKEN_BYTES_MIN: usize = 16;
 /// Lowest `snapshot_log_bytes`: more frequent snapshots cost more than they save.
 const SNAPSHOT_BYTES_MIN: u64 = 1 << 20;
+/// With less, a node without any event would refuse publishes.
+const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// The longest `cluster_name`, in characters.
 const CLUSTER_NAME_CHARS_MAX: usize = 100;
 
@@ -71,6 +74,7 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_exposure(settings, &mut findings);
     check_cluster(settings, undialable, &mut findings);
     check_cluster_name(settings, &mut findings);
+    check_memory(settings, &mut findings);
     check_tokens(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
@@ -263,6 +267,18 @@ fn check_sizes(config: &Config, findings: &mut Findings) {
             "free_space_floor",
             format!("{floor} is less than a snapshot may need (snapshot_log_bytes is {snapshot})"),
         );
+    }
+}
+
+fn check_memory(settings: &Settings, findings: &mut Findings) {
+    let key = "memory_bytes_max";
+    let Some(size) = settings.memory_bytes_max.filter(|size| size.0 > 0) else { return };
+    if size.0 < MEMORY_BYTES_MIN {
+        let least = bytesize::ByteSize(MEMORY_BYTES_MIN);
+        findings.error(key, format!("{size} is too little: {least} at least, or 0 for no limit"));
+    } else if let Some(real) = memory::limit().filter(|real| *real < size.0) {
+        let real = bytesize::ByteSize(real);
+        findings.warn(key, format!("{size} is more than the {real} that this process may use"));
     }
 }
 

@@ -9,6 +9,7 @@ use toml::Table;
 use super::basic::Config;
 use super::consensus::ConsensusSettings;
 use super::optional;
+use super::size::ByteSize;
 use crate::support::tls::{TlsFiles, TlsMode};
 use crate::types::parse;
 
@@ -21,6 +22,7 @@ const RELOADED: &[&str] = &[
     "cluster_token_also_file",
     "cors_allow",
     "log",
+    "memory_bytes_max",
     "metrics_proxies_max",
     "stay_if_overloaded",
     "tls_bridge_ca_file",
@@ -127,6 +129,11 @@ pub struct Settings {
 
     /// The most durable proxies that have series of their own in `/metrics`.
     pub metrics_proxies_max: SeriesLimit,
+
+    /// The memory that the node may use; 0 for no limit. Unset, it is the limit of the node's control
+    /// group, or the machine's memory. Publishes are refused at half of it.
+    #[serde(serialize_with = "optional::serialize", deserialize_with = "optional::size")]
+    pub memory_bytes_max: Option<ByteSize>,
 }
 
 /// The most objects that have series of their own in `/metrics`. The default is 10,000.

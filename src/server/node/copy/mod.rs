@@ -11,10 +11,10 @@
 //! members' own guard is in `src/server/operations/admin/copies.rs`.
 
 mod gate;
-pub mod mark;
 
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::await_name;
 use tokio::time::{sleep, timeout};
 
 pub use self::gate::GatedNetwork;
@@ -63,6 +63,7 @@ pub async fn check_advertised(
 ) -> Option<String> {
     let peer_addr = context.settings.config.advertise_peer.as_deref()?;
     let check = CopyCheck { context, identity, peer_addr, is_damaged };
+    await_name(peer_addr).await;
     match timeout(ADVERTISED_MAX, check.at(peer_addr, false)).await {
         Ok(Finding::Copy(evidence)) => Some(evidence),
         _ => None,

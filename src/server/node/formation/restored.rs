@@ -1,42 +1,76 @@
 //! Keeps nodes that were each restored or recovered from serving as several clusters.
 //!
-//! Until such a node has had another member, it asks its configured peers for `cluster_info`. It stays
-//! out of service while one of them serves another cluster, or is alone too and has a lower address.
-//! Nothing is stored, so it serves as soon as those peers are empty or away.
-//!
-//! A waiting node names the one that it gives way to as its leader. That one starts only when it is
-//! named so, and therefore two nodes that reach each other never start to serve side by side.
+//! Until such a node has had another member, it asks its configured peers for their cluster. If it gives
+//! way to one, it stores a mark and waits for the operator, so no pause of the other node makes it serve.
+//! A node that has accepted events since its restore never gives way to a cluster that has not.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct_client::unstable::RequestHandler;
-use futures::future::{self, BoxFuture, join_all, select_all};
-use parking_lot::Mutex;
+use aqueduct_client::unstable::await_name;
+use futures::future::{self, join_all, select_all};
+use tarpc::context::Context;
 use tokio::time::{sleep, timeout};
 
 use super::probe::PROBE_MAX;
 use crate::client::admin::dial_admin;
 use crate::core::consensus::Replica;
+use crate::core::machine::Machine;
 use crate::core::storage::Identity;
-use crate::node::accept::{Connection, ConnectionHandler};
 use crate::node::context::NodeContext;
-use crate::node::error::NodeError;
-use crate::node::health::Health;
 use crate::node::join::{BOOTSTRAP_NODE, to_wire};
 use crate::node::known_peers;
-use crate::node::router::{run_admin_rpc, unavailable_router, welcome};
-use crate::node::sockets::Sockets;
 use crate::support::env::TokioRuntime;
-use crate::support::log::warn;
-use crate::transport::{Network, Stream};
-use crate::types::{ClusterId, Code, Rejection};
-use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse, ClusterInfo, Member};
-use crate::wire::{Greeting, Hello, Service};
+use crate::support::log::error;
+use crate::types::Code;
+use crate::wire::admin::{ClusterInfo, Member, OverviewQuery};
+use crate::wire::{Hello, Service};
 
 /// Pause before a peer is asked again.
 const PAUSE: Duration = Duration::from_millis(250);
-const CHECKING: &str = "starting: this node was restored or recovered, and checks whether its peers serve another cluster";
+
+/// What a node of another cluster does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// It makes the same checks as this node, and serves nobody yet.
+    Starting { sorts_first: bool },
+    /// It is the only member.
+    Alone,
+    /// Its cluster has several members, and no leader at the moment.
+    Electing,
+    /// Its cluster has several members and a leader.
+    Led,
+}
+
+/// A peer that belongs to another cluster.
+#[derive(Debug)]
+pub struct Rival {
+    standing: Standing,
+    /// Whether its cluster has accepted events since it was founded or restored.
+    has_events: bool,
+    /// Names the peer and its cluster.
+    pub evidence: String,
+}
+
+impl Rival {
+    /// Whether a node that starts gives way to it; `None` until the rival has finished its own checks.
+    fn displaces_starting(&self, has_own_events: bool) -> Option<bool> {
+        match self.standing {
+            _ if has_own_events => Some(self.has_events),
+            Standing::Starting { sorts_first: false } => None,
+            _ => Some(true),
+        }
+    }
+
+    fn displaces_serving(&self, has_own_events: bool) -> bool {
+        let is_led = self.standing == Standing::Led;
+        if has_own_events { self.has_events && is_led } else { self.has_events || is_led }
+    }
+
+    /// Whether a node that serves gives way to it.
+    pub fn displaces(&self, own: &Replica<TokioRuntime>) -> bool {
+        self.displaces_serving(own.read(Machine::has_own_events))
+    }
+}
 
 /// The checks of a restored or recovered node that has never had another member.
 pub struct RestoreCheck<'a> {
@@ -73,202 +107,123 @@ impl<'a> RestoreCheck<'a> {
             && self.replica.members().iter().map(|info| info.member.id).eq([me])
     }
 
-    /// Refuses clients until this node may serve. Calls `on_wait` if it finds another cluster.
-    pub async fn before_service(
-        &self,
-        listeners: &Sockets,
-        health: &Health<Network>,
-        on_wait: impl FnOnce(),
-    ) -> Result<(), NodeError> {
-        let router = WaitingRouter {
-            identity: self.identity,
-            own: self.own.clone(),
-            protocol: self.replica.protocol_version(),
-            why: Arc::new(Mutex::new(CHECKING.into())),
-            gives_way_to: Arc::default(),
-        };
-        health.set_unavailable(CHECKING);
-        let answering = self.context.serve_borrowed(listeners, Arc::new(router.clone()))?;
-        tokio::select! { biased;
-            () = self.wait(&router, health, on_wait) => Ok(()),
-            never = answering => match never {},
+    /// Returns the evidence of a rival to which this node gives way at its start.
+    pub async fn before_service(&self, is_first_start: bool) -> Option<String> {
+        // At the first start, any new event is from a schedule that has fired just now.
+        let has_own_events = !is_first_start && self.has_own_events().await;
+        loop {
+            let mut is_decided = true;
+            for rival in join_all(self.peers.iter().map(|addr| self.rival_at(addr))).await {
+                let Some(rival) = rival else { continue };
+                match rival.displaces_starting(has_own_events) {
+                    Some(true) => return Some(rival.evidence),
+                    Some(false) => {}
+                    None => is_decided = false,
+                }
+            }
+            if is_decided {
+                return None;
+            }
+            sleep(PAUSE).await;
         }
     }
 
-    async fn wait(&self, router: &WaitingRouter, health: &Health<Network>, on_wait: impl FnOnce()) {
-        let mut on_wait = Some(on_wait);
-        let mut waits_for = None;
-        while self.is_alone() {
-            let answers = join_all(self.peers.iter().map(|addr| self.other_cluster(addr))).await;
-            let lower = answers.iter().flatten().filter_map(|info| lower_node(&self.own, info));
-            let lowest = lower.min_by(|a, b| a.peer_addr.cmp(&b.peer_addr)).cloned();
-            let gave_way = std::mem::replace(&mut *router.gives_way_to.lock(), lowest).is_some();
-            let conflict = self.peers.iter().zip(&answers).find_map(|(addr, info)| {
-                let info = info.as_ref()?;
-                delays_start(&self.own, info, waits_for).then_some((addr, info.cluster_id))
-            });
-            match conflict {
-                Some((addr, other)) if waits_for != Some(other) => {
-                    waits_for = Some(other);
-                    let why = self.reason(addr, other);
-                    warn!("{why}");
-                    health.set_unavailable(&why);
-                    *router.why.lock() = why;
-                    if let Some(on_wait) = on_wait.take() {
-                        on_wait();
-                    }
+    /// The only voter elects itself, and has then applied its whole log.
+    async fn has_own_events(&self) -> bool {
+        self.replica.leadership().wait_for(|now| now.tenure.is_some()).await;
+        self.replica.read(Machine::has_own_events)
+    }
+
+    /// Completes when this node must leave service.
+    pub async fn in_service(&self) -> Rival {
+        // A loop for each peer, so that a hung one delays no other.
+        select_all(self.peers.iter().map(|addr| Box::pin(self.watch(addr)))).await.0
+    }
+
+    async fn watch(&self, addr: &str) -> Rival {
+        let mut said = String::new();
+        loop {
+            let rival = self.rival_at(addr).await;
+            if !self.is_alone() {
+                return future::pending().await;
+            }
+            match rival {
+                Some(rival) if rival.displaces(self.replica) => return rival,
+                Some(Rival { standing: Standing::Alone | Standing::Led, evidence, .. })
+                    if evidence != said =>
+                {
+                    error!(
+                        "this node was restored or recovered, and serves although {evidence}. See \
+                         'There is more than one leader' in docs/operate/outage.md"
+                    );
+                    said = evidence;
                 }
-                // If it gave way during this round, a peer may have started since it was asked.
-                None if !gave_way => return,
                 _ => {}
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// Completes when this node must leave service.
-    pub async fn in_service(&self) {
-        // A loop for each peer, so that a hung one delays no other.
-        select_all(self.peers.iter().map(|addr| Box::pin(self.watch(addr)))).await;
-    }
-
-    async fn watch(&self, addr: &str) {
-        loop {
-            let answer = self.other_cluster(addr).await;
-            if !self.is_alone() {
-                return future::pending().await;
-            }
-            if answer.is_some_and(|info| has_precedence(&self.own, &info)) {
-                warn!("this node leaves service, because {addr} belongs to another cluster");
-                return;
-            }
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// What the node at `addr` says of its cluster, if that is another one.
-    async fn other_cluster(&self, addr: &str) -> Option<ClusterInfo> {
+    async fn rival_at(&self, addr: &str) -> Option<Rival> {
+        await_name(addr).await;
         let asking = async {
             match self.ask(addr).await {
-                Some(info) => Some(info),
+                Some(rival) => Some(rival),
                 // A node drops its connections when it enters service.
                 None => self.ask(addr).await,
             }
         };
-        let info = timeout(PROBE_MAX, asking).await.ok()??;
-        (info.cluster_id != self.identity.cluster).then_some(info)
+        timeout(PROBE_MAX, asking).await.ok()?
     }
 
-    async fn ask(&self, addr: &str) -> Option<ClusterInfo> {
+    async fn ask(&self, addr: &str) -> Option<Rival> {
         let credentials = &self.context.ports.credentials;
         let hello = Hello {
             token: credentials.cluster_token(),
             ..Hello::new(Service::RelayAdmin, "a restored node")
         };
         let net = credentials.tls().peer_network();
-        let (client, _) = dial_admin(&net, addr, &hello, PROBE_MAX).await.ok()?;
-        client.cluster_info(tarpc::context::current()).await.ok()?.ok()
-    }
-
-    fn reason(&self, addr: &str, other: ClusterId) -> String {
-        format!(
-            "this node was restored or recovered as cluster {}, and does not serve while its peer \
-             {addr} belongs to another cluster, {other}. To join that one, stop this node, move the \
-             contents of {} away, and start it empty. To keep this one, do that to the other nodes. \
-             To keep both, take them out of each other's `initial_cluster` or `join`",
-            self.identity.cluster,
-            self.context.settings.config.data_dir.display()
-        )
-    }
-}
-
-/// The only member of the other cluster, if its address sorts before that of `own`.
-fn lower_node<'a>(own: &Member, other: &'a ClusterInfo) -> Option<&'a Member> {
-    let [only] = &other.members[..] else { return None };
-    (only.peer_addr < own.peer_addr).then_some(only)
-}
-
-/// Whether the other cluster serves, or is the one that should.
-fn has_precedence(own: &Member, other: &ClusterInfo) -> bool {
-    let serves = other.leader.as_ref().is_some_and(|leader| {
-        // A survivor of the old cluster may still name the leader that this node has replaced.
-        leader.peer_addr != own.peer_addr
-            && other.members.iter().any(|member| member.peer_addr == leader.peer_addr)
-    });
-    serves || lower_node(own, other).is_some()
-}
-
-/// Whether the other cluster has precedence, or may serve at any moment. `waits_for` has done so before.
-fn delays_start(own: &Member, other: &ClusterInfo, waits_for: Option<ClusterId>) -> bool {
-    let gives_way = other.leader.as_ref().is_some_and(|leader| leader.peer_addr == own.peer_addr);
-    // What is left of the old cluster has older node ids, and must not hold up a recovery.
-    let may_elect = other.members.len() == 1
-        || other.members.iter().all(|member| member.id >= own.id)
-        || waits_for == Some(other.cluster_id);
-    has_precedence(own, other) || (may_elect && !gives_way)
-}
-
-/// The connection handler of a node that waits. It answers the checks of its peers, and tells all
-/// others why it waits.
-#[derive(Clone)]
-struct WaitingRouter {
-    identity: Identity,
-    own: Member,
-    protocol: u16,
-    why: Arc<Mutex<String>>,
-    gives_way_to: Arc<Mutex<Option<Member>>>,
-}
-
-impl WaitingRouter {
-    fn refusal(&self) -> Rejection {
-        Rejection::new(Code::NoLeader, self.why.lock().clone()).hint("use another node")
-    }
-}
-
-impl ConnectionHandler for WaitingRouter {
-    fn cluster(&self) -> Option<ClusterId> {
-        Some(self.identity.cluster)
-    }
-
-    fn receive(&self, mut connection: Connection<Stream>) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            if connection.hello.service != Service::RelayAdmin {
-                let addr = self.own.client_addr.clone();
-                let router =
-                    unavailable_router(self.refusal(), Some(self.identity), addr, self.protocol);
-                return router.receive(connection).await;
+        let (client, welcome) = dial_admin(&net, addr, &hello, PROBE_MAX).await.ok()?;
+        if welcome.cluster == self.identity.cluster {
+            return None;
+        }
+        let evidence = format!("its peer {addr} belongs to another cluster, {}", welcome.cluster);
+        let standing = match client.cluster_info(Context::current()).await.ok()? {
+            Ok(info) => standing(&self.own, &info)?,
+            Err(refusal) if refusal.code == Code::NoLeader && welcome.node >= self.own.id => {
+                let standing = Standing::Starting { sorts_first: *addr < *self.own.peer_addr };
+                return Some(Rival { standing, has_events: false, evidence });
             }
-            let welcome = welcome(&connection.hello, &self.identity, false, 0, self.protocol);
-            let frame = Greeting::Welcome(welcome).encode().into();
-            if connection.writer.write([frame]).await.is_ok() {
-                run_admin_rpc(connection, self.clone()).await;
-            }
-        })
-    }
-}
-
-impl RequestHandler for WaitingRouter {
-    fn handle(
-        &self,
-        _: tarpc::context::Context,
-        request: AdminServiceRequest,
-    ) -> BoxFuture<'_, Result<AdminServiceResponse, Rejection>> {
-        let info = ClusterInfo {
-            cluster_id: self.identity.cluster,
-            leader: self.gives_way_to.lock().clone(),
-            members: vec![self.own.clone()],
+            Err(_) => return None,
         };
-        Box::pin(future::ready(match request {
-            AdminServiceRequest::ClusterInfo {} => Ok(AdminServiceResponse::ClusterInfo(Ok(info))),
-            _ => Err(self.refusal()),
-        }))
+        let mut query = OverviewQuery::default();
+        query.times_only = true;
+        query.stale = true;
+        let overview = client.overview(Context::current(), query).await.ok();
+        // An earlier release does not say. A cluster of it that has grown is taken to be in use.
+        let said = overview.and_then(|overview| overview.ok()?.value.has_own_events);
+        Some(Rival { standing, has_events: said.unwrap_or(standing == Standing::Led), evidence })
+    }
+}
+
+/// `None` for what is left of the old cluster, which must not hold up a recovery.
+fn standing(own: &Member, other: &ClusterInfo) -> Option<Standing> {
+    // A survivor may still name the leader that this node has replaced.
+    let is_led = other.leader.as_ref().is_some_and(|leader| leader.peer_addr != own.peer_addr);
+    if other.members.len() == 1 {
+        Some(Standing::Alone)
+    } else if is_led {
+        Some(Standing::Led)
+    } else {
+        // Survivors have older node ids.
+        other.members.iter().all(|member| member.id >= own.id).then_some(Standing::Electing)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::NodeId;
+    use crate::types::{ClusterId, NodeId};
 
     /// `a4` is node 4 at the address `a`.
     fn member(text: &str) -> Member {
@@ -281,29 +236,41 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_node_gives_way_to_a_serving_cluster_and_to_a_lower_address() {
-        let own = member("b4");
-        for (members, leader, has_waited, stops, waits) in [
-            ("a4", None, false, true, true),
-            ("c4", Some("c4"), false, true, true),
-            ("c4", None, false, false, true),
-            ("c4", Some("a4"), false, false, true),
-            ("c4", Some("b4"), true, false, false),
-            ("c4 d5", Some("d5"), false, true, true),
-            ("c4 d5", None, false, false, true),
-            ("a1 b2 c3", Some("c3"), false, true, true),
-            ("a1 b2 c3", Some("b2"), false, false, false),
-            ("a1 b2 c3", None, false, false, false),
-            ("a1 b2 c3", None, true, false, true),
+    fn survivors_of_the_old_cluster_are_rivals_only_while_they_have_a_leader() {
+        for (members, leader, wanted) in [
+            ("a4", None, Some(Standing::Alone)),
+            ("c4", Some("c4"), Some(Standing::Alone)),
+            ("c4 d5", Some("d5"), Some(Standing::Led)),
+            ("c4 d5", None, Some(Standing::Electing)),
+            ("a1 b2 c3", Some("c3"), Some(Standing::Led)),
+            ("a1 b2 c3", Some("b2"), None),
+            ("a1 b2 c3", None, None),
         ] {
             let other = ClusterInfo {
                 cluster_id: ClusterId(7),
                 leader: leader.map(member),
                 members: members.split(' ').map(member).collect(),
             };
-            let waits_for = has_waited.then_some(other.cluster_id);
-            assert_eq!(has_precedence(&own, &other), stops, "{members} {leader:?}");
-            assert_eq!(delays_start(&own, &other, waits_for), waits, "{members} {leader:?}");
+            assert_eq!(standing(&member("b4"), &other), wanted, "{members} {leader:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_with_events_gives_way_only_to_a_cluster_with_events() {
+        use Standing::{Alone, Electing, Led, Starting};
+        // Whether a starting and a serving node give way: first without events of its own, then with some.
+        for (standing, has_events, without, with) in [
+            (Starting { sorts_first: true }, false, (Some(true), false), (Some(false), false)),
+            (Starting { sorts_first: false }, false, (None, false), (Some(false), false)),
+            (Alone, false, (Some(true), false), (Some(false), false)),
+            (Electing, false, (Some(true), false), (Some(false), false)),
+            (Led, false, (Some(true), true), (Some(false), false)),
+            (Alone, true, (Some(true), true), (Some(true), false)),
+            (Led, true, (Some(true), true), (Some(true), true)),
+        ] {
+            let rival = Rival { standing, has_events, evidence: String::new() };
+            let decide = |own| (rival.displaces_starting(own), rival.displaces_serving(own));
+            assert_eq!([false, true].map(decide), [without, with], "{rival:?}");
         }
     }
 }

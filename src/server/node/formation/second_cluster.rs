@@ -2,26 +2,21 @@
 //!
 //! A node with `bootstrap` cannot tell a lost disk from a first start. But the members of its former
 //! cluster still call its peer port, with the cluster token. A founder that is called like that, and has
-//! never had another member, stops serving. It stores the reason in the file `second-cluster`, because the
-//! callers may be down at its next start.
+//! never had another member, stops serving and stores a [`Mark`].
 
 use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::core::consensus::Replica;
-use crate::core::storage::{self, StorageError};
-use crate::node::config::Config;
 use crate::node::context::NodeContext;
 use crate::node::error::NodeError;
 use crate::node::join::BOOTSTRAP_NODE;
-use crate::support::env::disk::{Disk, RealDisk};
-use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use crate::node::mark::Mark;
+use crate::support::env::{TokioRuntime, Watch, WatchSender, watch};
 use crate::types::{ClusterId, NodeId};
 use crate::wire::{Hello, Service};
 
-const PATH: &str = "second-cluster";
 /// How long a call shows that its cluster exists.
 const RECENT: Duration = Duration::from_secs(5);
 
@@ -104,40 +99,7 @@ pub async fn detect(
 }
 
 async fn store(context: &NodeContext, call: ForeignCall) -> Result<(), NodeError> {
-    let dir = context.settings.config.data_dir.clone();
-    let text =
-        format!("node {} of cluster {} has called it as a member\n", call.node, call.cluster);
-    let unstored =
-        |why: String| format!("{}; this could not be stored: {why}", reason(&dir, &text));
-    let (to, bytes) = (dir.clone(), text.clone());
-    let written = move || RealDisk::open(to)?.replace(PATH, bytes.as_bytes());
-    match context.env.blocking(written).await {
-        Some(Ok(())) => Ok(()),
-        Some(Err(error)) => Err(NodeError::Failed(unstored(error.to_string()))),
-        None => Err(NodeError::Failed(unstored("the node is stopping".into()))),
-    }
-}
-
-/// Why the node must not serve, if an earlier run has stored that. The file is removed from a directory
-/// that is otherwise empty and is no longer to bootstrap.
-pub fn stored(config: &Config) -> Result<Option<String>, StorageError> {
-    let path = config.data_dir.join(PATH);
-    if !path.is_file() {
-        return Ok(None);
-    }
-    if !config.bootstrap && matches!(storage::peek(&config.data_dir), Ok(None)) {
-        let failed = StorageError::io(format!("removing {}", path.display()));
-        return std::fs::remove_file(&path).map(|()| None).map_err(failed);
-    }
-    Ok(Some(reason(&config.data_dir, &std::fs::read_to_string(&path).unwrap_or_default())))
-}
-
-fn reason(dir: &Path, call: &str) -> String {
-    let call: String = call.trim().chars().filter(|c| !c.is_control()).take(200).collect();
-    format!(
-        "this node seems to have lost its disk, and serves no second cluster: {call}. Move the \
-         contents of {} away, and start it with `join` or `initial_cluster` in place of `bootstrap`. \
-         If the caller is the stray one, stop that, and delete the file '{PATH}' there",
-        dir.display()
-    )
+    let evidence =
+        format!("node {} of cluster {} has called it as a member", call.node, call.cluster);
+    Mark::SecondCluster.store(context, &evidence).await.map(drop)
 }

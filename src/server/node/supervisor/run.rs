@@ -11,10 +11,11 @@ use crate::node::context::{NodeContext, RunOutcome};
 use crate::node::error::NodeError;
 use crate::node::formation::{Admission, find_cluster};
 use crate::node::health::Health;
+use crate::node::mark::{self, Mark};
 use crate::node::ready::Announcement;
 use crate::node::serving::RunningNode;
 use crate::node::sockets::Sockets;
-use crate::node::{copy, http, known_peers, quarantine};
+use crate::node::{http, known_peers, names, quarantine};
 use crate::support::log::warn;
 use crate::transport::{Listener, Network};
 use crate::types::NodeId;
@@ -51,27 +52,15 @@ impl Run {
         find_cluster(context, &unassigned, &self.listeners, &self.health).await
     }
 
-    /// Refuses all requests, because the node is a copy of another.
-    pub async fn serve_as_copy(
+    /// Refuses all requests, because the data directory has a mark.
+    pub async fn serve_as_marked(
         self,
         context: &NodeContext,
-        reason: String,
+        marked: (Mark, String),
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        self.report_quarantine(&reason);
-        copy::mark::serve(context, reason, self.listeners, self.http_addr, announce).await
-    }
-
-    /// Refuses all requests, because the node has founded a second cluster.
-    pub async fn serve_as_second_cluster(
-        self,
-        context: &NodeContext,
-        reason: &str,
-        announce: &impl Fn(Announcement),
-    ) -> Result<RunOutcome, NodeError> {
-        self.report_quarantine(reason);
-        quarantine::serve(context, reason, None, self.listeners, &self.http_addr, announce).await?;
-        Ok(RunOutcome::Stopped)
+        self.report_quarantine(&marked.1);
+        mark::serve(context, marked, self.listeners, self.http_addr, announce).await
     }
 
     /// Serves from an open data directory, and then releases it.
@@ -109,7 +98,7 @@ impl Run {
         let ended =
             quarantine::serve(context, reason, identity, self.listeners, &self.http_addr, announce);
         let ended = match (ended.await?, identity) {
-            (quarantine::End::Copy(evidence), _) => copy::mark::store(context, &evidence).await?,
+            (quarantine::End::Copy(evidence), _) => Mark::Copy.store(context, &evidence).await?,
             (quarantine::End::Removed(members), Some(identity)) => {
                 quarantine::clear_data_dir(context, identity.node, members, announce).await?;
                 RunOutcome::Restart
@@ -140,9 +129,7 @@ impl Run {
             let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
             node.replica().restore_key_entries(&key_entries);
             let checked = match node.rule_out_copy(context, &listeners).await {
-                Ok(None) => {
-                    node.rule_out_other_cluster(context, &listeners, &http_addr, announce).await
-                }
+                Ok(None) => node.rule_out_other_cluster(context, &listeners).await,
                 ended => ended,
             };
             if let Some(ended) = checked.transpose() {
@@ -169,6 +156,8 @@ impl Run {
 }
 
 fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinSet<()>) {
+    tasks.spawn(names::look_up_members(node.replica()));
+    tasks.spawn(node.run_memory_watch(context));
     tasks.spawn(node.run_system());
     tasks.spawn(node.run_journal());
     tasks.spawn(node.run_bridges(context));

@@ -36,7 +36,11 @@ impl<N: Net> AdminContext<N> {
     pub(crate) async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
         if query.times_only {
             let mut times = self.times();
-            times.compared = principal.meets(Need::Monitor).then(|| self.compared_values());
+            if principal.meets(Need::Monitor) {
+                times.compared = Some(self.compared_values());
+                times.has_own_events =
+                    Some(self.replica().read(|machine| machine.has_own_events()));
+            }
             return times;
         }
         let is_monitor = principal.meets(Need::Monitor);
@@ -58,6 +62,9 @@ impl<N: Net> AdminContext<N> {
             let cause = "too few nodes have free disk space";
             if is_monitor { format!("{cause}: {nodes}") } else { cause.to_string() }
         });
+        if let Some(lack) = self.replica().lacks_memory() {
+            overview.publishes_refused.get_or_insert(lack);
+        }
         if is_monitor {
             overview.stalled_schedules = self.stalled_schedules().await.unwrap_or_default();
         }

@@ -88,12 +88,12 @@ impl LoadMeter {
     }
 }
 
-fn read(dir: &Path, file: &str) -> Option<String> {
+pub(super) fn read(dir: &Path, file: &str) -> Option<String> {
     std::fs::read_to_string(dir.join(file)).ok()
 }
 
 /// The number after `key` in lines of keys and values.
-fn field(text: &str, key: &str) -> Option<u64> {
+pub(super) fn field(text: &str, key: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| if words.next()? == key { words.next()?.parse().ok() } else { None })
 }

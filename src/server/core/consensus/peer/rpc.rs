@@ -37,6 +37,8 @@ pub(crate) const PARTS_SINCE: u16 = 14;
 const KEY_ENTRIES_SINCE: u16 = 15;
 /// The protocol version that introduced [`Request::Candidate`].
 const CANDIDATE_SINCE: u16 = 16;
+/// The protocol version that introduced [`Request::Memory`].
+const MEMORY_SINCE: u16 = 17;
 
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
@@ -107,6 +109,8 @@ pub(crate) enum Request {
         node: u64,
         keys: Vec<KeyEntry>,
     },
+    /// Asks whether the peer is short of memory. Answered by [`Response::Memory`].
+    Memory,
 }
 
 impl Request {
@@ -119,6 +123,7 @@ impl Request {
             Request::Part(_) => PARTS_SINCE,
             Request::KeyEntries { .. } => KEY_ENTRIES_SINCE,
             Request::Candidate { .. } => CANDIDATE_SINCE,
+            Request::Memory => MEMORY_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -193,6 +198,8 @@ pub(crate) enum Response {
     Room(DiskSpace),
     Time(Timestamp),
     Timings(Timings),
+    /// Why the peer is short of memory, if it is.
+    Memory(Option<String>),
 }
 
 /// Orders candidates for leadership: the most recent log first.

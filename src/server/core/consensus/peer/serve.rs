@@ -203,6 +203,7 @@ async fn answer<E: RaftRuntime>(
             replica.check_leader(&vote, shown).map_or_else(failed, |()| Response::Stored)
         }
         Request::Room => Response::Room(replica.room()),
+        Request::Memory => Response::Memory(replica.memory_shortage()),
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),
         Request::Offer { vote, meta, files } => {

@@ -35,6 +35,7 @@ use super::election::preparation::Preparation;
 use super::election::timeouts::{Timeouts, Times};
 use super::error::{ProposeError, StartError};
 use super::member::{Leadership, Member, ReplicaStatus, Role};
+use super::memory::Shortages;
 use super::payload::lookup::PayloadError;
 use super::peer::addresses::Addresses;
 use super::peer::dial::ASK_ROUND_TRIPS;
@@ -76,6 +77,7 @@ struct Inner<E: RaftRuntime> {
     space: Watch<DiskSpace>,
     /// The reason why publishes are blocked for lack of disk space, if they are.
     write_block: Watch<Option<String>>,
+    shortages: Shortages,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
@@ -172,6 +174,9 @@ impl<E: RaftRuntime> Replica<E> {
         }
         if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
+        }
+        if needs_space && let Some(rejection) = self.refuse_for_memory(&command) {
+            return done(Ok(Reply::Rejected(rejection)));
         }
         if command.changes_with_level()
             && let Some(begin) = self.read(|machine| machine.begin_before(&command))
@@ -483,6 +488,10 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn contact(&self) -> &LeaderContact {
         &self.0.contact
+    }
+
+    pub(super) fn shortages(&self) -> &Shortages {
+        &self.0.shortages
     }
 
     pub(super) fn stall_state(&self) -> &StallState {

@@ -96,6 +96,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         leadership,
         space,
         write_block,
+        shortages: Default::default(),
         stop,
         stopped,
         changing: Arc::default(),

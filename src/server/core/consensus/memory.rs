@@ -1,0 +1,81 @@
+//! Refuses publishes while any voter is short of memory.
+//!
+//! All nodes hold the same state, so a majority with room would not help: the node that is short would be
+//! killed, and again at each start. For the same reason, a leader that is short does not hand over. A voter
+//! that does not answer stops nothing.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+
+use super::member::MemberInfo;
+use super::peer::links::LinkKind;
+use super::peer::rpc::{Request, Response};
+use super::raft::config::RaftRuntime;
+use super::replica::Replica;
+use crate::core::machine::Command;
+use crate::types::{Code, Rejection};
+
+/// The pause between the leader's questions to the voters.
+const ASK_EVERY: Duration = Duration::from_millis(250);
+/// The most characters of a voter's answer that are passed on to clients.
+const ANSWER_CHARS_MAX: usize = 500;
+
+/// Why memory is short, each as a sentence that names the node.
+#[derive(Default)]
+pub(super) struct Shortages {
+    own: Mutex<Option<String>>,
+    of_voters: Mutex<Option<String>>,
+}
+
+impl<E: RaftRuntime> Replica<E> {
+    /// Records whether this node is short of memory, and what holds it.
+    pub(crate) fn set_memory_shortage(&self, why: Option<String>) {
+        *self.shortages().own.lock() = why;
+    }
+
+    pub(super) fn memory_shortage(&self) -> Option<String> {
+        self.shortages().own.lock().clone()
+    }
+
+    /// Why this node, as leader, refuses publishes for lack of memory.
+    pub(crate) fn lacks_memory(&self) -> Option<String> {
+        self.memory_shortage().or_else(|| self.shortages().of_voters.lock().clone())
+    }
+
+    /// The refusal of a command with events. A transaction that acknowledges passes, because a job that
+    /// publishes its follow-up could otherwise never finish.
+    pub(super) fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {
+        if matches!(command, Command::Transact(transact) if !transact.acks.is_empty()) {
+            return None;
+        }
+        Some(Rejection::new(Code::StorageFailed, self.lacks_memory()?).hint(
+            "let consumers settle what is pending. That frees no history, ids or last values: lower \
+             their limits, or give the nodes more memory (docs/operate/memory-full.md)",
+        ))
+    }
+
+    /// Asks the other voters while this node leads. Runs until it is dropped.
+    pub(crate) async fn watch_memory_of_voters(&self) {
+        let mut leadership = self.leadership();
+        while leadership.wait_for(|now| now.tenure.is_some()).await.is_some() {
+            let mut voters = self.members();
+            voters.retain(|info| info.voter && info.member.id != self.me());
+            let answers = join_all(voters.into_iter().map(|voter| self.ask_shortage(voter))).await;
+            *self.shortages().of_voters.lock() = answers.into_iter().flatten().next();
+            self.env().sleep(ASK_EVERY).await;
+            if leadership.peek().tenure.is_none() {
+                *self.shortages().of_voters.lock() = None;
+            }
+        }
+    }
+
+    async fn ask_shortage(&self, voter: MemberInfo) -> Option<String> {
+        let link = self.links().get(&voter.member, LinkKind::Heartbeat);
+        match link.call(&Request::Memory, Vec::new(), self.patience()).await {
+            Ok((Response::Memory(why), _)) => Some(why?.chars().take(ANSWER_CHARS_MAX).collect()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Measures this node's memory against `memory_bytes_max`, and says what holds it.
+//!
+//! Publishes stop at half of the limit. The other half is for a second copy of the state, which a node has
+//! while it starts or receives a snapshot.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use parking_lot::Mutex;
+
+use super::credentials::Credentials;
+use crate::core::consensus::Replica;
+use crate::core::machine::{Channel, Machine};
+use crate::support::env::{TokioRuntime, memory};
+use crate::support::log::{info, warn};
+use crate::support::metrics::Sample;
+use crate::types::{Name, NodeId};
+
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
+/// The limit, and what holds the memory, are looked up once in this many measurements.
+const REVIEW_EVERY: u32 = 10;
+/// A shortage ends when the use is this part of the threshold below it.
+const MARGIN_PARTS: u64 = 16;
+
+/// The latest measurement. Clones share it.
+#[derive(Clone, Default)]
+pub struct Handle(Arc<Mutex<Measured>>);
+
+#[derive(Default)]
+struct Measured {
+    used: u64,
+    /// The use at which publishes stop; `None` without a limit.
+    threshold: Option<u64>,
+    /// The node's state for operators, while it is short.
+    state: Option<String>,
+}
+
+impl Handle {
+    /// The node's state in `status`, while it is short of memory.
+    pub fn state(&self) -> Option<String> {
+        self.0.lock().state.clone()
+    }
+
+    pub fn metrics(&self, sample: &mut Sample) {
+        let measured = self.0.lock();
+        let help = "Memory that counts towards `memory_bytes_max`: resident, without mapped files.";
+        sample.gauge("memory_used_bytes", help, measured.used as f64);
+        let help = "The used memory at which publishes are refused; 0 without a limit.";
+        sample.gauge("memory_threshold_bytes", help, measured.threshold.unwrap_or(0) as f64);
+        let help = "Whether this node has so little memory left that publishes are refused.";
+        sample.gauge("memory_short", help, measured.state.is_some().into());
+    }
+}
+
+/// Runs until it is dropped.
+pub async fn watch(replica: Replica<TokioRuntime>, credentials: Credentials, handle: Handle) {
+    tokio::join!(measure(&replica, &credentials, &handle), replica.watch_memory_of_voters());
+}
+
+async fn measure(replica: &Replica<TokioRuntime>, credentials: &Credentials, handle: &Handle) {
+    let mut state = None;
+    loop {
+        let set = credentials.settings().memory_bytes_max.map(|size| size.0);
+        let limit = set.or_else(memory::limit).filter(|limit| *limit > 0);
+        let threshold = limit.map(|limit| limit / 2);
+        let mut is_described = false;
+        for _ in 0..REVIEW_EVERY {
+            let used = memory::used().unwrap_or(0);
+            let was_short = state.is_some();
+            match limit.filter(|limit| is_short(used, limit / 2, was_short)) {
+                Some(_) if was_short && is_described => {}
+                Some(limit) => {
+                    let holdings = replica.read(Holdings::of);
+                    let why = holdings.refusal(replica.me(), used, limit);
+                    let summary = holdings.state();
+                    if !was_short {
+                        warn!("{summary}. Publishes are refused, because {why}");
+                    }
+                    replica.set_memory_shortage(Some(why));
+                    state = Some(summary);
+                    is_described = true;
+                }
+                None if was_short => {
+                    info!(used, "this node has enough memory again");
+                    replica.set_memory_shortage(None);
+                    state = None;
+                }
+                None => {}
+            }
+            *handle.0.lock() = Measured { used, threshold, state: state.clone() };
+            tokio::time::sleep(MEASURE_EVERY).await;
+        }
+    }
+}
+
+fn is_short(used: u64, threshold: u64, was_short: bool) -> bool {
+    let margin = if was_short { threshold / MARGIN_PARTS } else { 0 };
+    used >= threshold - margin
+}
+
+/// The numbers of the items that take memory in all channels, and the channel with the most.
+#[derive(Default)]
+struct Holdings {
+    pending: u64,
+    history: u64,
+    ids: u64,
+    subjects: u64,
+    largest: Option<Name>,
+}
+
+impl Holdings {
+    fn of(machine: &Machine) -> Holdings {
+        let mut all = Holdings::default();
+        for channel in machine.channels() {
+            all.pending += channel.pending().events;
+            all.history += channel.retained().events.saturating_sub(channel.pending().events);
+            all.ids += channel.dedup_ids();
+            all.subjects += channel.subject_usage().events;
+        }
+        let items = |channel: &&Channel| {
+            channel.retained().events + channel.dedup_ids() + channel.subject_usage().events
+        };
+        let channels = machine.channels().filter(|channel| !channel.is_system());
+        all.largest = channels.max_by_key(items).map(|channel| channel.name().clone());
+        all
+    }
+
+    /// Any supplier gets this text, so it names no channel.
+    fn refusal(&self, node: NodeId, used: u64, limit: u64) -> String {
+        let Holdings { pending, history, ids, subjects, .. } = self;
+        let [used, limit] = [used, limit].map(|bytes| ByteSize(bytes).display().iec());
+        format!(
+            "node {node} is short of memory: it uses {used}, and publishes stop at half of its limit \
+             of {limit}. It holds {pending} pending events, {history} events as history or last \
+             values, {ids} event ids and {subjects} subjects"
+        )
+    }
+
+    fn state(&self) -> String {
+        match &self.largest {
+            Some(channel) => format!("memory short: the channel '{channel}' holds the most"),
+            None => "memory short".into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_begins_at_the_threshold_and_ends_below_it() {
+        for (used, was_short, wanted) in
+            [(159, false, false), (160, false, true), (150, true, true), (149, true, false)]
+        {
+            assert_eq!(is_short(used, 160, was_short), wanted, "{used} {was_short}");
+        }
+    }
+}
