@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 
 use super::credentials::Credentials;
 use crate::core::consensus::Replica;
@@ -20,6 +21,8 @@ use crate::types::{Name, NodeId};
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// The limit, and what holds the memory, are looked up once in this many measurements.
 const REVIEW_EVERY: u32 = 10;
+/// The buffers of a node without any event can take nearly this much, and no consumer frees them.
+const THRESHOLD_MIN: u64 = 96 << 20;
 /// A shortage ends when the use is this part of the threshold below it.
 const MARGIN_PARTS: u64 = 16;
 
@@ -59,39 +62,47 @@ pub async fn watch(replica: Replica<TokioRuntime>, credentials: Credentials, han
 }
 
 async fn measure(replica: &Replica<TokioRuntime>, credentials: &Credentials, handle: &Handle) {
+    let mut threshold = None;
     let mut state = None;
-    loop {
-        let set = credentials.settings().memory_bytes_max.map(|size| size.0);
-        let limit = set.or_else(memory::limit).filter(|limit| *limit > 0);
-        let threshold = limit.map(|limit| limit / 2);
-        let mut is_described = false;
-        for _ in 0..REVIEW_EVERY {
-            let used = memory::used().unwrap_or(0);
-            let was_short = state.is_some();
-            match limit.filter(|limit| is_short(used, limit / 2, was_short)) {
-                Some(_) if was_short && is_described => {}
-                Some(limit) => {
-                    let holdings = replica.read(Holdings::of);
-                    let why = holdings.refusal(replica.me(), used, limit);
-                    let summary = holdings.state();
-                    if !was_short {
-                        warn!("{summary}. Publishes are refused, because {why}");
-                    }
-                    replica.set_memory_shortage(Some(why));
-                    state = Some(summary);
-                    is_described = true;
-                }
-                None if was_short => {
-                    info!(used, "this node has enough memory again");
-                    replica.set_memory_shortage(None);
-                    state = None;
-                }
-                None => {}
-            }
-            *handle.0.lock() = Measured { used, threshold, state: state.clone() };
-            tokio::time::sleep(MEASURE_EVERY).await;
+    let mut releasing: Option<JoinHandle<()>> = None;
+    for round in (0..REVIEW_EVERY).cycle() {
+        if round == 0 {
+            let set = credentials.settings().memory_bytes_max.map(|size| size.0);
+            threshold = set.or_else(memory::limit).and_then(threshold_of);
         }
+        let used = memory::used().unwrap_or(0);
+        let was_short = state.is_some();
+        match threshold.filter(|threshold| is_short(used, *threshold, was_short)) {
+            Some(_) if was_short && round > 0 => {}
+            Some(threshold) => {
+                let holdings = replica.read(Holdings::of);
+                let why = holdings.refusal(replica.me(), used, threshold);
+                if !was_short {
+                    warn!("{}. Publishes are refused, because {why}", holdings.state());
+                }
+                replica.set_memory_shortage(Some(why));
+                state = Some(holdings.state());
+                // Without publishes the log is not purged, so nothing else would free this.
+                if releasing.as_ref().is_none_or(JoinHandle::is_finished) {
+                    let log = replica.log().clone();
+                    releasing = Some(tokio::task::spawn_blocking(move || log.release_memory()));
+                }
+            }
+            None if was_short => {
+                info!(used, "this node has enough memory again");
+                replica.set_memory_shortage(None);
+                state = None;
+            }
+            None => {}
+        }
+        *handle.0.lock() = Measured { used, threshold, state: state.clone() };
+        tokio::time::sleep(MEASURE_EVERY).await;
     }
+}
+
+/// The use at which publishes stop; `None` for a limit of 0.
+fn threshold_of(limit: u64) -> Option<u64> {
+    (limit > 0).then(|| (limit / 2).max(THRESHOLD_MIN))
 }
 
 fn is_short(used: u64, threshold: u64, was_short: bool) -> bool {
@@ -127,13 +138,13 @@ impl Holdings {
     }
 
     /// Any supplier gets this text, so it names no channel.
-    fn refusal(&self, node: NodeId, used: u64, limit: u64) -> String {
+    fn refusal(&self, node: NodeId, used: u64, threshold: u64) -> String {
         let Holdings { pending, history, ids, subjects, .. } = self;
-        let [used, limit] = [used, limit].map(|bytes| ByteSize(bytes).display().iec());
+        let [used, threshold] = [used, threshold].map(|bytes| ByteSize(bytes).display().iec());
         format!(
-            "node {node} is short of memory: it uses {used}, and publishes stop at half of its limit \
-             of {limit}. It holds {pending} pending events, {history} events as history or last \
-             values, {ids} event ids and {subjects} subjects"
+            "node {node} is short of memory: it uses {used}, and publishes stop at {threshold}. \
+             It holds {pending} pending events, {history} events as history or last values, \
+             {ids} event ids and {subjects} subjects"
         )
     }
 
@@ -148,6 +159,12 @@ impl Holdings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn publishes_stop_at_half_of_the_limit_but_not_for_the_buffers_alone() {
+        let thresholds = [0, 128, 1024].map(|mib| threshold_of(mib << 20).map(|bytes| bytes >> 20));
+        assert_eq!(thresholds, [None, Some(96), Some(512)]);
+    }
 
     #[test]
     fn a_shortage_begins_at_the_threshold_and_ends_below_it() {

@@ -122,14 +122,15 @@ async fn one_voter_that_is_short_stops_publishes_but_no_job_and_only_while_it_an
     start_staying(&mut leader, &["--bootstrap"]).await;
     start_staying(&mut second, &["--join", &leader.peer()]).await;
     let file = short.volume().with_file_name("node.toml");
-    std::fs::write(&file, "memory_bytes_max = 0").unwrap();
+    std::fs::write(&file, "memory_bytes_max = 0\nlog_tail_bytes = \"128MiB\"").unwrap();
     start_staying(&mut short, &["--join", &leader.peer(), "--config", file.to_str().unwrap()])
         .await;
     run(&leader, "cluster transfer 1").await;
     run(&leader, "proxy create default w").await;
-    run(&leader, "pub default --count 48 --size 900KiB").await;
+    // That node keeps all of them in its memory.
+    run(&leader, "pub default --count 110 --size 900KiB --timeout 60").await;
 
-    std::fs::write(&file, "memory_bytes_max = \"64MiB\"").unwrap();
+    std::fs::write(&file, "memory_bytes_max = \"128MiB\"").unwrap();
     short.signal(Signal::HUP);
     let publish = async || both(&leader.ask(&["pub", "default", "x", "--timeout", "1"]).await);
     until("a refusal", publish, |said| said.contains("node 3 is short of memory")).await;

@@ -21,8 +21,8 @@ use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 const TOKEN_BYTES_MIN: usize = 16;
 /// Lowest `snapshot_log_bytes`: more frequent snapshots cost more than they save.
 const SNAPSHOT_BYTES_MIN: u64 = 1 << 20;
-/// With less, a node without any event would refuse publishes.
-const MEMORY_BYTES_MIN: u64 = 64 << 20;
+/// With less, the buffers of a node leave no room for events.
+const MEMORY_BYTES_MIN: u64 = 128 << 20;
 /// The longest `cluster_name`, in characters.
 const CLUSTER_NAME_CHARS_MAX: usize = 100;
 

@@ -47,4 +47,7 @@ pub trait Backend: Send {
 pub trait BackendReader: Send + Sync {
     /// Visits records in order, starting at the first part of the record that holds entry `from`.
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError>;
+
+    /// Frees what it keeps in memory for later reads. It may wait for the disk.
+    fn release_memory(&self) {}
 }

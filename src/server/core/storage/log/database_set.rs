@@ -126,6 +126,12 @@ impl DatabaseSet {
 }
 
 impl BackendReader for DatabaseSet {
+    fn release_memory(&self) {
+        // Closing waits for the disk, so the lock goes first.
+        let open = std::mem::take(&mut *self.reading());
+        drop(open);
+    }
+
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         // Copy no database handles. One held here would keep sled's file lock after a rollover, and
         // block everyone who opens that database, including this reader.

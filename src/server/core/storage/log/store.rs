@@ -226,6 +226,11 @@ impl LogStore {
         self.0.shared.lock().backend_bytes
     }
 
+    /// Closes what readers have opened, which otherwise stays in memory until the log is purged. It blocks.
+    pub(crate) fn release_memory(&self) {
+        self.0.shared.reader.release_memory();
+    }
+
     /// How long its syncs take.
     pub(crate) fn sync_times(&self) -> SyncTimes {
         self.0.shared.syncs.times()
