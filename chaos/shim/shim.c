@@ -3,7 +3,7 @@
  * file says, which is mapped and may change at any time.
  *
  * Syncs fail with EIO, take longer or hang; writes to regular files below a directory fail with ENOSPC;
- * CLOCK_REALTIME is shifted, the monotonic clock is not. None of that allocates, locks or keeps
+ * CLOCK_REALTIME is shifted; CLOCK_MONOTONIC moves in steps. None of that allocates, locks or keeps
  * state of its own, so any thread may come by at any time, before main() too.
  *
  * With AQUEDUCT_SHIM_NAMES, host names are looked up in that directory alone: see names.rs.
@@ -43,6 +43,7 @@ struct control {
     uint64_t failed_log_syncs;
     uint64_t writes_after_failure;
     uint64_t failed_log; /* the last of them: see log_of */
+    uint32_t stepped; /* see step_clock in shim.rs */
 };
 
 static struct control *control;
@@ -204,6 +205,10 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     /* Threads of an allocator may come before the constructor. */
     int result = real_clock_gettime ? real_clock_gettime(clock, now)
                                     : (int)syscall(SYS_clock_gettime, clock, now);
+    if (result == 0 && clock == CLOCK_MONOTONIC && control && LOOK(stepped)) {
+        long within = now->tv_nsec % 250000;
+        now->tv_nsec += 240000 + within / 25 - within;
+    }
     int64_t offset = offset_of(clock);
     if (result == 0 && offset != 0) {
         COUNT(shifted_reads);

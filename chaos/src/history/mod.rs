@@ -24,6 +24,9 @@ pub use quality::{
 /// Identifies an event within a run. Its [`body`] begins with it.
 pub type EventId = u64;
 
+/// The name of a consumer that takes each event as soon as it is due, and whose proxy nobody changes.
+pub const PUNCTUAL: &str = "punctual";
+
 /// One entry of a history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
@@ -44,6 +47,18 @@ pub enum What {
     Phase {
         phase: Phase,
     },
+    /// The date on the recorder's machine, in microseconds since the Unix epoch.
+    Date {
+        unix_us: u64,
+    },
+    /// The channel has these limits from now on. It has no events or consumers yet.
+    Quota {
+        channel: String,
+        max_bytes: Option<u64>,
+        max_events_per_s: Option<u64>,
+    },
+    /// The limits are about to be removed.
+    QuotaLifted,
 
     /// A supplier is about to publish an event: number `number` of `lane`. An event published again
     /// on the same lane with the same number is the same event. Over HTTP there is no lane: its name

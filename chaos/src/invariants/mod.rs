@@ -14,7 +14,10 @@ mod acknowledged_kept;
 mod cleared_after_removal;
 mod committed_immutable;
 mod damaged_stays_out;
+mod dates;
 mod definitions;
+mod drops_explained;
+mod due_on_time;
 mod duplicates_justified;
 mod explicit_outcome;
 mod failed_sync_final;
@@ -26,6 +29,7 @@ mod lane_once;
 mod leader_stays;
 mod lease_kept;
 mod ledger_exact;
+mod misses_explained;
 mod newer_refused;
 mod no_client_starves;
 mod not_stuck;
@@ -38,6 +42,7 @@ mod order_at_dequeue;
 mod overload_relieved;
 mod pipeline_once;
 mod publishes;
+mod quota_kept;
 mod reload_harmless;
 mod reload_in_force;
 mod replaced_in_time;
@@ -49,6 +54,7 @@ mod rules;
 mod schedule_once;
 mod selections;
 mod sound_stays_in;
+mod stamps_true;
 mod states_agree;
 mod status_linearizable;
 mod stored_whole;
@@ -115,6 +121,7 @@ pub trait Invariant: Send {
 pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(acknowledged_kept::AcknowledgedKept::default()),
+        Box::new(drops_explained::DropsExplained::default()),
         Box::new(nothing_invented::NothingInvented::default()),
         Box::new(ack_settled::AckSettled::new(rules)),
         Box::new(duplicates_justified::DuplicatesJustified::new(rules)),
@@ -122,6 +129,9 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(key_rules_kept::KeyRulesKept::default()),
         Box::new(order_at_dequeue::OrderAtDequeue::default()),
         Box::new(within_its_time::WithinItsTime::new(rules)),
+        Box::new(stamps_true::StampsTrue::new(rules)),
+        Box::new(due_on_time::DueOnTime::new(rules)),
+        Box::new(quota_kept::QuotaKept::new(rules)),
         Box::new(suspended_silent::SuspendedSilent::default()),
         Box::new(judged_rightly::JudgedRightly::new(rules)),
         Box::new(filter_exact::FilterExact::default()),
@@ -129,6 +139,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(lane_once::LaneOnce::default()),
         Box::new(pipeline_once::PipelineOnce::default()),
         Box::new(schedule_once::ScheduleOnce::default()),
+        Box::new(misses_explained::MissesExplained::new(rules)),
         Box::new(subject_linearizable::SubjectLinearizable::default()),
         Box::new(ledger_exact::LedgerExact::default()),
         Box::new(states_agree::StatesAgree::default()),

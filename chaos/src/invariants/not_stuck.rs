@@ -5,6 +5,7 @@
 //! is added if all pending events are in flight or the in-flight limit is reached, because nothing
 //! can be delivered until a lease expires (pulled events stay leased when their client leaves). The
 //! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
+//! Under a new leader, a short lease lasts 3 s longer, and 5 s at most, so that its holder can renew it.
 //!
 //! An expiry is progress only for a proxy whose `timeout` is shorter than a commit and the
 //! channel's start delay take. A discard is progress only within that start delay, when the event
@@ -25,6 +26,10 @@ use crate::history::{
 };
 use crate::table::entry;
 
+/// What a new leader adds to a lease, and the length up to which it does, in microseconds.
+const GRACE: u64 = 3_000_000;
+const GRACE_UNTIL: u64 = 5_000_000;
+
 pub(super) struct NotStuck {
     stuck_after: u64,
     /// The least time from an event's acceptance to its delivery.
@@ -36,6 +41,8 @@ pub(super) struct NotStuck {
     /// The number of active faults.
     faults: u64,
     healed: bool,
+    /// The newest tenure, and when it was first seen.
+    tenure: (u64, u64),
     definitions: Definitions,
     consumers: BTreeMap<String, Consumer>,
     /// Unanswered suspend and resume requests.
@@ -71,6 +78,7 @@ impl NotStuck {
             heals_between_faults: rules.heals_between_faults,
             faults: 0,
             healed: false,
+            tenure: (0, 0),
             definitions: Definitions::default(),
             consumers: BTreeMap::new(),
             asks: BTreeMap::new(),
@@ -112,9 +120,11 @@ impl NotStuck {
             let full = consumer.in_flight_max > 0 && proxy.in_flight >= consumer.in_flight_max;
             let leased = full || consumer.exclusive || proxy.pending <= proxy.in_flight;
             let allowed = self.stuck_after + if leased { consumer.ack_wait } else { 0 };
+            let grace = GRACE.min(GRACE_UNTIL.saturating_sub(consumer.ack_wait));
             // A status can show the room that an ack has made before the ack is confirmed. The wait
             // for that ack was not the cluster's.
-            let since = if leased { consumer.fine } else { consumer.fine.max(consumer.leased_at) };
+            let waited_until = if leased { self.tenure.1 + grace } else { consumer.leased_at };
+            let since = consumer.fine.max(waited_until);
             let gap = at.saturating_sub(since);
             if leased {
                 consumer.leased_at = at;
@@ -159,6 +169,9 @@ impl Invariant for NotStuck {
                     Stage::End => self.faults.saturating_sub(1),
                 };
                 self.set_healed(at, self.faults == 0);
+            }
+            What::Node { view, .. } if view.tenure > Some(self.tenure.0) => {
+                self.tenure = (view.tenure.unwrap_or_default(), at);
             }
             What::Subscribed { consumer, ack_wait_ms, max_in_flight, qos, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
@@ -264,6 +277,18 @@ mod tests {
         catches(one(), healed().wait(31_001).status(view(1, &[leased])), "1 of them in flight");
         let room = ProxyView { in_flight: 4_095, ..proxy(0, 9_000) };
         catches(one(), healed().wait(1_001).status(view(1, &[room])), "4095 of them in flight");
+    }
+
+    #[test]
+    fn a_new_leader_gives_a_short_lease_more_time() {
+        let mut story = healed().leads(2, 2);
+        if let What::Subscribed { ack_wait_ms, .. } = &mut story.records[0].what {
+            *ack_wait_ms = 1_000;
+        }
+        let leased = view(1, &[ProxyView { in_flight: 1, ..proxy(0, 1) }]);
+        holds(one(), story.clone().wait(6_900).status(leased.clone()));
+        catches(one(), story.clone().wait(7_100).status(leased), "1 of them in flight");
+        catches(one(), waits(story.wait(1_001)), "0 of them in flight");
     }
 
     #[test]

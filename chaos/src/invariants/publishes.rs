@@ -14,15 +14,20 @@ pub(super) struct Publish {
     pub asks: EventQos,
 }
 
-#[derive(Default)]
-pub(super) struct Publishes {
-    first: HashMap<EventId, Publish>,
+pub(super) struct Publishes<T = Publish> {
+    first: HashMap<EventId, T>,
     order: VecDeque<EventId>,
 }
 
-impl Publishes {
+impl<T> Default for Publishes<T> {
+    fn default() -> Publishes<T> {
+        Publishes { first: HashMap::new(), order: VecDeque::new() }
+    }
+}
+
+impl<T: Copy> Publishes<T> {
     /// Records a publish, unless the event is already known.
-    pub fn add(&mut self, event: EventId, publish: Publish) {
+    pub fn add(&mut self, event: EventId, publish: T) {
         if self.first.contains_key(&event) {
             return;
         }
@@ -35,8 +40,12 @@ impl Publishes {
         }
     }
 
-    pub fn get(&self, event: Option<EventId>) -> Option<Publish> {
+    pub fn get(&self, event: Option<EventId>) -> Option<T> {
         self.first.get(&event?).copied()
+    }
+
+    pub fn get_mut(&mut self, event: EventId) -> Option<&mut T> {
+        self.first.get_mut(&event)
     }
 }
 

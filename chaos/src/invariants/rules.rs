@@ -14,6 +14,8 @@ pub struct Rules {
     pub commit_delay: Duration,
     /// The `start_delay` of the load's channel.
     pub start_delay: Duration,
+    /// How far the nodes' clocks are from the recorder's, unless a fault makes one jump.
+    pub clock_error: Duration,
     /// Each fault is wholly undone at its end, so `stuck_after` applies between faults too.
     pub heals_between_faults: bool,
     /// The longest delay between sending a delivery and its client recording it. Unread deliveries
@@ -70,6 +72,7 @@ impl Default for Rules {
             stuck_after: Duration::from_secs(3),
             commit_delay: Duration::ZERO,
             start_delay: Duration::ZERO,
+            clock_error: Duration::ZERO,
             heals_between_faults: false,
             delivery_lag: Duration::from_secs(15),
             observe_lag: Duration::from_secs(2),

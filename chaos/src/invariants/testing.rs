@@ -94,6 +94,21 @@ impl HistoryBuilder {
         self.then(What::Phase { phase })
     }
 
+    /// It is this millisecond since the Unix epoch.
+    pub fn date(self, unix_ms: u64) -> HistoryBuilder {
+        self.then(What::Date { unix_us: unix_ms * 1000 })
+    }
+
+    pub fn clock_jumps(self) -> HistoryBuilder {
+        let fault = "clock-jump".into();
+        self.then(What::Fault {
+            fault,
+            targets: vec![1],
+            stage: Stage::Begin,
+            detail: String::new(),
+        })
+    }
+
     pub fn publish(self, event: EventId) -> HistoryBuilder {
         self.publish_on("l", event, event)
     }

@@ -36,7 +36,8 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 14] = [
+const ABOUT_TIME: [&str; 15] = [
+    "due-on-time",
     "keeps-pace",
     "not-stuck",
     "no-client-starves",

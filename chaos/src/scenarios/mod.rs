@@ -76,6 +76,8 @@ pub struct TestbedNeeds {
     /// Size of a disk image or tmpfs.
     pub disk_bytes: u64,
     pub shim: bool,
+    /// Whether the shim makes the nodes read their clocks as a much faster machine would.
+    pub stepped_clocks: bool,
     /// Whether damaged nodes rejoin automatically (`rejoin = "auto"`).
     pub rejoins: bool,
     /// Whether all connections use TLS.

@@ -5,7 +5,7 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use aqueduct::transport::Network;
@@ -231,13 +231,15 @@ impl Run<'_> {
         self.recorder.record("run", What::Phase { phase });
     }
 
-    /// Records the notes that identify the run.
+    /// Records the notes that identify the run, and the date.
     fn record_header(&self) {
         self.note(note::SCENARIO, 1, self.scenario.name);
         self.note(note::SEED, self.seed, "");
         self.note(note::NODES, self.nodes as u64, "");
         self.note(note::WORKER_THREADS, testbed::worker_threads(self.seed), "");
         self.note(note::SECONDS, self.seconds, "");
+        let unix_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        self.recorder.record("run", What::Date { unix_us });
     }
 
     /// Runs all phases, with the testbed in `dir`.
@@ -337,6 +339,9 @@ impl Run<'_> {
             redeploy::deploy(&mut scene).await.context("deploy the nodes")?;
         }
         testbed.voters(self.nodes).await.context("form a cluster")?;
+        for node in testbed.nodes().iter().filter(|_| needs.stepped_clocks) {
+            testbed.shim(node.id)?.step_clock()?;
+        }
         if let Some(remote) = &mut remote {
             remote.connect(&testbed).await.context("connect the clusters")?;
         }

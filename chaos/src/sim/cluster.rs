@@ -37,6 +37,7 @@ struct Inner {
     chance: SharedRng,
     scribe: SimRecorder,
     sizes: Sizes,
+    has_journal: bool,
     placement: Placement,
     founders: u64,
     hosts: Mutex<BTreeMap<u64, Host>>,
@@ -49,6 +50,7 @@ struct Inner {
 struct Host {
     /// The node's id; that of a host that has not joined is 0.
     id: u64,
+    standing: Standing,
     disk: MemDisk,
     state: State,
     life: u64,
@@ -84,6 +86,15 @@ enum State {
     Retired,
 }
 
+/// What is certain about a node's vote.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    Joining,
+    Voter,
+    /// Its removal was asked for, and can take effect at any time.
+    Leaving,
+}
+
 /// The number of a host. A founding node's id equals the number of its host.
 pub type Slot = u64;
 
@@ -105,6 +116,7 @@ impl Cluster {
             chance,
             scribe,
             sizes: Sizes { pump_us, ..founding.sizes },
+            has_journal: founding.journal,
             placement,
             founders: founding.nodes,
             hosts: Mutex::default(),
@@ -167,6 +179,7 @@ impl Cluster {
     fn add_host(&self, slot: Slot, drift_ppm: i64, ahead_ms: i64) {
         let host = Host {
             id: 0,
+            standing: Standing::Joining,
             disk: MemDisk::new(),
             state: State::Down,
             life: 0,
@@ -212,7 +225,11 @@ impl Cluster {
         let (cluster, net) = (self.clone(), self.0.fabric.host(host));
         let site = self.0.site.clone();
         let place = node::NodeLocation { site, slot, id: node, founding: id.is_some() };
-        let started = node::start(place, &disk, self.0.sizes, net, env.clone()).await;
+        if has_journaled_records(&disk) {
+            self.note("journals_recovered", &format!("node {node}"));
+        }
+        let Inner { sizes, has_journal, .. } = *self.0;
+        let started = node::start(place, &disk, sizes, has_journal, net, env.clone()).await;
         let current = self.host(slot, |host| host.life == life && env.is_alive());
         match started {
             Started::Up(process) if current != Some(true) => process.replica.shutdown().await,
@@ -416,15 +433,19 @@ impl Cluster {
         });
     }
 
-    /// Whether this disk may be damaged too: damaged members must stay a minority. If so it counts
-    /// as damaged from now on.
+    /// Records a step of a node's membership. A promotion that ends late does not undo a removal.
+    pub fn advance(&self, slot: Slot, standing: Standing) {
+        self.host(slot, |host| host.standing = host.standing.max(standing));
+    }
+
+    /// Whether this disk may be damaged too: the sound voters must stay a majority, whichever way the
+    /// joins and removals under way end. If so it counts as damaged from now on.
     pub fn may_damage(&self, slot: Slot) -> bool {
-        let members = self.slots();
-        let damaged = |other: &&Slot| {
-            **other == slot || self.host(**other, |host| host.damaged) == Some(true)
-        };
-        let may = members.iter().filter(damaged).count() <= (members.len() - 1) / 2;
-        may && self.host(slot, |host| host.damaged = true).is_some()
+        let is_damaged =
+            |other: &Slot| *other == slot || self.host(*other, |host| host.damaged) == Some(true);
+        let (damaged, mut sound): (Vec<_>, Vec<_>) = self.slots().into_iter().partition(is_damaged);
+        sound.retain(|other| self.host(*other, |host| host.standing) == Some(Standing::Voter));
+        sound.len() > damaged.len() && self.host(slot, |host| host.damaged = true).is_some()
     }
 
     /// Records whether the node can repair the damage by itself.
@@ -510,6 +531,11 @@ impl Host {
         self.disk.fill((self.full > 0).then_some(self.leave));
         self.disk.fail_sync(self.failing_sync > 0);
     }
+}
+
+/// Whether a journal holds records. It then begins with the length of the first.
+fn has_journaled_records(disk: &MemDisk) -> bool {
+    disk.read("log/journal", 0, 4).is_ok_and(|length| length != [0; 4])
 }
 
 /// Polls a condition every few milliseconds. Returns false after `longest`.

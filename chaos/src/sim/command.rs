@@ -335,7 +335,8 @@ mod tests {
     /// A batch in which all seeds passed, and everything happened but `absent`.
     fn batch<P: Simulation>(seeds: u64, absent: &[&str]) -> Summary {
         let reached = P::COVERAGE.everything.iter().filter(|key| !absent.contains(key));
-        let coverage = reached.map(|key| (key.to_string(), 1)).collect();
+        let shares = P::COVERAGE.shares.iter().map(|(key, _)| (key.to_string(), seeds));
+        let coverage = reached.map(|key| (key.to_string(), 1)).chain(shares).collect();
         let mut summary = Summary { seeds, passed: seeds, coverage, ..Summary::default() };
         summary.judge_coverage::<P>();
         summary

@@ -11,13 +11,19 @@ pub struct Needed {
     /// The number of seeds that should reach all of the coverage, but for one rare path.
     pub enough_seeds: u64,
     pub everything: &'static [&'static str],
+    /// Counts of seeds, which one seed in so many must add to.
+    pub shares: &'static [(&'static str, u64)],
 }
 
 /// A batch of this many seeds must reach every path: twice the default batch.
 pub const EVERY_PATH_SEEDS: u64 = 200;
 
 /// For single clusters.
-pub const OF_CLUSTERS: Needed = Needed { enough_seeds: 100, everything: MUST_HAPPEN };
+pub const OF_CLUSTERS: Needed =
+    Needed { enough_seeds: 100, everything: MUST_HAPPEN, shares: &[(ON_TRUE_TIME, 4)] };
+
+/// The seeds whose stamps were judged closely. About half have a clock that is too wrong for that.
+const ON_TRUE_TIME: &str = "runs_on_true_time";
 
 /// For several clusters and their bridges.
 pub const OF_WORLDS: Needed = Needed {
@@ -44,7 +50,9 @@ pub const OF_WORLDS: Needed = Needed {
         "crossed_again",
         "unique_superseded",
         "unique_lasts_crossed",
+        "journals_recovered",
     ],
+    shares: &[],
 };
 
 const MUST_HAPPEN: &[&str] = &[
@@ -72,6 +80,17 @@ const MUST_HAPPEN: &[&str] = &[
     "key_jobs_batched",
     "start_delays",
     "letters_diverted",
+    "dues_not_early",
+    "dues_not_late",
+    "schedule_times_judged",
+    "calm_seconds_fired",
+    "acks_on_disks",
+    "journals_recovered",
+    "quota_refused:channel_full",
+    "quota_refused:overloaded",
+    "quota_bytes_judged",
+    "quota_rates_judged",
+    "quota_counts_refused",
     "holders",
     "pipeline_results",
     "transactions_too_late",
@@ -133,6 +152,7 @@ const COMMON: &[&str] = &[
     "deliveries",
     "settled",
     "statuses",
+    ON_TRUE_TIME,
     "fault:kill",
     "fault:power-cut",
     "fault:restart",
@@ -158,7 +178,11 @@ impl Needed {
 
     fn absent(&self, coverage: &Coverage, seeds: u64) -> Vec<&'static str> {
         let needed = if seeds < self.enough_seeds { ALWAYS } else { self.everything };
-        needed.iter().filter(|key| !coverage.contains_key(**key)).copied().collect()
+        let absent = needed.iter().filter(|key| !coverage.contains_key(**key));
+        let is_too_rare = |(key, one_in): &&(&str, u64)| {
+            seeds >= self.enough_seeds && coverage.get(*key).unwrap_or(&0) * one_in < seeds
+        };
+        absent.chain(self.shares.iter().filter(is_too_rare).map(|(key, _)| key)).copied().collect()
     }
 }
 
@@ -188,6 +212,9 @@ mod tests {
     fn what_never_happened_is_named() {
         let mut coverage: Coverage = MUST_HAPPEN.iter().map(|key| (key.to_string(), 2)).collect();
         let missed = |coverage: &Coverage, seeds| OF_CLUSTERS.missed(coverage, seeds);
+        coverage.insert(ON_TRUE_TIME.into(), 24);
+        assert_eq!(missed(&coverage, 100), [ON_TRUE_TIME]);
+        coverage.insert(ON_TRUE_TIME.into(), 25);
         assert!(missed(&coverage, 100).is_empty());
         coverage.remove("fault:kill");
         assert_eq!(missed(&coverage, 100), ["fault:kill"]);

@@ -17,6 +17,11 @@ use super::raft_runtime::SimRuntime;
 /// Wall time at the beginning of every simulation, since the Unix epoch.
 const START_TIME: Duration = Duration::from_secs(1_800_000_000);
 
+/// The true time since the Unix epoch.
+pub fn date() -> Duration {
+    START_TIME + now()
+}
+
 /// The single random number generator of a simulation. Clones share it.
 #[derive(Clone)]
 pub struct SharedRng(Arc<Mutex<fastrand::Rng>>);

@@ -1,5 +1,5 @@
-//! Runs the tasks of a simulation on one thread, in the order in which they are woken. Time stands
-//! still while any task can run, and then jumps to the next timer.
+//! Runs the tasks of a simulation on one thread, in the order in which they are woken. Each poll
+//! takes a fixed time, and when no task can run, time jumps to the next timer.
 //!
 //! tokio's paused clock would not do: it rounds timers to milliseconds, and a link takes 150 µs.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-/// More polls than this at one moment are a busy loop, which would stop the time for ever.
+/// More polls than this without a pause are a busy loop.
 const POLLS_AT_ONCE_MAX: u32 = 5_000_000;
 
 /// The number of the future that [`block_on`] was given.
@@ -26,6 +26,8 @@ thread_local! {
 #[derive(Default)]
 struct State {
     now: Duration,
+    /// How long each poll of a task takes.
+    poll_time: Duration,
     /// The latest number of a task or a timer.
     last_number: u64,
     tasks: BTreeMap<u64, BoxFuture<'static, ()>>,
@@ -63,6 +65,11 @@ pub fn now() -> Duration {
     STATE.with_borrow(|state| state.now)
 }
 
+/// Makes each poll of a task take this long from now on. At first it takes no time.
+pub fn set_poll_time(time: Duration) {
+    STATE.with_borrow_mut(|state| state.poll_time = time);
+}
+
 /// Runs a task until it or the simulation ends.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     let number = next_number();
@@ -92,6 +99,7 @@ pub fn block_on<T>(main: impl Future<Output = T>) -> T {
         polls += 1;
         assert!(polls < POLLS_AT_ONCE_MAX, "the simulation is in a busy loop at {:?}", now());
         woken.is_queued.store(false, Ordering::Relaxed);
+        pass_poll_time();
         let number = woken.task;
         let waker = Waker::from(woken);
         let mut context = Context::from_waker(&waker);
@@ -104,6 +112,17 @@ pub fn block_on<T>(main: impl Future<Output = T>) -> T {
         {
             STATE.with_borrow_mut(|state| state.tasks.insert(number, task));
         }
+    }
+}
+
+/// Advances the time by one poll, and fires the timers that it passes.
+fn pass_poll_time() {
+    STATE.with_borrow_mut(|state| state.now += state.poll_time);
+    let has_passed = |state: &State| {
+        state.timers.first_key_value().is_some_and(|((deadline, _), _)| *deadline < state.now)
+    };
+    while STATE.with_borrow(has_passed) {
+        fire_next_timer();
     }
 }
 
@@ -177,6 +196,20 @@ mod tests {
         });
         drop(tell);
         assert_eq!(Vec::from_iter(told), [('b', 20), ('a', 150), ('c', 150)]);
+    }
+
+    #[test]
+    fn time_passes_and_timers_fire_while_a_task_is_busy() {
+        let woken_at = block_on(async {
+            set_poll_time(Duration::from_micros(3));
+            spawn(std::future::poll_fn(|context| {
+                context.waker().wake_by_ref();
+                Poll::Pending
+            }));
+            sleep(Duration::from_micros(100)).await;
+            now().as_micros()
+        });
+        assert_eq!(woken_at, 105);
     }
 
     #[test]

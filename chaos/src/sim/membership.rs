@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, Slot, until};
+use super::cluster::{Cluster, Slot, Standing, until};
 use super::env::now;
 use super::executor;
 use crate::history::What;
@@ -18,6 +18,7 @@ impl Cluster {
         if first.bootstrap().await.is_err() {
             return false;
         }
+        self.advance(1, Standing::Voter);
         let lead = || self.leader().is_some();
         if !until(self.allow(Duration::from_secs(5), 5), lead).await {
             return false;
@@ -54,6 +55,7 @@ impl Cluster {
                     () = executor::sleep(deadline.saturating_sub(now())) => false,
                 };
                 if promoted {
+                    self.advance(slot, Standing::Voter);
                     return true;
                 }
             }
@@ -66,6 +68,7 @@ impl Cluster {
     /// unchanged, if the cluster does not agree within `longest`.
     pub async fn leave(&self, slot: Slot, longest: Duration) -> bool {
         let id = aqueduct::types::NodeId(self.id(slot));
+        self.advance(slot, Standing::Leaving);
         let deadline = now() + longest;
         while now() < deadline {
             if let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) {

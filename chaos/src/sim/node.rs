@@ -18,6 +18,7 @@ use aqueduct::unstable::consensus::{
 use aqueduct::unstable::delivery::{self, BestEffort};
 use aqueduct::unstable::env::disk::MemDisk;
 use aqueduct::unstable::env::{Runtime, WatchSender, watch};
+use aqueduct::unstable::node::run_journal;
 use aqueduct::unstable::relay::{RELAYED_WAIT, Relay};
 use aqueduct::unstable::session;
 use aqueduct::unstable::storage::{self, Identity, LogStore, Opened, Owner, WriterMode};
@@ -76,6 +77,7 @@ pub async fn start(
     place: NodeLocation,
     disk: &MemDisk,
     sizes: Sizes,
+    has_journal: bool,
     net: SimNet,
     env: SimEnv,
 ) -> Started {
@@ -160,6 +162,9 @@ pub async fn start(
     };
     env.spawn(desk.open(listener, env.clone()));
     env.spawn(bridges);
+    if has_journal {
+        env.spawn(run_journal(replica.clone(), Arc::new(disk.clone()), env.clone()));
+    }
     Started::Up(Process { env, replica, log, delivery, bridges: handle.board, goodbye })
 }
 

@@ -70,7 +70,7 @@ fn leader(cluster: &Cluster) -> Result<Replica<SimEnv>> {
     cluster.leader().and_then(|leader| cluster.replica(leader)).context("nobody leads")
 }
 
-async fn in_time<T>(read: impl Future<Output = T>) -> Result<T> {
+pub(super) async fn in_time<T>(read: impl Future<Output = T>) -> Result<T> {
     tokio::select! { biased;
         answer = read => Ok(answer),
         () = executor::sleep(READ_MAX) => bail!("no answer"),

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::filters::add_filters;
 use super::link_profile::LinkProfile;
+use super::lone_supplier::leave_one_supplier;
 use super::placement::{Placement, place};
 use super::properties::{Properties, add_properties};
+use super::quotas::add_quotas;
 use super::stalls::add_stalls;
 use crate::history::Definition;
 use crate::workloads::{
@@ -23,6 +25,9 @@ pub const HEAL_FOR: Duration = Duration::from_secs(3);
 /// Everything must be settled this long after the load ended.
 pub const DRAIN_MAX: Duration = Duration::from_secs(40);
 
+/// Clocks drift for no longer than this.
+const RUN_SECONDS_MAX: u64 = 300;
+
 /// The plan of a single-cluster run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,6 +40,9 @@ pub struct Plan {
     #[serde(default)]
     pub properties: Properties,
     pub steps: Vec<Timed>,
+    /// How long each poll of a task takes, in nanoseconds.
+    #[serde(default)]
+    pub poll_ns: u64,
 }
 
 impl Plan {
@@ -57,6 +65,18 @@ pub struct Founding {
     pub ahead_ms: Vec<i64>,
     #[serde(default)]
     pub placement: Placement,
+    /// Whether the nodes give their logs a journal.
+    #[serde(default)]
+    pub journal: bool,
+}
+
+impl Founding {
+    /// How far a node's wall clock is from the true time at most, unless it jumps.
+    pub(super) fn clock_error(&self) -> Duration {
+        let largest = |all: &[i64]| all.iter().map(|one| one.unsigned_abs()).max().unwrap_or(0);
+        let drift = Duration::from_micros(largest(&self.drift_ppm) * RUN_SECONDS_MAX);
+        Duration::from_millis(largest(&self.ahead_ms)) + drift
+    }
 }
 
 /// Storage settings, small enough that rotation, snapshots and purging happen within seconds.
@@ -266,9 +286,10 @@ pub fn draw(seed: u64) -> Plan {
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
     };
-    add_stalls(place(add_properties(add_filters(Plan {
+    let (journal, poll_ns) = journal_and_poll_ns(seed);
+    let plan = Plan {
         seed,
-        cluster: founding(rng, nodes),
+        cluster: Founding { journal, ..founding(rng, nodes) },
         weather: baseline,
         load: Load {
             once: seed % 5 == 3,
@@ -276,7 +297,17 @@ pub fn draw(seed: u64) -> Plan {
         },
         properties: Properties::default(),
         steps: steps(rng),
-    }))))
+        poll_ns,
+    };
+    let additions =
+        [add_filters, add_properties, place, add_stalls, add_quotas, leave_one_supplier];
+    additions.into_iter().fold(plan, |plan, add| add(plan))
+}
+
+/// Gives two seeds of three a journal, and each the time of a poll. Uses separate random numbers.
+pub fn journal_and_poll_ns(seed: u64) -> (bool, u64) {
+    let rng = &mut fastrand::Rng::with_seed(seed ^ 0x70_11_71_3e);
+    (rng.u8(..3) > 0, *pick(rng, &[1_000, 1_500, 3_000]))
 }
 
 /// A cluster of so many nodes.
@@ -293,6 +324,7 @@ pub fn founding(rng: &mut fastrand::Rng, nodes: u64) -> Founding {
         drift_ppm: (0..nodes).map(|_| rng.i64(-200..=200)).collect(),
         ahead_ms: (0..nodes).map(|_| *pick(rng, &[0, 0, 40, -300, 5_000])).collect(),
         placement: Placement::default(),
+        journal: false,
     }
 }
 

@@ -9,6 +9,7 @@ use aqueduct::unstable::machine::{Channel, Machine, Proxy};
 
 use super::cluster::Cluster;
 use super::executor;
+use super::quotas::TEAM;
 use super::unique;
 use crate::history::{ChannelView, ClusterView, Outcome, ProxyView, What};
 use crate::workloads::Probe;
@@ -69,7 +70,9 @@ fn proxies(machine: &Machine) -> BTreeMap<(String, String), ProxyId> {
 
 fn channels(machine: &Machine) -> Vec<ChannelView> {
     // The history has no records of unique jobs, which could explain their ledgers.
-    let recorded = machine.channels().filter(|of| !unique::has_channel(of.name().as_str()));
+    // Nor does it tell when the team removes a channel or a proxy.
+    let is_recorded = |name: &str| !unique::has_channel(name) && !name.starts_with(TEAM);
+    let recorded = machine.channels().filter(|channel| is_recorded(channel.name().as_str()));
     recorded.map(|channel| view(machine, channel)).collect()
 }
 

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
 use super::plan::{Plan, pick};
+use super::quotas::Quotas;
 use super::unique::SubjectMode;
 use crate::workloads::keys::{self, KeysSpec};
 
 /// The channel of the load, and the `dead_letter_channel` of its consumers.
-const CHANNEL: &str = "default";
+pub(super) const CHANNEL: &str = "default";
 const FAILED: &str = "failed";
 /// How long one change may take. There are no faults yet.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(30);
@@ -30,6 +31,7 @@ pub struct Properties {
     pub diverting: Vec<String>,
     /// The `on_same_subject` of a further channel, with unique jobs.
     pub unique: Option<SubjectMode>,
+    pub quotas: Quotas,
 }
 
 /// Gives each property to a quarter of the seeds, and jobs with keys and unique jobs to a fifth each.

@@ -12,8 +12,9 @@ use serde::de::DeserializeOwned;
 
 use super::cluster::{Cluster, until};
 use super::coverage::{self, Needed};
+use super::disk_witness::DiskWitness;
 use super::edits::schedule_edits;
-use super::env::{SharedRng, SimEnv, now};
+use super::env::{SharedRng, SimEnv, date, now};
 use super::executor;
 use super::nemesis::schedule_faults;
 use super::net::Fabric;
@@ -156,7 +157,8 @@ impl Simulation for Plan {
         // An entry that arrives during a sync waits for two.
         let commit_delay = self.cluster.placement.commits(2);
         let start_delay = Duration::from_millis(self.properties.start_delay_ms.into());
-        Rules { stuck_after, commit_delay, start_delay, ..rules() }
+        let clock_error = self.cluster.clock_error();
+        Rules { stuck_after, commit_delay, start_delay, clock_error, ..rules() }
     }
 
     async fn play(&self, scribe: SimRecorder) -> Ended {
@@ -165,11 +167,13 @@ impl Simulation for Plan {
 }
 
 async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
+    executor::set_poll_time(Duration::from_nanos(plan.poll_ns));
     let chance = SharedRng::new(plan.seed);
     let fabric = Fabric::new(chance.clone(), plan.weather);
     let cluster = Cluster::new(Site::alone(), &plan.cluster, fabric, chance, scribe.clone());
     let phase = |phase| cluster.record("nemesis", What::Phase { phase });
     phase(Phase::Setup);
+    cluster.record("nemesis", What::Date { unix_us: date().as_micros() as u64 });
     let placement = plan.cluster.placement;
     for (path, ms) in [("slow_disks", placement.sync_ms), ("long_links", placement.round_trip_ms)] {
         if ms > 0 {
@@ -180,6 +184,10 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
         return Ended::Stuck("the cluster was not founded".into());
     }
     executor::spawn(look(cluster.clone()));
+    let limits = match plan.properties.quotas.set(&cluster, &scribe).await {
+        Ok(limits) => limits,
+        Err(error) => return Ended::Stuck(format!("the quotas were not set: {error:#}")),
+    };
     let mut running = match begin(plan, &cluster, &scribe).await {
         Ok(running) => running,
         Err(error) => return Ended::Stuck(format!("the load did not begin: {error:#}")),
@@ -209,6 +217,9 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     if violation_within(&scribe, cluster.allow(HEAL_FOR, 2 * DELIVERY_COMMITS)).await {
         return Ended::Alarmed;
     }
+    if let Err(error) = limits.lift().await {
+        return Ended::Stuck(format!("the quota was not lifted: {error:#}"));
+    }
     phase(Phase::Drain);
     let ended = settle(&cluster, &mut running, unique.as_deref()).await;
     if scribe.has_violation() {
@@ -237,7 +248,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
         env: SimEnv::new(cluster.chance().clone(), 0, 0),
         servers: cluster.servers(),
         token: String::new(),
-        recorder: Arc::new(scribe.clone()),
+        recorder: Arc::new(DiskWitness::new(plan, cluster, scribe)),
     };
     plan.properties.set_on_channel(cluster).await?;
     let running = plan.load.clone().start(load, plan.seed).await?;

@@ -19,6 +19,7 @@ const FULL: u64 = 8;
 const LATE: u64 = 12;
 const CLOCK_OFFSET_NS: u64 = 16;
 const COUNTS: u64 = 24;
+const STEPPED: u64 = 88;
 const CONTROL_BYTES: u64 = 4096;
 
 /// Counters of a node's shim, summed over all of the node's processes.
@@ -102,6 +103,13 @@ impl ShimControl {
     /// Shifts the wall clock by so many milliseconds, against the machine's.
     pub fn shift_clock(&self, ms: i64) -> Result<()> {
         self.write(CLOCK_OFFSET_NS, &ms.saturating_mul(1_000_000).to_ne_bytes())
+    }
+
+    /// Makes the monotonic clock jump by 240 µs, and then take 250 µs for the next 10, again and again. It
+    /// keeps time, and two readings in a row are mostly as close as on a machine 25 times as fast. This
+    /// cannot be undone, because the clock would go back.
+    pub fn step_clock(&self) -> Result<()> {
+        self.write(STEPPED, &1u32.to_ne_bytes())
     }
 
     /// Disables all faults.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{EventQos, LeaseKind, Predicate, QosProperties};
+use crate::history::{EventQos, LeaseKind, PUNCTUAL, Predicate, QosProperties};
 
 /// A lease of this length outlasts the faults of a run, and the time that a client takes to read it.
 const LONG_LEASE_MS: u64 = 30_000;
@@ -152,6 +152,14 @@ impl Default for SupplierSpec {
     }
 }
 
+impl SupplierSpec {
+    /// Publishes up to `rate` events a second, each after the answer to the last and with a start time.
+    pub fn lone(rate: u64, start_in: Span) -> SupplierSpec {
+        let asks = EventQosSpec { start: 1.0, start_in, ..EventQosSpec::default() };
+        SupplierSpec { rate, in_flight: 1, asks, ..SupplierSpec::default() }
+    }
+}
+
 /// The probability and range of each QoS property of events.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -279,6 +287,11 @@ impl ConsumerSpec {
             qos: QosProperties::new(),
             filter: None,
         }
+    }
+
+    /// The consumer by which `due-on-time` judges lateness.
+    pub fn punctual() -> ConsumerSpec {
+        ConsumerSpec { clients: 1, behaviour: Behaviour::good(), ..ConsumerSpec::new(PUNCTUAL) }
     }
 
     /// The `ack_wait` of a consumer of jobs.

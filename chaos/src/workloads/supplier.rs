@@ -173,6 +173,9 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
                     None => return,
                 },
             };
+            if let Some(refusal) = publisher.hindrance().filter(|why| why.quota().is_some()) {
+                self.actor.note(&format!("quota_refused:{}", refusal.code), "");
+            }
             let announced = self.announce(&lane, number, event, bytes, asks);
             let Some(encoded) = announced else { return };
             open(&self.journal).give(number, event, bytes, asks);

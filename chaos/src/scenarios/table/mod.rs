@@ -15,6 +15,7 @@ mod once;
 mod overload;
 mod power;
 mod quality;
+mod time;
 mod tls;
 
 use super::{Plan, Scenario, TestbedNeeds};
@@ -37,6 +38,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         jobs::ALL,
         once::ALL,
         quality::ALL,
+        time::ALL,
         tls::ALL,
         http::ALL,
         endurance::ALL,
@@ -55,6 +57,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     disks: DiskKind::Plain,
     disk_bytes: 2 << 30,
     shim: false,
+    stepped_clocks: false,
     rejoins: false,
     tls: false,
     bridged: false,

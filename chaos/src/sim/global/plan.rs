@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::global::traffic::is_rare;
 use crate::sim::link_profile::LinkProfile;
-use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, pick};
+use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, journal_and_poll_ns, pick};
 use crate::sim::unique::SubjectMode;
 
 /// Faults end, and healing begins, this long after the load began.
@@ -26,6 +26,9 @@ pub struct Plan {
     /// The `on_same_subject` of a channel with unique jobs, which the first member exports.
     #[serde(default)]
     pub unique: Option<SubjectMode>,
+    /// How long each poll of a task takes, in nanoseconds.
+    #[serde(default)]
+    pub poll_ns: u64,
 }
 
 /// One cluster and its traffic.
@@ -141,13 +144,18 @@ pub fn draw(seed: u64, members: Option<u16>) -> Plan {
         jitter_us: rng.u64(0..2_000),
         loss_per_mille: 0,
     };
-    let clusters = match members {
+    let mut clusters = match members {
         Some(members) => many_members(rng, members),
         None => few(rng),
     };
     let steps = steps(rng);
     let hang = rng.bool().then(|| place(rng));
-    Plan { seed, weather, clusters, steps, hang, unique: SubjectMode::of_seed(seed, 3, 1) }
+    let (journal, poll_ns) = journal_and_poll_ns(seed);
+    clusters.iter_mut().for_each(|member| member.cluster.journal = journal);
+    // All clusters share one simulated processor, which many of them would use up.
+    let poll_ns = poll_ns / clusters.len() as u64;
+    let unique = SubjectMode::of_seed(seed, 3, 1);
+    Plan { seed, weather, clusters, steps, hang, unique, poll_ns }
 }
 
 fn few(rng: &mut fastrand::Rng) -> Vec<Member> {

@@ -55,6 +55,7 @@ impl Simulation for Plan {
     }
 
     async fn play(&self, scribe: SimRecorder) -> Ended {
+        executor::set_poll_time(Duration::from_nanos(self.poll_ns));
         let phase = |phase| scribe.record("nemesis", What::Phase { phase });
         phase(Phase::Setup);
         let world = match World::found(self, &scribe).await {

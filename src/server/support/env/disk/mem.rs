@@ -145,6 +145,14 @@ impl MemDisk {
         self.tree().names.keys().cloned().collect()
     }
 
+    /// Whether `test` holds for the content of any file that a power cut would certainly leave.
+    #[doc(hidden)]
+    pub fn any_durable(&self, test: impl Fn(&[u8]) -> bool) -> bool {
+        let tree = self.tree();
+        let mut files = tree.durable_names.values().rev().filter_map(|id| tree.files.get(id));
+        files.any(|content| test(&content.durable))
+    }
+
     /// How often a file was opened to be read so far.
     pub fn reads(&self) -> u64 {
         self.tree().reads
