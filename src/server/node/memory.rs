@@ -126,11 +126,11 @@ impl Holdings {
         for channel in machine.channels() {
             all.pending += channel.pending().events;
             all.history += channel.retained().events.saturating_sub(channel.pending().events);
-            all.ids += channel.dedup_ids();
+            all.ids += channel.dedup_usage().keys;
             all.subjects += channel.subject_usage().events;
         }
         let items = |channel: &&Channel| {
-            channel.retained().events + channel.dedup_ids() + channel.subject_usage().events
+            channel.retained().events + channel.dedup_usage().keys + channel.subject_usage().events
         };
         let channels = machine.channels().filter(|channel| !channel.is_system());
         all.largest = channels.max_by_key(items).map(|channel| channel.name().clone());

@@ -1,13 +1,14 @@
-//! Nodes whose syncs do not return.
+//! Nodes whose syncs do not return, or that hang altogether.
 
 #![cfg(target_os = "linux")]
 
 use std::os::unix::fs::FileExt;
 
+use rustix::process::Signal;
 use tempfile::NamedTempFile;
 
 use super::hosts::{Host, three};
-use super::{assert_kept, publish, start_staying};
+use super::{assert_kept, form_in_order, publish, start_staying};
 use crate::agent::process::until;
 use crate::http::client::Http;
 use crate::support::{both, json_lines};
@@ -67,6 +68,15 @@ async fn a_former_leader_whose_disk_hangs_says_so_gets_no_transfer_and_still_sto
     assert_eq!(hung.stop().await, Some(1));
     assert!(hung.log().contains("does its disk hang?"), "{}", hung.log());
     assert_kept(&second).await;
+}
+
+#[tokio::test]
+async fn a_node_that_has_only_just_hung_gets_no_transfer() {
+    let (mut hosts, _, _slot) = three().await;
+    form_in_order(&mut hosts).await;
+    hosts[2].signal(Signal::STOP);
+    let transfer = hosts[0].ask(&["cluster", "transfer", "3"]).await;
+    assert!(both(&transfer).contains("node 3 cannot lead now"), "{transfer:?}");
 }
 
 #[tokio::test]

@@ -133,7 +133,9 @@ async fn one_voter_that_is_short_stops_publishes_but_no_job_and_only_while_it_an
     std::fs::write(&file, "memory_bytes_max = \"128MiB\"").unwrap();
     short.signal(Signal::HUP);
     let publish = async || both(&leader.ask(&["pub", "default", "x", "--timeout", "1"]).await);
-    until("a refusal", publish, |said| said.contains("node 3 is short of memory")).await;
+    let said = until("a refusal", publish, |said| said.contains("node 3 is short of memory")).await;
+    let ids = said.split_once(" event ids").and_then(|(before, _)| before.rsplit(' ').next());
+    assert!(ids.unwrap().parse::<u64>().unwrap() < 100, "only @system may have some: {said}");
     let state = run(&leader, "status").await[0]["nodes"][2]["state"].take();
     assert_eq!(state, "memory short: the channel 'default' holds the most");
 

@@ -236,24 +236,23 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// Waits until `node` answers and has the log as it is now. A handover ends the heartbeats for
-    /// good, so one to a stalled node would leave the cluster without a leader until an election.
+    /// Waits until `node` has answered once more, and has the log as it is now. A handover ends the
+    /// heartbeats for good, so one to a stalled node would leave no leader until an election.
     async fn wait_fit_to_lead(
         &self,
         node: NodeId,
         time_max: Duration,
     ) -> Result<(), MembershipError> {
         let last = self.status().last_log;
-        let until = self.env().monotonic() + time_max;
+        let began = self.env().monotonic();
         loop {
             self.check_leading()?;
+            let waited = self.env().monotonic().saturating_sub(began);
             let has_log = |info: &MemberInfo| info.member.id == node && info.matched >= Some(last);
-            if self.members().iter().any(has_log)
-                && self.heard_within(self.patience()).contains(&node.0)
-            {
+            if self.members().iter().any(has_log) && self.heard_within(waited).contains(&node.0) {
                 return Ok(());
             }
-            if self.env().monotonic() >= until {
+            if waited >= time_max {
                 return Err(MembershipError::Failed(format!(
                     "node {node} cannot lead now, because it is down, stalled or far behind; \
                      `aqueduct status` shows its state"
