@@ -268,7 +268,9 @@ fn a_touch_sets_the_end_of_a_lease_for_the_next_leader_too() {
         rig.crash();
         rig.join(2, proxy, PUSH);
         if length_ms > 0 {
-            assert_eq!(rig.after(length_ms - 1), []);
+            // A new leader waits this long for the renewal of a shorter lease.
+            let lasts_ms = length_ms.max(crate::types::limits::CLAIM_WAIT_MS);
+            assert_eq!(rig.after(lasts_ms - 1), []);
         }
         assert_eq!(rig.after(1), [(2, 1, 2)], "{length_ms} ms");
     }
