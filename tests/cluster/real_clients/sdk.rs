@@ -9,16 +9,21 @@
 //! | `pause`, `resume` | stops the leader with SIGSTOP; lets it go on |
 
 use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
 use rustix::process::Signal;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
-use tokio::process::Command;
+use tokio::process::{ChildStdout, Command};
 
 use super::examples::node_urls;
 use super::packages::{self, shell, source};
 use super::tools;
-use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, tls_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, tls_cluster};
+
+/// The longest time without output. Node.js 20 prints the results of a file only at its end.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
 
 async fn obey(cluster: &mut Cluster, control: TcpListener) {
     let mut paused = None;
@@ -53,14 +58,32 @@ async fn run_tests(tests: &mut Command) -> String {
     tests.env("NODE_URLS", node_urls(&cluster, "https").await).env("no_proxy", "*");
     tests.env("ROOT", source(""));
     tests.env("TOKEN", CLIENT_TOKEN).env("CA_FILE", cluster.path("certs/ca.pem"));
-    let output = tokio::select! {
-        output = tokio::time::timeout(SOON * 10, tests.kill_on_drop(true).output()) => output,
+    tests.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = tests.spawn().unwrap();
+    let (stdout, mut stderr) = (child.stdout.take().unwrap(), child.stderr.take().unwrap());
+    let mut errors = String::new();
+    let output =
+        async { tokio::join!(read_progress(stdout), stderr.read_to_string(&mut errors)).0 };
+    let printed = tokio::select! {
+        printed = output => printed,
         () = obey(&mut cluster, control) => unreachable!(),
     };
-    let output = output.expect("the tests end").unwrap();
-    assert!(output.status.success(), "{}", both(&output));
+    assert!(child.wait().await.unwrap().success(), "{printed}{errors}");
     cluster.audit().await;
-    both(&output)
+    printed
+}
+
+/// Reads a runner's output, which grows with each test. So the limit finds a test that hangs, however many
+/// tests there are.
+async fn read_progress(mut stdout: ChildStdout) -> String {
+    let mut printed = Vec::new();
+    loop {
+        let read = tokio::time::timeout(SILENCE_MAX, stdout.read_buf(&mut printed)).await;
+        let text = String::from_utf8_lossy(&printed);
+        if read.unwrap_or_else(|_| panic!("a test hangs after: {text}")).unwrap() == 0 {
+            return text.into_owned();
+        }
+    }
 }
 
 #[tokio::test]
@@ -70,7 +93,7 @@ async fn the_installed_wheel_passes_its_tests() {
     };
     // `-S` hides all other packages.
     let mut pytest = Command::new(python);
-    pytest.args(["-S", "-B", "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider"]);
+    pytest.args(["-S", "-B", "-u", "-m", "pytest", "-v", "-x", "-p", "no:cacheprovider"]);
     run_tests(pytest.arg(source("sdk/python/tests")).env("PYTHONPATH", path)).await;
 }
 
