@@ -34,6 +34,8 @@ use crate::core::consensus::raft::log_activity::LogActivity;
 
 /// Pause before a leader tries again to begin its tenure.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How often a leader whose time is behind asks the voters for theirs, before it serves without.
+const CLOCK_ATTEMPTS: u32 = 10;
 
 /// openraft's leadership state at one moment.
 #[derive(Clone, PartialEq)]
@@ -233,7 +235,13 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
         let writer = RaftWriter(self.raft.clone(), self.timeouts.clone());
         Box::pin(async move {
             loop {
-                clock_sync.catch_up().await;
+                // After a partition, the time is behind and some connections are not back yet.
+                for _ in 0..CLOCK_ATTEMPTS {
+                    if clock_sync.catch_up().await {
+                        break;
+                    }
+                    env.sleep(RETRY_PAUSE).await;
+                }
                 let batch = Batch {
                     tenure: Tenure(0),
                     stamp: clock_sync.clock.now(),

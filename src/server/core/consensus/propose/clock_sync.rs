@@ -39,7 +39,9 @@ pub(crate) struct ClockSync<E: RaftRuntime> {
 impl<E: RaftRuntime> ClockSync<E> {
     /// Continues from the log's time, or jumps to the voters' median time if that is later. Sends
     /// nothing if the log's time is known and close to the local wall clock.
-    pub async fn catch_up(&self) {
+    ///
+    /// Returns false if the time seems to be behind and no majority has answered.
+    pub async fn catch_up(&self) -> bool {
         // After a restart, the first leader may not have applied anything yet.
         let logged = self.clock.by_log();
         if logged.is_none() {
@@ -55,11 +57,11 @@ impl<E: RaftRuntime> ClockSync<E> {
         if let Some(time) = known {
             self.clock.hold_back(Timestamp(time.0.saturating_add(LAG_MAX.as_micros() as u64)));
         }
-        if self.clock.lag() > LAG_MAX
-            && let Some(time) = self.voters_time().await
-        {
+        if self.clock.lag() > LAG_MAX {
+            let Some(time) = self.voters_time().await else { return false };
             self.clock.catch_up(time);
         }
+        true
     }
 
     /// Waits until the whole log is applied: it may set the time, and a jump by an outdated offset
