@@ -468,9 +468,12 @@ pub enum Channel {
     Rm {
         /// Name of the channel.
         name: Name,
-        /// Do not ask for confirmation if the channel has pending events, last values or dead letters.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Set, remove or list the labels of a channel
     #[command(after_help = "Examples:

@@ -71,7 +71,9 @@ async fn three_teams_follow_the_guide_with_their_own_rights() {
         .await;
     let narrower = own.replace("> 0", "> 10");
     write(&cluster, "teams/shop.toml", &narrower);
-    assert_eq!(run(&cluster, &format!("{shop} --dry-run"), 0).await, blocks("diff")[0]);
+    let diff = run(&cluster, &format!("{shop} --dry-run"), 0).await;
+    // The first line has the cluster's id.
+    assert!(diff.lines().skip(1).eq(blocks("diff")[0].lines().skip(1)), "{diff}");
     run(&cluster, shop, 1).await;
     assert_eq!(run(&cluster, export, 0).await, own);
     run(&cluster, &format!("{shop} --yes"), 0).await;

@@ -23,7 +23,8 @@ browserTest("what destroys data asks first", async (open) => {
   await api("POST", "channels/drafts/events", "a draft");
   const tab = await open(proxy);
   const changes = [];
-  tab.page.on("request", (sent) => sent.method() !== "GET" && changes.push(sent.url()));
+  const isChange = (sent) => sent.method() !== "GET" && !sent.postDataJSON()?.dry_run;
+  tab.page.on("request", (sent) => isChange(sent) && changes.push(sent.url()));
 
   for (const button of [/^Purge/, /^Seek/, /^Delete/]) {
     await tab.find("button", button).click();
@@ -31,6 +32,7 @@ browserTest("what destroys data asks first", async (open) => {
   }
   await tab.open("channels/drafts");
   await tab.find("button", "Delete channel").click();
+  await tab.find("dialog").getByText("drops 1 event pending in channel 'drafts'").waitFor();
   await tab.answer("Delete", { "Name of the channel": "draft" });
   await tab.alerts("drafts");
   assert.deepEqual(changes, []);

@@ -19,6 +19,7 @@ mod delay;
 mod effective_qos;
 mod event;
 mod event_type;
+mod forecast;
 mod host;
 mod id;
 mod job;
@@ -57,6 +58,7 @@ pub use delay::Delay;
 pub use effective_qos::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
 pub use event_type::{EventType, PatternError, TypeId, TypePattern, TypeRef};
+pub use forecast::{ExpectedLoss, Forecast, ForecastWarning, LossKind};
 pub use host::{
     HOST_DOWN_AFTER_MS, HOST_FORGET_AFTER_MS, HOST_REPORT_EVERY_MS, HOST_TEXT_BYTES_MAX, HOSTS_MAX,
     HostLoad, HostState, WEIGHT_MAX, host_of_node, is_host_of_node,

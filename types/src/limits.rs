@@ -291,6 +291,10 @@ pub const SLOWEST_BYTES_PER_S: usize = 128 << 10;
 pub const SMALL_MESSAGE_BYTES: usize = 64 << 10;
 /// Concurrent requests per admin connection. Further ones wait.
 pub const ADMIN_REQUESTS_MAX: usize = 32;
+/// Changes that `apply` makes in one step. It splits a larger plan between channels.
+pub const ATOMIC_CHANGES_MAX: usize = 4096;
+/// Bytes of those changes.
+pub const ATOMIC_CHANGE_BYTES_MAX: usize = 4 << 20;
 /// The largest admin message. A larger request closes the connection. A larger answer is sent in
 /// pages, or refused if the client does not accept pages.
 pub const ADMIN_BYTES_MAX: usize = 32 << 20;

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 pub use self::proxies::{ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet};
 use super::{ChannelSet, Name, Timestamp, TokenDigest, limits};
 
-/// A right on a channel. No right implies another.
+/// A right on a channel. None implies another, except that `consume` allows all that `read` does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -22,11 +22,13 @@ pub enum Right {
     Consume,
     /// Creating, changing and removing the channel, its admins and its proxies.
     Manage,
+    /// Browsing and streaming events, and reading last values. It covers no proxy and no dead letter.
+    Read,
 }
 
 impl Right {
     /// All rights.
-    pub const ALL: &[Right] = &[Right::Publish, Right::Consume, Right::Manage];
+    pub const ALL: &[Right] = &[Right::Publish, Right::Consume, Right::Manage, Right::Read];
 }
 
 impl fmt::Display for Right {
@@ -35,6 +37,7 @@ impl fmt::Display for Right {
             Right::Publish => "publish",
             Right::Consume => "consume",
             Right::Manage => "manage",
+            Right::Read => "read",
         })
     }
 }
@@ -81,6 +84,9 @@ pub struct Rights {
     /// leaves it out if it is empty.
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub consume_proxies: ProxySet,
+    /// The channels with [`Right::Read`]. JSON leaves it out if it is empty.
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub read: ChannelSet,
 }
 
 impl Rights {
@@ -90,14 +96,16 @@ impl Rights {
             Right::Publish => &self.publish,
             Right::Consume => &self.consume,
             Right::Manage => &self.manage,
+            Right::Read => &self.read,
         }
     }
 
     /// Whether these rights include `right` on a channel. A right on a channel covers its dead
-    /// letters.
+    /// letters, unless it is `read`.
     pub fn allow(&self, right: Right, channel: &Name) -> bool {
         let channels = self.channels(right);
         let granted = match channel.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX) {
+            Some(_) if right == Right::Read => false,
             // `shop.*` is not meant to match the dead letters of `shop`.
             Some(origin) => {
                 Name::new(origin).is_ok_and(|origin| channels.has(&origin))

@@ -63,9 +63,12 @@ names, or else for all; an empty one removes the filter.")]
     Rm {
         /// Name of the bridge.
         name: Name,
-        /// Do not ask for confirmation if pending events would be dropped.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -189,9 +192,12 @@ pub struct BridgeSet {
     /// repeatable.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosSetting>,
-    /// Do not ask for confirmation if pending events would be dropped.
+    /// Do not ask for confirmation if something would be lost.
     #[arg(long, short)]
     pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Parses `CHANNEL[:PATTERN]`.

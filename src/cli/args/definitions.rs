@@ -25,6 +25,9 @@ pub struct Apply {
     /// Check the file and show the difference, but change nothing.
     #[arg(long)]
     pub dry_run: bool,
+    /// Like --dry-run, but exit with 1 if the cluster differs from the file.
+    #[arg(long)]
+    pub check: bool,
     /// Also remove what the file does not name, as far as the caller manages it.
     #[arg(long)]
     pub prune: bool,
@@ -32,7 +35,7 @@ pub struct Apply {
     /// its own [default: the directory of FILE].
     #[arg(long, value_name = "DIR")]
     pub base_dir: Option<PathBuf>,
-    /// Do not ask before events are dropped, or tokens are revoked or reused.
+    /// Do not ask before something is lost or stopped, or tokens are revoked or reused.
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]

@@ -118,6 +118,9 @@ pub struct ProxySeek {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Parses a start position. `seq:` may be left out before a number, and `time:` before any other

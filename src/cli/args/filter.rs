@@ -23,9 +23,12 @@ as filtered. A supplier admin refuses the events that do not pass.")]
         /// The expression, in quotes.
         #[arg(value_name = "EXPR", allow_hyphen_values = true)]
         expression: String,
-        /// Do not ask for confirmation if pending events would be dropped.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Remove the filter of a proxy or admin
     #[command(after_help = "Example:

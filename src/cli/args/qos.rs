@@ -37,9 +37,28 @@ pub enum Qos {
         /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosEntry>,
-        /// Do not ask for confirmation if pending events or last values would be dropped.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Unset properties at one level, so that they are inherited
+    #[command(after_help = "Example:
+  aqueduct qos unset orders --proxy billing max_deliveries order_policy")]
+    Unset {
+        #[command(flatten)]
+        target: QosTarget,
+        /// Name of a property.
+        #[arg(required = true, value_name = "PROPERTY", value_delimiter = ',', value_parser = inherited)]
+        changes: Vec<QosEntry>,
+        /// Do not ask for confirmation if something would be lost.
+        #[arg(long, short)]
+        yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check properties without setting them; exits with 1 and lists the allowed values if any is
     /// invalid
@@ -115,9 +134,12 @@ pub enum Admin {
     Remove {
         #[command(flatten)]
         of: AdminName,
-        /// Do not ask for confirmation if pending events would be dropped.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// `rm` without its flag. It is never parsed, and kept for programs that build it.
     #[doc(hidden)]
@@ -162,9 +184,12 @@ pub struct AdminTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
-    /// Do not ask for confirmation if pending events would be dropped.
+    /// Do not ask for confirmation if something would be lost.
     #[arg(long, short)]
     pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// An admin of a channel.
@@ -208,9 +233,12 @@ pub enum Proxy {
     Remove {
         #[command(flatten)]
         of: ProxyName,
-        /// Do not ask for confirmation if pending events would be dropped.
+        /// Do not ask for confirmation if something would be lost.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// `rm` without its flag. It is never parsed, and kept for programs that build it.
     #[doc(hidden)]
@@ -291,9 +319,12 @@ pub struct ProxyTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
-    /// Do not ask for confirmation if pending events would be dropped.
+    /// Do not ask for confirmation if something would be lost.
     #[arg(long, short)]
     pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// A durable proxy of a channel.
@@ -324,4 +355,11 @@ pub enum Scheduler {
         /// Name of the channel.
         channel: Name,
     },
+}
+
+fn inherited(property: &str) -> Result<QosEntry, String> {
+    if property.contains('=') {
+        return Err("give only the property's name; `qos set` takes a value".into());
+    }
+    property_change(&format!("{property}=inherit"))
 }

@@ -56,6 +56,12 @@ pub struct QuotaSet {
     /// Published events a second.
     #[arg(long, value_name = "N", value_parser = count_limit)]
     pub max_events_per_s: Option<QuotaLimit>,
+    /// Do not ask for confirmation if something would be lost.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// A limit, or the word `none`.

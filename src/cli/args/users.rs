@@ -46,6 +46,12 @@ user's connections within a second.")]
         name: Name,
         #[command(flatten)]
         rights: UserRights,
+        /// Do not ask for confirmation if something would be lost.
+        #[arg(long, short)]
+        yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// List users and their rights (the default)
     #[command(visible_alias = "list")]
@@ -80,6 +86,9 @@ Restart the user's clients with the new token before the overlap ends. After a l
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
+        /// Show what would be lost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Show the user that the token belongs to, and its rights
     Whoami,
@@ -130,6 +139,10 @@ pub struct UserRights {
     /// for --publish.
     #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub manage: Vec<ChannelSet>,
+    /// Channels whose events and last values it may browse and stream, without taking any from a proxy;
+    /// written as for --publish.
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
+    pub read: Vec<ChannelSet>,
     /// Hosts that it may report as an agent; written as for --publish.
     #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub host: Vec<ChannelSet>,

@@ -3,7 +3,9 @@
 use serde::Serialize;
 use serde_json::json;
 
-use super::dropping::{self, Change};
+use super::losses::Review;
+use crate::wire::admin::AdminServiceRequest as Request;
+
 use super::existing::{self, Existing};
 use super::proxies::lane_name;
 use super::qos::{brief, values};
@@ -13,7 +15,7 @@ use crate::server::reports::{filters_of, other_qos, other_subscription};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
-use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side};
+use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, TypePattern};
 use crate::wire::admin::{
     AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,
 };
@@ -26,26 +28,41 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
         Admin::Show(of) => show(common, of).await?,
         Admin::Remove { of, .. } | Admin::Rm(of) => {
             let yes = matches!(command, Admin::Remove { yes: true, .. });
-            dropping::ask(common, &target(of), Change::Remove, yes).await?;
+            let dry_run = matches!(command, Admin::Remove { dry_run: true, .. });
             let AdminName { channel, name, .. } = of;
-            let answer = connect::admin(common)?.remove_admin(channel, of.side(), name).await?;
+            let admin = connect::admin(common)?;
+            let request = Request::RemoveAdmin {
+                channel: channel.clone(),
+                side: of.side(),
+                name: name.clone(),
+            };
+            if !(Review { common, yes, dry_run }).allows(&admin, request).await? {
+                return Ok(Exit::Ok);
+            }
+            let answer = admin.remove_admin(channel, of.side(), name).await?;
             output::result(common.output, &answer, |a| {
                 let (what, members) = (level(of.side()), members(of.side()));
                 let count = a.value.admin.proxies;
                 format!("removed {what} {name} of channel {channel}, and its {members}: {count}")
             });
         }
-        Admin::Subscribe(AdminTypes { of, patterns, yes }) => {
-            let change = Change::Types { add: patterns, remove: &[] };
-            dropping::ask(common, &target(of), change, *yes).await?;
-            let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
-            output::result(common.output, &answer, subscribed);
+        Admin::Subscribe(AdminTypes { of, patterns, yes, dry_run }) => {
+            change_types(
+                Review { common, yes: *yes, dry_run: *dry_run },
+                target(of),
+                patterns,
+                &[],
+            )
+            .await?;
         }
-        Admin::Unsubscribe(AdminTypes { of, patterns, yes }) => {
-            let change = Change::Types { add: &[], remove: patterns };
-            dropping::ask(common, &target(of), change, *yes).await?;
-            let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
-            output::result(common.output, &answer, subscribed);
+        Admin::Unsubscribe(AdminTypes { of, patterns, yes, dry_run }) => {
+            change_types(
+                Review { common, yes: *yes, dry_run: *dry_run },
+                target(of),
+                &[],
+                patterns,
+            )
+            .await?;
         }
         Admin::Suspend(of) => suspend(common, of, true).await?,
         Admin::Resume(of) => suspend(common, of, false).await?,
@@ -123,8 +140,27 @@ async fn suspend(common: &Common, of: &AdminName, suspended: bool) -> Result<(),
     Ok(())
 }
 
-/// Describes the subscription of an admin or proxy after a change.
-pub fn subscribed(answer: &Answer<Subscribed>) -> String {
+/// Runs `subscribe` or `unsubscribe` for an admin or a proxy.
+pub async fn change_types(
+    review: Review<'_>,
+    target: Target,
+    add: &[TypePattern],
+    remove: &[TypePattern],
+) -> Result<(), Failure> {
+    let admin = connect::admin(review.common)?;
+    let request =
+        Request::Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() };
+    if review.allows(&admin, request).await? {
+        output::result(
+            review.common.output,
+            &admin.subscribe(&target, add, remove).await?,
+            subscribed,
+        );
+    }
+    Ok(())
+}
+
+fn subscribed(answer: &Answer<Subscribed>) -> String {
     let Subscribed { channel, level, name, types, cut } = &answer.value;
     let types = output::escape(&types.to_string()).into_owned();
     format!(

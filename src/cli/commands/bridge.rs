@@ -9,12 +9,14 @@ use serde_json::{Value, json};
 pub use self::text::table;
 use super::existing::{self, Existing};
 use super::filter::report::lookup_bridges;
+use super::losses::Review;
 use crate::args::{Bridge, BridgeAdd, BridgeSet, Common};
 use crate::server::reports::{DroppedEvents, bridge_warnings, details_of_bridges};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
-use crate::support::{confirm, connect, output};
+use crate::support::{connect, output};
 use crate::types::{Code, Name, Rejection};
+use crate::wire::admin::AdminServiceRequest as Request;
 use crate::wire::admin::{
     Answer, BridgeChange, BridgeDetailList, BridgeFilters, BridgeReport, LegFilter,
 };
@@ -60,7 +62,9 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
                 format!("reseeded bridge {name}; `aqueduct bridge ls` shows its state")
             });
         }
-        Bridge::Rm { name, yes } => remove(&admin, common, name, *yes).await?,
+        Bridge::Rm { name, yes, dry_run } => {
+            remove(&admin, Review { common, yes: *yes, dry_run: *dry_run }, name).await?
+        }
     }
     Ok(Exit::Ok)
 }
@@ -101,15 +105,9 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
     let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
     let details = details_of_bridges(admin).await?;
     let dropped = DroppedEvents::of(&before, &details, &is_removed);
-    if confirm::is_wanted(flags.yes) {
-        ask(&dropped, "Drop them?").await?;
-        let filters = lookup_bridges(admin).await?;
-        let narrows = |way, channel: &Name| {
-            !is_removed(way, channel)
-                && comparison::narrows(&update, &before, &filters, way, channel)
-        };
-        let narrowed = DroppedEvents::of(&before, &details, &narrows);
-        ask(&narrowed, "Drop those that the new settings exclude?").await?;
+    let request = Request::UpdateBridge { name: name.clone(), update: update.clone() };
+    if !(Review { common, yes: flags.yes, dry_run: flags.dry_run }).allows(admin, request).await? {
+        return Ok(());
     }
     let answer = admin.update_bridge(name, &update).await?;
     warn(admin, name, update.servers.as_ref().unwrap_or(&before.servers), update.token.is_some())
@@ -124,33 +122,20 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
 }
 
 /// Removes a bridge. The JSON has its last report.
-async fn remove(admin: &Admin, common: &Common, name: &Name, yes: bool) -> Result<(), Failure> {
+async fn remove(admin: &Admin, review: Review<'_>, name: &Name) -> Result<(), Failure> {
     let bridge = BridgeReport { state: "removed".into(), ..find(admin, name).await?.value };
     let dropped = DroppedEvents::of(&bridge, &details_of_bridges(admin).await?, &|_, _| true);
-    if confirm::is_wanted(yes) {
-        ask(&dropped, &format!("Remove bridge {name}, and drop them?")).await?;
+    if !review.allows(admin, Request::RemoveBridge { name: name.clone() }).await? {
+        return Ok(());
     }
     let answer = admin.remove_bridge(name).await?;
     let mut document = json!(answer);
     output::merge(&mut document, &bridge);
     document["dropped"] = json!(dropped);
-    output::result(common.output, &document, |_| {
+    output::result(review.common.output, &document, |_| {
         format!("removed bridge {name}{}", text::removals(&dropped, &answer.value.left_at_peer))
     });
     Ok(())
-}
-
-/// Asks, unless it is known that no events wait for these legs.
-async fn ask(legs: &[DroppedEvents], question: &str) -> Result<(), Failure> {
-    let mut text = String::new();
-    for DroppedEvents { way, channel, events } in legs.iter().filter(|leg| leg.events != Some(0)) {
-        let events = events.map_or("an unknown number of events".into(), output::events);
-        text.push_str(&format!("the {way} of '{channel}' has {events} pending.\n"));
-    }
-    if text.is_empty() {
-        return Ok(());
-    }
-    confirm::ask(&format!("{text}{question}"), "nothing was changed").await
 }
 
 async fn find(admin: &Admin, name: &Name) -> Result<Answer<BridgeReport>, Failure> {

@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::admins;
 use super::existing::{self, Existing};
 use super::filter::report::own_filters;
+use super::losses::Review;
 use super::qos::brief;
-use super::{admins, dropping};
+use crate::wire::admin::AdminServiceRequest as Request;
+
 use crate::args::{Channel, ChannelCreate, Common};
-use crate::server::reports::{filters_of, if_supported, last_values_lost_by_removal, other_qos};
+use crate::server::reports::{filters_of, if_supported, other_qos};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
-use crate::support::{confirm, connect, output, values};
+use crate::support::{connect, output, values};
 use crate::types::{Code, EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
@@ -71,13 +74,10 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         Channel::Types { name } => {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
-        Channel::Rm { name, yes } => {
-            let lost = last_values_lost_by_removal(&admin, name).await?;
-            if let Some((message, hint)) = &lost {
-                output::warn(message, hint);
-            }
-            if confirm::is_wanted(*yes) && !name.is_system() {
-                confirm_removal(&admin.channel(name).await?.value, lost.is_some()).await?;
+        Channel::Rm { name, yes, dry_run } => {
+            let request = Request::RemoveChannel { name: name.clone() };
+            if !(Review { common, yes: *yes, dry_run: *dry_run }).allows(&admin, request).await? {
+                return Ok(Exit::Ok);
             }
             let answer = admin.remove_channel(name).await?;
             output::result(common.output, &answer, |a| format!("removed channel {}", a.value.name));
@@ -88,30 +88,6 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
 
 fn label_lines(labels: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
     labels.iter().map(|(key, value)| output::escape(&format!("{key}={value}")).into_owned())
-}
-
-/// Asks for confirmation on the terminal if the channel has pending events, last values or dead letters.
-async fn confirm_removal(channel: &ChannelReport, has_last_values: bool) -> Result<(), Failure> {
-    if dropping::is_protected(channel) {
-        return Ok(());
-    }
-    let pending = channel.proxies.iter().map(|proxy| proxy.pending).filter(|events| *events > 0);
-    let (consumers, name) = (pending.clone().count(), &channel.name);
-    let at_stake = match pending.max() {
-        Some(most) if consumers == 1 => format!("{} pending events", output::count(most)),
-        Some(most) => {
-            format!("pending events for {consumers} consumers, up to {}", output::count(most))
-        }
-        None if has_last_values => "last values".to_string(),
-        None => match &channel.dead_letters {
-            Some(ledger) if ledger.dead_channel == *name && ledger.kept > 0 => {
-                format!("{} dead letters", output::count(ledger.kept))
-            }
-            _ => return Ok(()),
-        },
-    };
-    let question = format!("channel {name} has {at_stake}. Remove it with its events?");
-    confirm::ask(&question, &format!("channel {name} was not removed")).await
 }
 
 /// The properties from `--qos` and from the shorthand flags.

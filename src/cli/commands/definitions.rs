@@ -5,28 +5,32 @@
 //! |---|---|
 //! | what is defined | `model`, `schedule` |
 //! | from a file | `source`, `entry`, `parse`, `secrets` |
-//! | from a cluster | `read`, `webhooks` |
+//! | from a cluster | `read`, `webhooks`, `unseen` |
 //! | what must change, and whether it can (pure) | `plan`, `delta`, `check`, `trial` |
 //! | as text (pure) | `render`, `diff` |
-//! | carrying it out | `losses`, `execute` |
+//! | the requests, and their order (pure) | `requests`, `order` |
+//! | carrying it out | `forecast`, `execute` |
 
 mod check;
 mod delta;
 mod diff;
 mod entry;
 mod execute;
-mod losses;
+mod forecast;
 mod model;
+mod order;
 mod parse;
 mod plan;
 mod read;
 mod render;
+mod requests;
 mod schedule;
 mod secrets;
 mod source;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod unseen;
 mod webhooks;
 
 use std::io::Write;
@@ -35,13 +39,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 
 use self::model::{Key, Scope};
+use self::order::Order;
 use self::plan::Change;
 use self::secrets::Secrets;
 use self::source::Source;
 use crate::args::{Apply, Common, DefinitionScope, Format};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
-use crate::types::{ChannelSet, Name, Timestamp, limits};
+use crate::types::{ChannelSet, ClusterId, Name, Timestamp, limits};
 
 /// The requests that are in flight at a time. The rest of the limit is for the client's own probes.
 const IN_FLIGHT: usize = limits::ADMIN_REQUESTS_MAX - 2;
@@ -99,36 +104,45 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     let names = plan::channels_to_read(&file, &cluster, pruned);
     read::channels(&admin, id, &names, &mut cluster).await?;
     webhooks::compare_credentials(&admin, &file, &mut cluster).await?;
+    let unseen = unseen::set_aside(&file, &mut cluster);
 
+    let dry_run = flags.dry_run || flags.check;
     let mut plan = plan::plan(&file, &cluster, pruned);
-    check::plan(&file, &cluster, &plan).map_err(located)?;
+    check::plan(&file, &cluster, &plan, dry_run).map_err(located)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     trial::run(&file, &cluster, &plan, Timestamp(now.as_micros() as u64)).map_err(located)?;
     let secrets = Secrets::prepare(&file, directory, &plan.changes).map_err(located)?;
     if let Some((key, refusal)) = secrets.find_taken_token(common, &cluster).await? {
         return Err(source.failure(file.refusal(key, refusal)));
     }
-    if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &plan.changes).await? {
+    if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &cluster, &plan.changes).await? {
         return Err(source.failure(file.refusal(key, refusal)));
     }
-    losses::note(&admin, &cluster, &mut plan.changes).await?;
+    let order = Order::of(&plan.changes, &cluster, &secrets);
+    if let Some((key, refusal)) = forecast::add(&admin, &order, &mut plan.changes).await? {
+        return Err(source.failure(file.refusal(&key, refusal)));
+    }
     secrets.warn_of_reuse(&mut plan.changes);
 
+    let outcome =
+        Outcome { format: common.output, id, name: read::cluster_name(&admin).await, unseen };
     let planned = Vec::from_iter(&plan.changes);
-    if common.output == Format::Table && !planned.is_empty() {
-        output::say(diff::text(&planned));
-    }
-    if flags.dry_run || planned.is_empty() {
-        return Ok(report(common.output, &planned, flags.dry_run));
+    outcome.begin(&planned);
+    if dry_run || planned.is_empty() {
+        outcome.report(&planned, dry_run);
+        return Ok(if flags.check && !planned.is_empty() { Exit::CheckFailed } else { Exit::Ok });
     }
     if !flags.yes {
         ask(&planned, file.definitions.is_empty()).await?;
     }
     secrets.write()?;
     let with_line = |key: &Key, message: &str| source.failure(file.fault(key, message, "")).message;
-    let (done, failure) = execute::all(&admin, &plan.changes, &secrets, &with_line).await?;
+    let (done, failure) = execute::all(&admin, &plan.changes, order, flags.yes, &with_line).await?;
     Ok(match failure {
-        None => report(common.output, &done, false),
+        None => {
+            outcome.report(&done, false);
+            Exit::Ok
+        }
         Some(failure) => report_failure(common.output, &done, planned.len(), failure),
     })
 }
@@ -146,7 +160,7 @@ fn scope(flags: &DefinitionScope) -> Scope {
 /// Asks before any change with a warning, and fails if nobody can answer.
 async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
     let mut losses =
-        changes.iter().filter_map(|of| Some(format!("{}: {}", of.key, of.loss.as_ref()?)));
+        changes.iter().filter_map(|of| Some(format!("{}: {}", of.key, of.warnings().next()?)));
     // An empty file is often the output of a command that failed.
     let emptied = is_file_empty.then(|| "the file is empty, so --prune keeps nothing".to_string());
     let Some(first) = emptied.or_else(|| losses.next()) else { return Ok(()) };
@@ -161,10 +175,46 @@ async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
         .hint("read the warnings of --dry-run, then pass --yes"))
 }
 
-fn report(format: Format, changes: &[&Change], dry_run: bool) -> Exit {
-    let document = json!({"changes": diff::json(changes), "dry_run": dry_run});
-    output::result(format, &document, |_| diff::summary(changes, dry_run));
-    Exit::Ok
+/// What the output says besides the changes.
+struct Outcome {
+    format: Format,
+    id: ClusterId,
+    /// The setting `cluster_name`.
+    name: Option<String>,
+    /// The parts of the file that could not be compared.
+    unseen: Vec<String>,
+}
+
+impl Outcome {
+    fn begin(&self, changes: &[&Change]) {
+        self.unseen.iter().for_each(|part| eprintln!("note: {}", output::escape(part)));
+        if self.format != Format::Table {
+            return;
+        }
+        match &self.name {
+            Some(name) => {
+                output::say(format_args!("cluster {} ({})", output::escape(name), self.id))
+            }
+            None => output::say(format_args!("cluster {}", self.id)),
+        }
+        if !changes.is_empty() {
+            output::say(format_args!("\n{}", diff::text(changes)));
+        }
+    }
+
+    fn report(&self, changes: &[&Change], dry_run: bool) {
+        let document = json!({
+            "cluster_id": self.id,
+            "cluster_name": self.name,
+            "changes": diff::json(changes),
+            "losses": Vec::from_iter(changes.iter().flat_map(|change| &change.losses)),
+            "not_compared": self.unseen,
+            "dry_run": dry_run,
+        });
+        output::result(self.format, &document, |_| {
+            diff::summary(changes, dry_run, self.unseen.len())
+        });
+    }
 }
 
 fn report_failure(format: Format, done: &[&Change], planned: usize, mut failure: Failure) -> Exit {

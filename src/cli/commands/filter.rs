@@ -4,7 +4,9 @@ pub mod report;
 mod test;
 
 use self::report::{error_text, errors_text};
-use super::dropping::{self, Change};
+use super::losses::Review;
+use crate::wire::admin::AdminServiceRequest as Request;
+
 use crate::args::{Common, Filter, FilterTarget};
 use crate::server::reports::filters_of;
 use crate::support::exit::{Exit, Failure};
@@ -15,10 +17,13 @@ use crate::wire::admin::{ChannelFilters, FilterChanged};
 /// Runs a `filter` command.
 pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
     match command {
-        Filter::Set { target, expression, yes } => {
-            change(common, target, Some(expression), *yes).await?
+        Filter::Set { target, expression, yes, dry_run } => {
+            change(Review { common, yes: *yes, dry_run: *dry_run }, target, Some(expression))
+                .await?
         }
-        Filter::Clear { target } => change(common, target, None, false).await?,
+        Filter::Clear { target } => {
+            change(Review { common, yes: false, dry_run: false }, target, None).await?
+        }
         Filter::Ls { channel } => {
             let filters = filters_of(&connect::admin(common)?, channel).await?;
             output::result(common.output, &filters, list);
@@ -29,21 +34,21 @@ pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
 }
 
 async fn change(
-    common: &Common,
+    review: Review<'_>,
     of: &FilterTarget,
     filter: Option<&str>,
-    yes: bool,
 ) -> Result<(), Failure> {
     expression::check(filter)?;
     let target = of.target().ok_or_else(|| {
         Failure::usage("a filter belongs to a proxy or an admin, and none is named")
             .hint("add --proxy NAME, --admin NAME or --supplier-admin NAME")
     })?;
-    if let Some(filter) = filter {
-        dropping::ask(common, &target, Change::Filter(filter), yes).await?;
+    let admin = connect::admin(review.common)?;
+    let request = Request::SetFilter { target: target.clone(), filter: filter.map(String::from) };
+    if filter.is_none() || review.allows(&admin, request).await? {
+        let answer = admin.set_filter(&target, filter).await?;
+        output::result(review.common.output, &answer, |answer| changed(&answer.value));
     }
-    let answer = connect::admin(common)?.set_filter(&target, filter).await?;
-    output::result(common.output, &answer, |answer| changed(&answer.value));
     Ok(())
 }
 

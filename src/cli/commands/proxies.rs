@@ -6,13 +6,17 @@ use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
 use self::show::show;
-use super::admins::subscribed;
-use super::dropping::{self, Change};
+use super::admins::change_types;
+use super::losses::{self, Review};
+use crate::wire::admin::AdminServiceRequest as Request;
+
 use super::filter::report::{filter_lines, own_filters, proxy_fields};
 use super::qos::brief;
 use super::{repair, webhook};
 use crate::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
-use crate::server::reports::{FilterFields, backlogs_of, filters_of, filters_of_proxy, state_text};
+use crate::server::reports::{
+    FilterFields, backlogs_of, filters_of, filters_of_proxy, start_warnings, state_text,
+};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
@@ -30,24 +34,35 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         Proxy::Show(of) => show(common, of).await?,
         Proxy::Remove { of, .. } | Proxy::Rm(of) => {
             let yes = matches!(command, Proxy::Remove { yes: true, .. });
-            dropping::ask(common, &target(of), Change::Remove, yes).await?;
+            let dry_run = matches!(command, Proxy::Remove { dry_run: true, .. });
             let ProxyName { channel, name } = of;
-            let answer = connect::admin(common)?.remove_proxy(channel, name).await?;
+            let admin = connect::admin(common)?;
+            let request = Request::RemoveProxy { channel: channel.clone(), proxy: name.clone() };
+            if !(Review { common, yes, dry_run }).allows(&admin, request).await? {
+                return Ok(Exit::Ok);
+            }
+            let answer = admin.remove_proxy(channel, name).await?;
             output::result(common.output, &answer, |_| {
                 format!("removed proxy {name} of channel {channel}")
             });
         }
-        Proxy::Subscribe(ProxyTypes { of, patterns, yes }) => {
-            let change = Change::Types { add: patterns, remove: &[] };
-            dropping::ask(common, &target(of), change, *yes).await?;
-            let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
-            output::result(common.output, &answer, subscribed);
+        Proxy::Subscribe(ProxyTypes { of, patterns, yes, dry_run }) => {
+            change_types(
+                Review { common, yes: *yes, dry_run: *dry_run },
+                target(of),
+                patterns,
+                &[],
+            )
+            .await?;
         }
-        Proxy::Unsubscribe(ProxyTypes { of, patterns, yes }) => {
-            let change = Change::Types { add: &[], remove: patterns };
-            dropping::ask(common, &target(of), change, *yes).await?;
-            let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
-            output::result(common.output, &answer, subscribed);
+        Proxy::Unsubscribe(ProxyTypes { of, patterns, yes, dry_run }) => {
+            change_types(
+                Review { common, yes: *yes, dry_run: *dry_run },
+                target(of),
+                &[],
+                patterns,
+            )
+            .await?;
         }
         Proxy::Suspend(of) => suspend(common, of, true).await?,
         Proxy::Resume(of) => suspend(common, of, false).await?,
@@ -87,6 +102,7 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let admin_client = connect::admin(common)?;
     let target = Target::Proxy { channel: flags.of.channel.clone(), proxy: spec.name.clone() };
     let settings: Vec<_> = changes(flags).iter().map(QosEntry::setting).collect();
+    losses::warn(&start_warnings(&admin_client, &flags.of.channel, spec.start, Some(&spec)).await);
     if let Some(url) = &flags.webhook.webhook {
         let exit = webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await?;
         super::qos::warn_of(&admin_client, &target, &settings).await;

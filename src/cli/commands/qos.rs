@@ -3,13 +3,18 @@
 use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
-use super::dropping::{self, Change};
+use super::losses::{self, Review};
+use crate::wire::admin::AdminServiceRequest as Request;
+
 use crate::args::{Common, Qos};
 use crate::server::qos_warnings;
-use crate::server::reports::{PropertyList, last_values_lost_by_change};
+use crate::server::reports::{PropertyList, forecast_one};
 use crate::support::exit::{Exit, Failure};
-use crate::support::{confirm, connect, output, values};
-use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues};
+use crate::support::{connect, output, values};
+use crate::types::{
+    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosSetting,
+    QosValues,
+};
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation, Target};
 
 /// Runs a `qos` command.
@@ -20,19 +25,15 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let answer = connect::admin(common)?.qos_values(&target.target()).await?;
             output::result(common.output, &answer, |a| report(&a.value));
         }
-        Qos::Set { target, changes, yes } => {
+        Qos::Set { target, changes, yes, dry_run }
+        | Qos::Unset { target, changes, yes, dry_run } => {
             let target = target.target();
             let spec = values::qos_spec(target.level(), changes)?;
             let settings: Vec<_> = changes.iter().map(QosEntry::setting).collect();
-            dropping::ask(common, &target, Change::Qos(&settings), *yes).await?;
             let admin = connect::admin(common)?;
-            if let Some((message, hint)) =
-                last_values_lost_by_change(&admin, &target, &settings).await?
-            {
-                output::warn(&message, &hint);
-                if confirm::is_wanted(*yes) {
-                    confirm::ask("Make the change?", "nothing was changed").await?;
-                }
+            let request = Request::SetQos { target: target.clone(), wish: spec.clone() };
+            if !(Review { common, yes: *yes, dry_run: *dry_run }).allows(&admin, request).await? {
+                return Ok(Exit::Ok);
             }
             let (answer, cut) = admin.change_qos_as_text(&target, &spec).await?;
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
@@ -40,9 +41,14 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
         }
         Qos::Validate { target, wish: settings } => {
             let spec: QosSpec = settings.iter().cloned().collect();
-            let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
-            let answer = Validation::of(answer);
+            let admin = connect::admin(common)?;
+            let answer = admin.validate_qos(&target.target(), &spec).await?;
+            let request = Request::SetQos { target: target.target(), wish: spec.clone() };
+            let forecast = forecast_one(&admin, request).await?;
+            let answer = Validation::of(answer, &spec, &forecast);
             output::result(common.output, &answer, |a| validation_text(&a.value));
+            forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));
+            losses::warn(&forecast.warnings);
             for (message, hint) in qos_warnings::of_values(&spec) {
                 output::warn(&message, &hint);
             }
@@ -75,6 +81,7 @@ struct Validation {
     level: Level,
     errors: Vec<QosFault>,
     possible: Vec<Possible>,
+    losses: Vec<ExpectedLoss>,
 }
 
 #[derive(Serialize)]
@@ -86,14 +93,27 @@ struct Possible {
 }
 
 impl Validation {
-    fn of(answer: Answer<QosValidation>) -> Answer<Validation> {
+    fn of(
+        answer: Answer<QosValidation>,
+        spec: &QosSpec,
+        forecast: &Forecast,
+    ) -> Answer<Validation> {
         let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
-        let QosValidation { ok, level, errors, .. } = value;
+        let QosValidation { level, mut errors, .. } = value;
+        if let Some((_, refusal)) = forecast.refusal.as_ref().filter(|_| errors.is_empty()) {
+            errors.extend(spec.iter().map(|(name, value)| QosFault::for_now(name, value, refusal)));
+        }
         let possible = QosKey::at(level).map(|key| {
             let PropertyValues { allowed, unit, default, .. } = PropertyValues::new(key, &[]);
             Possible { property: key, allowed, unit, default }
         });
-        let value = Validation { ok, level, errors, possible: possible.collect() };
+        let value = Validation {
+            ok: errors.is_empty(),
+            level,
+            errors,
+            possible: possible.collect(),
+            losses: forecast.losses.clone(),
+        };
         Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value }
     }
 }

@@ -1,9 +1,11 @@
 //! `quota`: sets, lists and removes quotas.
 
+use super::losses::Review;
 use crate::args::{Common, Quota, QuotaLimit, QuotaSet};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, patterns};
 use crate::types::{QuotaResource, QuotaSpec};
+use crate::wire::admin::AdminServiceRequest as Request;
 use crate::wire::admin::QuotaReport;
 
 /// Runs a `quota` command.
@@ -21,6 +23,13 @@ pub async fn run(common: &Common, command: &Quota) -> Result<Exit, Failure> {
                 );
             }
             let spec = changed(old.map(|quota| quota.spec).unwrap_or_default(), flags);
+            let request = Request::SetQuota { name: flags.name.clone(), spec: spec.clone() };
+            if !(Review { common, yes: flags.yes, dry_run: flags.dry_run })
+                .allows(&admin, request)
+                .await?
+            {
+                return Ok(Exit::Ok);
+            }
             let answer = admin.set_quota(&flags.name, &spec).await?;
             output::result(common.output, &answer, |answer| {
                 table(std::slice::from_ref(&answer.value))

@@ -2,11 +2,14 @@
 
 use super::events::pages::warn_unreadable;
 use super::filter::report::errors_text;
+use super::losses::{self, Review};
 use crate::args::{Common, ProxyName, ProxyPurge, ProxySeek};
+use crate::server::reports::forecast_one;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::{confirm, connect, expression, output};
 use crate::types::Start;
+use crate::wire::admin::AdminServiceRequest as Request;
 use crate::wire::admin::{ProxyMoved, Purged};
 
 /// Runs `proxy purge`.
@@ -39,20 +42,33 @@ pub async fn purge(common: &Common, flags: &ProxyPurge) -> Result<(), Failure> {
 pub async fn seek(common: &Common, flags: &ProxySeek) -> Result<(), Failure> {
     let ProxyName { channel, name } = &flags.of;
     let admin = connect::admin(common)?;
-    if confirm::is_wanted(flags.yes)
-        && let Some(pending) = pending(&admin, &flags.of).await?
-    {
+    let request =
+        Request::Seek { channel: channel.clone(), proxy: name.clone(), start: flags.from };
+    if flags.dry_run {
+        return Review { common, yes: flags.yes, dry_run: true }
+            .allows(&admin, request)
+            .await
+            .map(drop);
+    }
+    let forecast = forecast_one(&admin, request).await?;
+    if forecast.refusal.is_none() {
+        losses::warn(&forecast.warnings);
+        forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));
+    }
+    // Even a seek that loses nothing has events delivered again.
+    if forecast.refusal.is_none() && confirm::is_wanted(flags.yes) {
         let question = format!(
-            "proxy {name} has {pending} pending. Earlier events will be skipped, and later ones \
-             delivered even if they were settled. Move it to {}?",
+            "Earlier events will be skipped, and later ones delivered even if they were settled. Move \
+             proxy {name} to {}?",
             position_text(flags.from)
         );
         confirm::ask(&question, &format!("proxy {name} was not moved")).await?;
     }
     let answer = admin.seek(channel, name, flags.from).await?;
     let ProxyMoved { before, proxy, position, warning, .. } = &answer.value;
-    if let Some(warning) = warning {
-        eprintln!("warning: {}", output::escape(warning));
+    // An older leader makes no forecast.
+    if let Some(warning) = warning.as_ref().filter(|_| forecast.warnings.is_empty()) {
+        output::warn(warning, "");
     }
     output::result(common.output, &answer, |_| {
         format!(

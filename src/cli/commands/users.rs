@@ -8,11 +8,13 @@ use std::path::Path;
 use futures::FutureExt;
 
 use super::existing::{self, Existing};
+use super::losses::Review;
 use crate::args::{Common, RoleChoice, User, UserRights};
 use crate::support::exit::{Exit, Failure};
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::{confirm, connect, output, patterns};
 use crate::types::{self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole};
+use crate::wire::admin::AdminServiceRequest as Request;
 use crate::wire::admin::{Answer, UserChange, UserReport};
 
 /// Runs a `user` command.
@@ -24,7 +26,9 @@ pub async fn run(common: &Common, command: &User) -> Result<Exit, Failure> {
         User::Rotate { name, overlap, token_out } => {
             return rotate(common, name, *overlap, token_out.as_deref()).await;
         }
-        User::Set { name, rights } => set(common, name, rights).await?,
+        User::Set { name, rights, yes, dry_run } => {
+            set(Review { common, yes: *yes, dry_run: *dry_run }, name, rights).await?
+        }
         User::Ls => {
             let answer = connect::admin(common)?.users().await?;
             output::result(common.output, &answer, |answer| show::table(&answer.value.users));
@@ -34,7 +38,9 @@ pub async fn run(common: &Common, command: &User) -> Result<Exit, Failure> {
             let answer = find(common, name).await?;
             output::result(common.output, &answer, |answer| show::user(&answer.value));
         }
-        User::Rm { name, yes } => remove(common, name, *yes).await?,
+        User::Rm { name, yes, dry_run } => {
+            remove(Review { common, yes: *yes, dry_run: *dry_run }, name).await?
+        }
         User::Key(command) => keys::run(common, command).await?,
         User::Whoami => {
             let caller = connect::admin(common)?.whoami().await?;
@@ -56,6 +62,7 @@ async fn add(
     rights.consume = change.consume.unwrap_or_default();
     rights.consume_proxies = change.consume_proxies.unwrap_or_default();
     rights.manage = change.manage.unwrap_or_default();
+    rights.read = change.read.unwrap_or_default();
     rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
         (change.role.flatten(), change.max_connections.flatten());
@@ -94,6 +101,7 @@ fn compare(user: &UserReport, asked: &Rights) -> Existing {
             ("--publish", has.publish != asked.publish),
             ("--consume", has.consume_set() != asked.consume_set()),
             ("--manage", has.manage != asked.manage),
+            ("--read", has.read != asked.read),
             ("--host", has.hosts != asked.hosts),
             ("--role", has.role != asked.role),
             ("--max-connections", has.max_connections != asked.max_connections),
@@ -116,25 +124,43 @@ async fn rotate(
     token.register(common.output, request, &|user| show::rotation(user, overlap)).await
 }
 
-async fn set(common: &Common, name: &Name, flags: &UserRights) -> Result<(), Failure> {
+async fn set(review: Review<'_>, name: &Name, flags: &UserRights) -> Result<(), Failure> {
+    let common = review.common;
     let change = change(flags);
     if change == UserChange::default() {
-        return Err(Failure::usage("there is nothing to change")
-            .hint("give --publish, --consume, --manage, --host, --role or --max-connections"));
+        return Err(Failure::usage("there is nothing to change").hint(
+            "give --publish, --consume, --manage, --read, --host, --role or --max-connections",
+        ));
     }
-    let answer = connect::admin(common)?.change_user(name, &change).await?;
+    let admin = connect::admin(common)?;
+    if !review
+        .allows(&admin, Request::ChangeUser { name: name.clone(), change: change.clone() })
+        .await?
+    {
+        return Ok(());
+    }
+    let answer = admin.change_user(name, &change).await?;
     output::result(common.output, &answer, |answer| show::sentence(&answer.value));
     warn_if_open(common);
     Ok(())
 }
 
-async fn remove(common: &Common, name: &Name, yes: bool) -> Result<(), Failure> {
-    if confirm::is_wanted(yes) {
+async fn remove(review: Review<'_>, name: &Name) -> Result<(), Failure> {
+    let common = review.common;
+    let admin = connect::admin(common)?;
+    // The question follows in any case.
+    if !(Review { yes: true, ..review })
+        .allows(&admin, Request::RemoveUser { name: name.clone() })
+        .await?
+    {
+        return Ok(());
+    }
+    if confirm::is_wanted(review.yes) {
         let user = show::sentence(&find(common, name).await?.value);
         let question = format!("{user}\nRemove this user, and close its connections?");
         confirm::ask(&question, "the user was not removed").await?;
     }
-    let answer = connect::admin(common)?.remove_user(name).await?;
+    let answer = admin.remove_user(name).await?;
     output::result(common.output, &answer, |_| {
         format!("removed {name} and revoked its token; the proxies that it created stay")
     });
@@ -172,6 +198,7 @@ fn change(flags: &UserRights) -> UserChange {
         change.consume_proxies = Some(consume.proxies);
     }
     change.manage = union(&flags.manage);
+    change.read = union(&flags.read);
     change.hosts = union(&flags.host);
     change.role = flags.role.map(|role| match role {
         RoleChoice::Monitor => Some(UserRole::Monitor),

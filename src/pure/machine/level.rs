@@ -27,6 +27,9 @@ pub enum ProtocolLevel {
     /// Subjects, transactions and schedules follow the rules of version 16, and the last lanes are
     /// reserved for users that have few. The state hash includes it.
     V16,
+    /// Replayed history, repeated payloads of dead letters and empty dead-letter channels take no room in a
+    /// quota. The state hash includes it.
+    V17,
 }
 
 impl ProtocolLevel {
@@ -38,6 +41,7 @@ impl ProtocolLevel {
             ProtocolLevel::V14 => 14,
             ProtocolLevel::V15 => 15,
             ProtocolLevel::V16 => 16,
+            ProtocolLevel::V17 => 17,
         }
     }
 }
@@ -50,6 +54,7 @@ impl Command {
             ..13 => ProtocolLevel::V12,
             13 => ProtocolLevel::V13,
             // The offset of the time is state of its own, and changes no rule.
+            17.. if !matches!(self, Command::SetTimeBack { .. }) => ProtocolLevel::V17,
             16.. if !matches!(self, Command::SetTime { .. }) => ProtocolLevel::V16,
             15.. if self.begins_version_15() => ProtocolLevel::V15,
             _ => ProtocolLevel::V14,
@@ -77,7 +82,13 @@ impl Command {
 
     /// Whether [`Machine::begin_before`] can have an answer. It spares other commands a read of the state.
     pub fn changes_with_level(&self) -> bool {
-        self.changes_with_version_15() || self.changes_with_version_16() || self.opens_lane()
+        self.changes_with_version_16() || self.changes_with_version_17() || self.opens_lane()
+    }
+
+    /// Whether its effect under a quota can depend on [`ProtocolLevel::V17`].
+    fn changes_with_version_17(&self) -> bool {
+        self.changes_with_version_15()
+            || matches!(self, Command::CreateChannel { .. } | Command::DeleteChannel { .. })
     }
 
     fn opens_lane(&self) -> bool {
@@ -132,7 +143,11 @@ impl Machine {
                 .values_mut()
                 .for_each(|channel| Arc::make_mut(channel).begin_subject_order());
         }
-        self.level = self.level.max(level);
+        let earlier = self.level;
+        self.level = earlier.max(level);
+        if earlier < ProtocolLevel::V17 && level >= ProtocolLevel::V17 {
+            self.recount_quotas();
+        }
     }
 
     /// Whether a channel that an older release gave subjects waits for `BeginProtocol16`.
@@ -157,6 +172,9 @@ impl Machine {
 
     /// The command that should precede `command`, so that it has its newest effect.
     pub fn begin_before(&self, command: &Command) -> Option<Command> {
+        if self.has_quotas() && command.changes_with_version_17() {
+            return (self.level < ProtocolLevel::V17).then_some(Command::BeginProtocol17);
+        }
         let nears_reserve = command.opens_lane() && self.lanes.len() >= limits::LANES_MAX / 2;
         if nears_reserve || command.changes_with_version_16() {
             return (self.level < ProtocolLevel::V16).then_some(Command::BeginProtocol16);

@@ -65,6 +65,7 @@ mod channel;
 mod command;
 mod cron;
 mod federation;
+mod forecast;
 mod hosts;
 mod lane;
 mod level;
@@ -104,8 +105,8 @@ pub use channel::loss::Loss;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use channel::subjects::table::SubjectKey;
 pub use command::{
-    Batch, BindImport, Command, FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart,
-    Target,
+    Batch, BindImport, Command, FilterResults, LaneTarget, Publish, Redefinition, ReplayTo, Settle,
+    SettlePart, Target,
 };
 pub use cron::unknown_schedule;
 pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition, ScheduleExtras};
@@ -114,6 +115,7 @@ pub use federation::bridge::is_of_bridge;
 pub use federation::has_passed;
 pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
+pub use forecast::{Effects, Trial};
 pub use hosts::unknown_host;
 pub use hosts::{Host, HostHealth};
 pub use lane::Lane;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, Publish, events, is_of_bridge};
+use super::{Channel, Machine, ProtocolLevel, Publish, events, is_of_bridge};
 use crate::types::{
     ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, limits,
 };
@@ -22,6 +22,8 @@ pub(super) struct QuotaAccounts {
     /// Sorted by name.
     all: Vec<QuotaAccount>,
     shares: BTreeMap<ChannelId, Share>,
+    /// Whether replays and repeated payloads are exempt, as they are from [`ProtocolLevel::V17`] on.
+    exempts: bool,
 }
 
 /// One quota with its use.
@@ -29,8 +31,10 @@ pub(super) struct QuotaAccounts {
 pub struct QuotaAccount {
     pub name: Name,
     pub spec: QuotaSpec,
-    /// The sum of its channels' `held_bytes`.
+    /// The sum of its channels' `held_bytes`, without replayed history and repeated payloads.
     pub held: u64,
+    /// The history that is pending again. It refuses no publish, but displaces other history.
+    replayed: u64,
     /// The other bytes that they retain.
     pub history: u64,
     /// Its channels, each after its part of `history`.
@@ -43,6 +47,7 @@ struct Share {
     /// The indexes of its quotas.
     quotas: Vec<usize>,
     held: u64,
+    replayed: u64,
     history: u64,
 }
 
@@ -74,9 +79,15 @@ impl QuotaAccount {
         self.channels.iter().map(|(_, id)| *id)
     }
 
+    /// Whether its channels retain more than `max_bytes`.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.spec.max_bytes.is_some_and(|max| self.held + self.replayed + self.history > max)
+    }
+
     /// The channel with the most history and the bytes to trim, if there is too much.
     fn excess_history(&self) -> Option<(ChannelId, u64)> {
-        let excess = (self.held + self.history).saturating_sub(self.spec.max_bytes?);
+        let excess =
+            (self.held + self.replayed + self.history).saturating_sub(self.spec.max_bytes?);
         let &(history, id) = self.channels.last()?;
         (excess > 0 && history > 0).then_some((id, excess.min(history)))
     }
@@ -88,10 +99,12 @@ impl QuotaAccounts {
             name: name.clone(),
             spec: spec.clone(),
             held: 0,
+            replayed: 0,
             history: 0,
             channels: BTreeSet::new(),
         });
-        let mut accounts = QuotaAccounts { all: all.collect(), shares: BTreeMap::new() };
+        let exempts = machine.has_quotas() && machine.level >= ProtocolLevel::V17;
+        let mut accounts = QuotaAccounts { all: all.collect(), shares: BTreeMap::new(), exempts };
         if machine.has_quotas() {
             machine.channels().for_each(|channel| accounts.count(channel));
         }
@@ -108,13 +121,19 @@ impl QuotaAccounts {
                     quotas.push(index);
                 }
             }
-            Share { quotas, held: 0, history: 0 }
+            Share { quotas, held: 0, replayed: 0, history: 0 }
         });
-        let held = channel.held_bytes();
-        let history = channel.retained().bytes.saturating_sub(held);
+        let (replayed, repeated) = if self.exempts {
+            (channel.replayed_bytes(), channel.letters.repeated_bytes())
+        } else {
+            (0, 0)
+        };
+        let held = channel.held_bytes().saturating_sub(replayed + repeated);
+        let history = channel.retained().bytes.saturating_sub(channel.held_bytes());
         for index in &share.quotas {
             let quota = &mut self.all[*index];
             quota.held = quota.held - share.held + held;
+            quota.replayed = quota.replayed - share.replayed + replayed;
             if history != share.history {
                 quota.history = quota.history - share.history + history;
                 quota.channels.remove(&(share.history, id));
@@ -122,6 +141,7 @@ impl QuotaAccounts {
             }
         }
         share.held = held;
+        share.replayed = replayed;
         share.history = history;
     }
 
@@ -130,6 +150,7 @@ impl QuotaAccounts {
         for index in share.quotas {
             let quota = &mut self.all[index];
             quota.held -= share.held;
+            quota.replayed -= share.replayed;
             quota.history -= share.history;
             quota.channels.remove(&(share.history, id));
         }
@@ -147,7 +168,10 @@ impl QuotaAccounts {
             let quota = &self.all[*index];
             let drains = sources.iter().any(|source| self.indexes(*source).contains(index));
             let max = quota.spec.max_bytes?.saturating_mul(1 + u64::from(drains));
-            Some((max.saturating_sub(quota.held - share.held), quota))
+            Some((
+                max.saturating_sub(quota.held - share.held).saturating_add(share.replayed),
+                quota,
+            ))
         });
         Ceiling(ceilings.min_by_key(|(bytes, _)| *bytes))
     }
@@ -197,7 +221,7 @@ impl Machine {
     pub fn quota_usage(&self, quota: &QuotaAccount) -> QuotaUsage {
         let mut used = QuotaUsage::default();
         used.bytes = quota.held;
-        used.history_bytes = quota.history;
+        used.history_bytes = quota.history + quota.replayed;
         used.channels = self.quota_count(quota, QuotaResource::Channels);
         used.proxies = self.quota_count(quota, QuotaResource::Proxies);
         used.webhooks = self.quota_count(quota, QuotaResource::Webhooks);
@@ -208,13 +232,7 @@ impl Machine {
     /// The number of definitions of one kind under a quota.
     pub(super) fn quota_count(&self, quota: &QuotaAccount, resource: QuotaResource) -> u64 {
         let count = |channel: &Channel| match resource {
-            // Dead letters outlast their channel, and then count in its place.
-            QuotaResource::Channels => {
-                let origin = channel.name().as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
-                usize::from(
-                    origin.is_none_or(|name| !self.names.contains_key(&Name::made(name.into()))),
-                )
-            }
+            QuotaResource::Channels => usize::from(self.takes_place(channel)),
             QuotaResource::Proxies => channel.proxies.len(),
             QuotaResource::Webhooks => {
                 channel.proxies().filter(|(_, id)| self.webhooks.contains_key(id)).count()
@@ -226,6 +244,25 @@ impl Machine {
             _ => 0,
         };
         quota.channels().filter_map(|id| self.channel(id)).map(count).sum::<usize>() as u64
+    }
+
+    /// Whether a channel counts towards `max_channels`. Dead letters outlast their channel, and then count
+    /// in its place.
+    pub(super) fn takes_place(&self, channel: &Channel) -> bool {
+        !channel.is_dead_letters() || (self.has_lost_its_origin(channel) && !self.is_spare(channel))
+    }
+
+    /// Whether it is the unused dead-letter channel of a removed channel.
+    pub(super) fn is_spare(&self, channel: &Channel) -> bool {
+        self.level >= ProtocolLevel::V17
+            && self.has_lost_its_origin(channel)
+            && channel.dead_letter_count() == 0
+            && channel.proxies.is_empty()
+    }
+
+    fn has_lost_its_origin(&self, channel: &Channel) -> bool {
+        let origin = channel.name().as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
+        origin.is_some_and(|name| !self.names.contains_key(&Name::made(name.into())))
     }
 
     /// Refuses a new event for a channel under a quota whose bytes are used up.

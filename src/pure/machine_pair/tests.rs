@@ -1,5 +1,6 @@
 //! Superseded and cancelled events, with the dispatcher on the real machine.
 
+mod forecast;
 mod retries;
 
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};

@@ -1,14 +1,14 @@
 //! What the command line and the HTTP API both derive from the admin service's answers.
 
+mod forecast;
 mod identities;
-mod last_values;
 mod search;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
-pub use self::last_values::{last_values_lost_by_change, last_values_lost_by_removal};
 pub use self::search::{explain_by_id, find_letters};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;

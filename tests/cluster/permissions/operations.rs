@@ -182,6 +182,12 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("SetQuota", json!({"name": "extra", "spec": {"channels": ["missing"]}}), OPERATE),
         ("RemoveQuota", json!({"name": "missing"}), OPERATE),
         ("Quotas", none(), USERS),
+        ("Forecast", json!({"requests": [{"RemoveChannel": {"name": "orders"}}]}), VIEW),
+        (
+            "Redefine",
+            json!({"requests": [{"ChangeLabels": {"channel": "orders", "labels": {}}}]}),
+            MANAGE,
+        ),
         ("BackupBegin", none(), OPERATE),
         ("BackupPlan", json!({"backup": 1}), OPERATE),
         ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),

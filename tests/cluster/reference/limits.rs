@@ -57,6 +57,8 @@ fn the_page_of_limits_is_current() {
         [
             CHANNELS_MAX,
             QUOTAS_MAX,
+            ATOMIC_CHANGES_MAX,
+            ATOMIC_CHANGE_BYTES_MAX,
             LANES_MAX,
             PROXIES_PER_CHANNEL_MAX,
             ADMINS_PER_CHANNEL_MAX,

@@ -198,4 +198,6 @@ table! {
         "after the last step of redelivery_delay, or from 1 s, the delay doubles up to this, with jitter; 0: no doubling";
     RATE_LIMIT_PERIOD = 52, since 16, "rate_limit_period" "RateLimitPeriod", number(1, WEEK_MS, "ms"), default 1000, ABOVE_EVENT,
         "period of rate_limit; setting rate_limit sets it too";
+    LOSS_PROTECTION = 53, since 17, "loss_protection" "LossProtection", Domain::Flag, default 0, CHANNEL,
+        "whether every change of definitions that would lose the channel's events is refused, and all that deletion_protection refuses";
 }

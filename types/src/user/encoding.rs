@@ -1,8 +1,8 @@
 //! The encodings of [`Rights`].
 //!
 //! Logs and snapshots hold rights in a binary form that has no field for hosts or proxies. Its last field
-//! is an `Option`, which is encoded like an enum of two variants. Further variants carry the hosts and
-//! proxies, so rights without any keep their bytes and their state hash.
+//! is an `Option`, which is encoded like an enum of two variants. Further variants carry what came
+//! later, so rights without any keep their bytes and their state hash.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -20,6 +20,8 @@ struct Text {
     hosts: ChannelSet,
     #[serde(skip_serializing_if = "ProxySet::is_empty")]
     consume_proxies: ProxySet,
+    #[serde(skip_serializing_if = "ChannelSet::is_empty")]
+    read: ChannelSet,
 }
 
 type Binary = (ChannelSet, ChannelSet, ChannelSet, Option<UserRole>, Last);
@@ -30,12 +32,21 @@ enum Last {
     MaxConnections(u32),
     WithHosts(Option<u32>, ChannelSet),
     WithProxies(Option<u32>, ChannelSet, ProxySet),
+    WithRead(Option<u32>, ChannelSet, ProxySet, ChannelSet),
 }
 
 impl Serialize for Rights {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Rights { publish, consume, manage, role, max_connections, hosts, consume_proxies } =
-            self.clone();
+        let Rights {
+            publish,
+            consume,
+            manage,
+            role,
+            max_connections,
+            hosts,
+            consume_proxies,
+            read,
+        } = self.clone();
         if to.is_human_readable() {
             return Text {
                 publish,
@@ -45,10 +56,13 @@ impl Serialize for Rights {
                 max_connections,
                 hosts,
                 consume_proxies,
+                read,
             }
             .serialize(to);
         }
-        let last = if !consume_proxies.is_empty() {
+        let last = if !read.is_empty() {
+            Last::WithRead(max_connections, hosts, consume_proxies, read)
+        } else if !consume_proxies.is_empty() {
             Last::WithProxies(max_connections, hosts, consume_proxies)
         } else if !hosts.is_empty() {
             Last::WithHosts(max_connections, hosts)
@@ -62,8 +76,16 @@ impl Serialize for Rights {
 impl<'de> Deserialize<'de> for Rights {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Rights, D::Error> {
         if from.is_human_readable() {
-            let Text { publish, consume, manage, role, max_connections, hosts, consume_proxies } =
-                Text::deserialize(from)?;
+            let Text {
+                publish,
+                consume,
+                manage,
+                role,
+                max_connections,
+                hosts,
+                consume_proxies,
+                read,
+            } = Text::deserialize(from)?;
             return Ok(Rights {
                 publish,
                 consume,
@@ -72,15 +94,21 @@ impl<'de> Deserialize<'de> for Rights {
                 max_connections,
                 hosts,
                 consume_proxies,
+                read,
             });
         }
         let (publish, consume, manage, role, last) = Binary::deserialize(from)?;
-        let (max_connections, hosts, consume_proxies) = match last {
-            Last::Nothing => (None, ChannelSet::default(), ProxySet::default()),
-            Last::MaxConnections(most) => (Some(most), ChannelSet::default(), ProxySet::default()),
-            Last::WithHosts(most, hosts) => (most, hosts, ProxySet::default()),
-            Last::WithProxies(most, hosts, proxies) => (most, hosts, proxies),
-        };
-        Ok(Rights { publish, consume, manage, role, max_connections, hosts, consume_proxies })
+        let first = Rights { publish, consume, manage, role, ..Rights::default() };
+        Ok(match last {
+            Last::Nothing => first,
+            Last::MaxConnections(most) => Rights { max_connections: Some(most), ..first },
+            Last::WithHosts(max_connections, hosts) => Rights { max_connections, hosts, ..first },
+            Last::WithProxies(max_connections, hosts, consume_proxies) => {
+                Rights { max_connections, hosts, consume_proxies, ..first }
+            }
+            Last::WithRead(max_connections, hosts, consume_proxies, read) => {
+                Rights { max_connections, hosts, consume_proxies, read, ..first }
+            }
+        })
     }
 }

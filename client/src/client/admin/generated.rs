@@ -4,8 +4,8 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{
-    BridgeSpec, BridgeUpdate, ClusterId, JobPage, JobQuery, MoveSpec, MoveTask, Name, NodeId,
-    Provenances, ProxyUpdate, QueueName, QuotaSpec, Seq, Side, Start, TokenDigest,
+    BridgeSpec, BridgeUpdate, ClusterId, Forecast, JobPage, JobQuery, MoveSpec, MoveTask, Name,
+    NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec, Seq, Side, Start, TokenDigest,
 };
 use crate::wire::admin::*;
 
@@ -46,3 +46,14 @@ macro_rules! last {
 }
 
 crate::admin_operations!(methods);
+
+impl<N: Net> AdminClient<N> {
+    /// Sends a request of any operation. A rejection becomes the error.
+    #[doc(hidden)]
+    pub async fn send(
+        &self,
+        request: AdminServiceRequest,
+    ) -> Result<AdminServiceResponse, AdminError> {
+        Ok(self.call(request).await?.response)
+    }
+}

@@ -67,16 +67,6 @@ impl<N: Net> AdminClient<N> {
         Ok((answer.map(|set| set.report.into_values(&above)), cut))
     }
 
-    /// Like [`Self::change_qos_as_text`], without the reads for its report.
-    #[doc(hidden)]
-    pub async fn change_qos_unreported(
-        &self,
-        target: &Target,
-        spec: QosSpec,
-    ) -> Result<(), AdminError> {
-        request!(self, SetQos { target: target.clone(), wish: spec }).map(drop)
-    }
-
     /// What is set at the levels above the target of `report`. Empty if the report already has
     /// every property of its level.
     async fn levels_above(&self, report: &QosReport) -> Result<Vec<(QosSource, Qos)>, AdminError> {

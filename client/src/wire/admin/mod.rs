@@ -29,6 +29,7 @@ mod overview;
 mod proxies;
 mod qos;
 mod quotas;
+mod redefine;
 mod repair;
 pub(crate) mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
@@ -58,6 +59,7 @@ pub use overview::*;
 pub use proxies::*;
 pub use qos::*;
 pub use quotas::*;
+pub use redefine::*;
 pub use repair::*;
 pub(crate) use server::mismatched_response;
 pub(crate) use service::Kind;

@@ -267,12 +267,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// Returns one page of a channel's retained events, without consuming them.
     priv fn events(channel: Name, query: EventQuery) -> Answer<EventPage> = Events {
-        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel)
+        kind: Read, on: Leader, since: Some((13, "`events`")), needs: of_query(channel, query)
     }
 
     /// Returns one retained event. The rejection says why there is none.
     pub fn event(&channel: Name, seq: Seq) -> Answer<RetainedEvent> = Event {
-        kind: Read, on: Leader, since: Some((13, "`events`")), needs: consume(channel)
+        kind: Read, on: Leader, since: Some((13, "`events`")), needs: Read(channel)
     }
 
     /// Settles pending events of a proxy as `skipped`: all, or those that pass `filter`. The work of
@@ -290,12 +290,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
     priv fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport> = AddUser {
-        kind: Idempotent, on: Leader, since: of_user(&rights.consume_proxies), needs: Operator
+        kind: Idempotent, on: Leader, since: of_user(Some(&rights.consume_proxies), Some(&rights.read)), needs: Operator
     }
 
     /// Changes a user's rights. If they become narrower, the user's connections are closed.
     pub fn change_user(&name: Name, &change: UserChange) -> Answer<UserReport> = ChangeUser {
-        kind: Idempotent, on: Leader, since: change.consume_proxies.as_ref().map_or(USERS, of_user), needs: Operator
+        kind: Idempotent, on: Leader, since: of_user(change.consume_proxies.as_ref(), change.read.as_ref()), needs: Operator
     }
 
     /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
@@ -546,7 +546,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Returns the past of events that came from another channel. With `stale`, the receiving node answers.
     #[doc(hidden)]
     pub fn provenances(&channel: Name, seqs: Vec<Seq>, stale: bool) -> Provenances = Provenances {
-        kind: Read, on: leader_unless(*stale), since: MOVES, needs: consume(channel)
+        kind: Read, on: leader_unless(*stale), since: MOVES, needs: Read(channel)
     }
 
     /// Starts a move task. The caller also needs `publish` on each destination.
@@ -596,12 +596,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     /// Like `events`, for the last event of each subject in a channel with `keep_last`. Every page reaches
     /// to the channel's current end, so a subject that changes between two pages is listed again.
     pub fn subjects(&channel: Name, &query: EventQuery) -> Answer<EventPage> = Subjects {
-        kind: Read, on: Leader, since: SUBJECTS, needs: consume(channel)
+        kind: Read, on: Leader, since: SUBJECTS, needs: of_query(channel, query)
     }
 
     /// Returns the last event of a subject once it is above `after`, or no event after `wait_ms`.
     priv fn last_of_subject(channel: Name, subject: String, after: Seq, wait_ms: u64) -> Answer<EventPage> = LastOfSubject {
-        kind: Read, on: Leader, since: SUBJECTS, needs: consume(channel)
+        kind: Read, on: Leader, since: SUBJECTS, needs: Read(channel)
     }
 
     /// Cancels the delayed event of a subject, and forgets its last one.
@@ -681,5 +681,19 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     #[doc(hidden)]
     pub fn delete_proxy(&channel: Name, &proxy: Name) -> () = DeleteProxy {
         kind: Change, on: Leader, since: Some((16, "a removal without a report")), needs: of_removal(channel, proxy)
+    }
+
+    /// Says what these requests would lose or stop if they were made in this order, and changes nothing.
+    /// For `Events`, it says whether the start is still retained. The caller must be allowed to see what
+    /// each request is about.
+    pub fn forecast(requests: Vec<AdminServiceRequest>) -> Answer<Forecast> = Forecast {
+        kind: Read, on: Leader, since: Some((17, "a forecast of losses")), needs: AnyUser
+    }
+
+    /// Makes changes to quotas, bridges and existing channels in one step, all or none. With `accepted`,
+    /// it refuses a kind of loss that is not listed for its channel. The caller needs each request's rights.
+    #[doc(hidden)]
+    pub fn redefine(requests: Vec<AdminServiceRequest>, accepted: Option<AcceptedLosses>) -> Answer<Redefined> = Redefine {
+        kind: Change, on: Leader, since: Some((17, "several changes in one step")), needs: AnyUser
     }
 }}}

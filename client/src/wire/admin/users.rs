@@ -103,6 +103,9 @@ pub struct UserChange {
     /// leaves them as they are.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consume_proxies: Option<ProxySet>,
+    /// Replaces the patterns of the right `read`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read: Option<ChannelSet>,
 }
 
 /// Reads a field that is present as `Some`, even if it is `null`.

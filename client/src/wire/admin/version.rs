@@ -3,7 +3,7 @@
 
 use super::{AdminServiceRequest as Request, HOSTS_SINCE, OVERVIEW_SINCE, QosSpec, SYSTEM_SINCE};
 use crate::types::unstable::QosEntry;
-use crate::types::{BridgeSpec, Code, ProxySet, QosKey, Rejection, Subscription};
+use crate::types::{BridgeSpec, ChannelSet, Code, ProxySet, QosKey, Rejection, Subscription};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
 /// The version that a request needs and the feature that needs it, unless any will do.
@@ -44,9 +44,15 @@ pub(super) fn of_bridge(spec: &BridgeSpec) -> Since {
     spec.legs.iter().find_map(|leg| of_filter(&leg.types)).max(of_property(spec.qos.since()))
 }
 
-/// An older node would ignore the proxies.
-pub(super) fn of_user(proxies: &ProxySet) -> Since {
-    if proxies.is_empty() { USERS } else { Some((16, "a right on a proxy")) }
+/// An older node would ignore these rights.
+pub(super) fn of_user(proxies: Option<&ProxySet>, read: Option<&ChannelSet>) -> Since {
+    if read.is_some_and(|channels| !channels.is_empty()) {
+        Some((17, "the right `read`"))
+    } else if proxies.is_some_and(|proxies| !proxies.is_empty()) {
+        Some((16, "a right on a proxy"))
+    } else {
+        USERS
+    }
 }
 
 fn of_property(since: u16) -> Since {

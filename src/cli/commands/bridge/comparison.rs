@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::commands::existing::other_flags;
 use crate::server::filter::with_existing_text;
 use crate::server::reports::other_qos;
-use crate::types::{BridgeSpec, BridgeUpdate, Direction, Leg, Name, QosKey};
+use crate::types::{BridgeSpec, Direction, Leg};
 use crate::wire::admin::{BridgeFilters, BridgeReport, LegReport};
 
 /// The legs of a bridge with their filters. The exports of a standby are its primary's.
@@ -45,27 +45,4 @@ pub fn difference(
         ("--standby-for", asked.standby_for != bridge.standby_for),
     ]);
     in_flags.or_else(|| other_qos(&asked.qos, &[&bridge.qos]))
-}
-
-/// Whether an update gives the leg from `source` other types, another filter or a tighter limit.
-pub fn narrows(
-    update: &BridgeUpdate,
-    bridge: &BridgeReport,
-    filters: &BridgeFilters,
-    way: Direction,
-    source: &Name,
-) -> bool {
-    let tightens = update.qos.iter().any(|(key, value)| {
-        let old = key.resolve(&[&bridge.qos]);
-        [QosKey::TIMEOUT, QosKey::MAX_EVENTS_PER_CONSUMER].contains(key)
-            && value.is_some_and(|new| new > 0 && (old == 0 || new < old))
-    });
-    let legs = own_legs(bridge, filters);
-    let old = legs.iter().find(|leg| leg.way == way && leg.source() == source);
-    let new = update.legs.iter().find(|leg| leg.way == way && leg.source == *source);
-    let Some((old, new)) = old.zip(new) else { return tightens };
-    let filter = new.filter.as_deref().filter(|filter| !filter.trim().is_empty());
-    tightens
-        || (filter.is_some() && filter != old.types.filter())
-        || new.patterns.as_ref().is_some_and(|patterns| !patterns.iter().eq(old.types.iter()))
 }

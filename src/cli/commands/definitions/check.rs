@@ -15,9 +15,11 @@ pub fn scope(file: &File, scope: &Scope) -> Result<(), Fault> {
     Err(file.fault(key, &format!("{flag} excludes it"), "move it to another file"))
 }
 
-pub fn plan(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
+pub fn plan(file: &File, cluster: &Cluster, plan: &Plan, dry_run: bool) -> Result<(), Fault> {
+    // A monitor asks what somebody else's run would do.
+    let only_looks = dry_run && cluster.rights.role.is_some();
     for change in &plan.changes {
-        rights(cluster, change)
+        (if only_looks { Ok(()) } else { rights(cluster, change) })
             .and_then(|()| version(cluster, change))
             .and_then(|()| possible(cluster, change))
             .and_then(|()| protection(cluster, plan, change))
@@ -69,10 +71,11 @@ fn rights(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
     }
 }
 
-/// Refuses what came with protocol 16, if the cluster is older.
+/// Refuses what came with protocol 16 or 17, if the cluster is older.
 fn version(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
     let feature = match &change.new {
-        _ if cluster.quotas.is_some() => None,
+        _ if cluster.makes_forecasts => None,
+        Some(Definition::User(of)) if !of.read.is_empty() => Some((17, "the right `read`")),
         Some(Definition::Quota(_)) => Some((16, "quotas")),
         Some(Definition::User(of)) if !of.consume_proxies.is_empty() => {
             Some((16, "rights on proxies"))
@@ -82,7 +85,8 @@ fn version(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
         Some(Definition::Bridge(of)) => of.qos.newest_property(),
         _ => None,
     };
-    let Some((16.., feature)) = feature else { return Ok(()) };
+    let known = if cluster.quotas.is_some() { 16 } else { 15 };
+    let Some((_, feature)) = feature.filter(|(since, _)| *since > known) else { return Ok(()) };
     // A file gives the period as a part of the rate, as in "600/m".
     let is_period = feature == QosKey::RATE_LIMIT_PERIOD.definition().name;
     let feature = if is_period { "a rate_limit that is not per second" } else { feature };

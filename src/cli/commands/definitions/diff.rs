@@ -19,6 +19,14 @@ fn differences(change: &Change) -> Vec<Difference> {
         }
     }
     all.retain(|(_, old, new)| old != new);
+    // The old URL may have come from a url_file too, unless the file still writes it out.
+    let [old_webhook, new_webhook] = change.webhooks();
+    if new_webhook.is_none_or(|webhook| webhook.is_secret)
+        && let Some((_, old, new)) = all.iter_mut().find(|(name, ..)| name == "webhook.url")
+    {
+        *old = old_webhook.map(|webhook| render::quoted(&webhook.hidden_url()));
+        *new = new_webhook.map(|webhook| render::quoted(&webhook.hidden_url()));
+    }
     all
 }
 
@@ -36,7 +44,7 @@ pub fn text(changes: &[&Change]) -> String {
             lines.extend(old.map(|value| format!("- {name} = {value}")));
             lines.extend(new.map(|value| format!("+ {name} = {value}")));
         }
-        lines.extend(change.loss.iter().map(|loss| format!("! {loss}")));
+        lines.extend(change.warnings().map(|warning| format!("! {warning}")));
         lines.push(String::new());
     }
     lines.join("\n")
@@ -51,16 +59,21 @@ pub fn json(changes: &[&Change]) -> Value {
             "channel": change.key.channel,
             "name": change.key.name,
             "fields": Value::from_iter(differences(change).into_iter().map(field)),
-            "warning": change.loss,
+            "warning": change.warnings().map(String::from).reduce(|all, next| format!("{all}, and {next}")),
         })
     });
     entries.collect()
 }
 
-pub fn summary(changes: &[&Change], dry_run: bool) -> String {
+/// `unseen` is the number of parts of the file that were not compared.
+pub fn summary(changes: &[&Change], dry_run: bool, unseen: usize) -> String {
     let count = |action: &str| changes.iter().filter(|change| change.action() == action).count();
     let [created, changed, removed] = ["create", "change", "remove"].map(count);
-    if changes.is_empty() {
+    if changes.is_empty() && unseen > 0 {
+        format!(
+            "no changes, but the notes name {unseen} of the file's parts that cannot be compared"
+        )
+    } else if changes.is_empty() {
         "no changes: the cluster matches the file".into()
     } else if dry_run {
         format!(

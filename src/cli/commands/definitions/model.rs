@@ -160,16 +160,23 @@ pub struct Webhook {
     pub mode: WebhookMode,
     /// Whether the hidden parts of the cluster's URL are known to differ from the file's.
     pub has_other_credentials: bool,
+    /// Whether the URL comes from a `url_file`, and so must not be shown.
+    pub is_secret: bool,
 }
 
 impl Webhook {
     pub fn new(url: Option<WebhookUrl>, mode: WebhookMode) -> Webhook {
-        Webhook { url, mode, has_other_credentials: false }
+        Webhook { url, mode, has_other_credentials: false, is_secret: false }
     }
 
     /// The URL without its credentials.
     pub fn shown_url(&self) -> String {
         self.url.as_ref().map(ToString::to_string).unwrap_or_default()
+    }
+
+    /// The URL without its path, as the cluster shows it to a caller without `manage`.
+    pub fn hidden_url(&self) -> String {
+        self.url.as_ref().map(|url| format!("{}/***", url.origin())).unwrap_or_default()
     }
 
     /// The URL, unless a part of it is unknown.
@@ -224,6 +231,8 @@ pub struct Cluster {
     pub reports: BTreeMap<Name, ChannelReport>,
     /// `None` if the cluster is older than protocol 16.
     pub quotas: Option<Vec<QuotaReport>>,
+    /// Whether the leader speaks protocol 17.
+    pub makes_forecasts: bool,
 }
 
 impl Cluster {

@@ -162,9 +162,17 @@ impl File {
     }
 
     fn user(&mut self, key: &Key, entry: Entry<'_>) -> Result<Rights, Fault> {
-        let names =
-            ["publish", "consume", "manage", "hosts", "role", "max_connections", "token_file"];
-        let [publish, consume, manage, hosts, role, max_connections, token_file] =
+        let names = [
+            "publish",
+            "consume",
+            "manage",
+            "read",
+            "hosts",
+            "role",
+            "max_connections",
+            "token_file",
+        ];
+        let [publish, consume, manage, read, hosts, role, max_connections, token_file] =
             entry.fields(names)?;
         self.secret_files.extend(path(key, token_file)?);
         let consume = ConsumeSet::from_iter(consume.list(ConsumeSet::from_str)?);
@@ -173,6 +181,7 @@ impl File {
         rights.consume = consume.channels;
         rights.consume_proxies = consume.proxies;
         rights.manage = channel_set(manage)?;
+        rights.read = channel_set(read)?;
         rights.hosts = channel_set(hosts)?;
         rights.role =
             role.choice(&[("monitor", UserRole::Monitor), ("operator", UserRole::Operator)])?;

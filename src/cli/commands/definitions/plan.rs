@@ -7,7 +7,7 @@ use super::parse::File;
 use super::render::fields;
 use crate::server::filter::with_existing_text;
 use crate::server::machine::WEBHOOK_REDELIVERY_DELAY;
-use crate::types::{Name, QosKey, RedeliveryDelays};
+use crate::types::{ExpectedLoss, Name, QosKey, RedeliveryDelays};
 
 /// How the labels begin in which SQS keeps the settings of its queues.
 const SQS_LABEL_PREFIX: &str = "aws:";
@@ -23,11 +23,24 @@ pub struct Change {
     pub key: Key,
     pub old: Option<Definition>,
     pub new: Option<Definition>,
-    /// What it destroys, or which revocation it may undo, in words.
-    pub loss: Option<String>,
+    /// What the leader expects it to lose or stop.
+    pub losses: Vec<ExpectedLoss>,
+    /// Which revocation it may undo, in words.
+    pub reuse: Option<String>,
 }
 
 impl Change {
+    /// What the caller must agree to.
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        let revokes = self.new.is_none() && matches!(self.key.kind, Kind::User | Kind::Member);
+        let losses = self.losses.iter().map(|loss| loss.message.as_str());
+        revokes
+            .then_some("this revokes its token")
+            .into_iter()
+            .chain(self.reuse.as_deref())
+            .chain(losses)
+    }
+
     pub fn action(&self) -> &'static str {
         match (&self.old, &self.new) {
             (None, _) => "create",
@@ -133,7 +146,8 @@ pub fn plan(file: &File, cluster: &Cluster, pruned: Option<&Scope>) -> Plan {
                 key: key.clone(),
                 old: old.cloned(),
                 new: new.cloned(),
-                loss: None,
+                losses: Vec::new(),
+                reuse: None,
             });
         }
     }

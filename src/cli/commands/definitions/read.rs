@@ -18,7 +18,7 @@ use crate::types::{
     BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Rights, Seq, User,
     UserRole,
 };
-use crate::wire::admin::{CallerReport, ChannelReport, WebhookReport};
+use crate::wire::admin::{CallerReport, ChannelReport, OverviewQuery, WebhookReport};
 
 /// Reads the caller, the list of channels, and all that belongs to no channel.
 pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
@@ -48,7 +48,15 @@ pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
         channels: channels.into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
         reports: BTreeMap::new(),
         quotas,
+        makes_forecasts: if_supported(admin.forecast(Vec::new()).await)?.is_some(),
     })
+}
+
+/// The setting `cluster_name` of the node that answers, if it has one.
+pub async fn cluster_name(admin: &Admin) -> Option<String> {
+    let mut query = OverviewQuery::default();
+    query.max = 0;
+    admin.overview(&query).await.ok()?.value.cluster_name
 }
 
 async fn add_principals_and_bridges(

@@ -96,6 +96,7 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
             out.channels("publish", &rights.publish);
             out.list("consume", &Vec::from_iter(rights.consume_set().patterns()));
             out.channels("manage", &rights.manage);
+            out.channels("read", &rights.read);
             out.channels("hosts", &rights.hosts);
             if let Some(max) = rights.max_connections {
                 out.put("max_connections", max.to_string());
@@ -166,6 +167,13 @@ impl Fields {
                 (Domain::Number { unit: "ms", .. }, _) => amount(value.unsigned_abs(), TIMES),
                 (Domain::Number { unit: "bytes", .. }, _) => amount(value.unsigned_abs(), SIZES),
                 (Domain::Number { .. } | Domain::Flag, _) => key.show(Some(value)),
+                (Domain::Backoff, _) => {
+                    let delays = key.show(Some(value));
+                    let with_unit = |ms: &str| {
+                        ms.parse().map_or(ms.into(), |ms| amount(ms, TIMES).replace('"', ""))
+                    };
+                    quoted(&delays.split('/').map(with_unit).collect::<Vec<String>>().join("/"))
+                }
                 _ => quoted(&key.show(Some(value))),
             };
             self.put(&format!("qos.{key}"), text);
@@ -273,7 +281,7 @@ fn dotted(table: &str, name: &str) -> String {
 }
 
 /// A TOML string on one line, which is safe to print on a terminal.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let is_safe = |text: &str| output::escape(text).len() == text.len();
     if text.contains(['"', '\\']) && !text.contains('\'') && is_safe(text) {
         return format!("'{text}'");

@@ -128,13 +128,13 @@ impl Secrets {
     /// Warns of each secret that is not new. The cluster forgets revoked tokens, so only the caller can
     /// tell one from a token that a failed run has left.
     pub fn warn_of_reuse(&self, changes: &mut [Change]) {
-        for Change { key, loss, .. } in changes {
+        for Change { key, reuse, .. } in changes {
             let Some((path, _)) = self.reused.get(&*key) else { continue };
             let path = output::escape(path);
             if key.kind == Kind::Proxy {
                 eprintln!("note: {key} gets the existing secret in {path}");
             } else {
-                *loss = Some(format!(
+                *reuse = Some(format!(
                     "this makes the token in {path} valid, even if it was revoked; remove that file \
                      to get a new token"
                 ));
@@ -177,6 +177,7 @@ pub fn read_urls(file: &mut File, directory: &Path) -> Result<(), Fault> {
             && let Some(webhook) = &mut settings.webhook
         {
             webhook.url = Some(url);
+            webhook.is_secret = true;
         }
     }
     Ok(())

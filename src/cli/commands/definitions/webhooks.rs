@@ -46,12 +46,14 @@ pub async fn compare_credentials(
 /// Finds a webhook whose host the leader's settings forbid.
 pub async fn find_forbidden<'a>(
     admin: &Admin,
+    cluster: &Cluster,
     changes: &'a [Change],
 ) -> Result<Option<(&'a Key, Rejection)>, AdminError> {
     let mut probes = BTreeMap::new();
     for change in changes {
         if let Some(webhook) = change.webhook_to_set()
             && let Some(url) = webhook.whole_url()
+            && cluster.manages(change.key.channel())
         {
             probes
                 .entry(url.origin())

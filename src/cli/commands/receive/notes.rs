@@ -9,9 +9,12 @@ use std::time::Duration;
 
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::SubscribeOptions;
+use crate::commands::losses;
 use crate::commands::proxies::state;
+use crate::server::reports::start_warnings;
 use crate::support::connect;
 use crate::types::{Name, Start};
+use crate::wire::admin::ProxySpec;
 
 /// Time limit for a lookup that only serves a note.
 pub const LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -72,12 +75,21 @@ impl NewConsumerNote {
         asked: Option<Start>,
     ) -> NewConsumerNote {
         let start = options.from;
-        let Some(name) = &options.name else { return NewConsumerNote(None, start) };
         let Ok(admin) = connect::admin(common) else { return NewConsumerNote(None, start) };
+        let Some(name) = &options.name else {
+            losses::warn(&start_warnings(&admin, channel, start, None).await);
+            return NewConsumerNote(None, start);
+        };
         let Ok(Ok(answer)) = tokio::time::timeout(LOOKUP_MAX, admin.channel(channel)).await else {
             return NewConsumerNote(None, start);
         };
         let is_new = answer.value.proxies.iter().all(|proxy| proxy.name != *name);
+        if is_new {
+            let SubscribeOptions { admin: group, qos, types, .. } = options.clone();
+            let spec =
+                ProxySpec { name: name.clone(), start, admin: group, qos: qos.to_spec(), types };
+            losses::warn(&start_warnings(&admin, channel, start, Some(&spec)).await);
+        }
         if !is_new && asked.is_some() {
             say(format_args!(
                 "note: '{name}' already exists and keeps its position; --from is for new consumers"

@@ -7,6 +7,9 @@ use crate::support::output::{self, escape};
 use crate::types::{Right, Rights, UserRole};
 use crate::wire::admin::{CallerReport, UserReport};
 
+/// The rights that are shown even if nobody has them.
+const COMMON_RIGHTS: &[Right] = &[Right::Publish, Right::Consume, Right::Manage];
+
 /// The table of `user ls`.
 pub fn table(users: &[UserReport]) -> String {
     if users.is_empty() {
@@ -14,14 +17,16 @@ pub fn table(users: &[UserReport]) -> String {
     }
     let mut table = output::table(&["user", "role", "publish", "consume", "manage"]);
     for UserReport { name, rights, .. } in users {
-        let channels =
-            Right::ALL.iter().map(|right| granted(rights, *right).unwrap_or_else(|| "none".into()));
+        let channels = COMMON_RIGHTS
+            .iter()
+            .map(|right| granted(rights, *right).unwrap_or_else(|| "none".into()));
         table.add_row([name.to_string(), role(rights)].into_iter().chain(channels));
     }
     let mut add_column = |heading, cell: fn(&UserReport) -> Option<String>| {
         let cells: Vec<_> = users.iter().map(cell).collect();
         table.add_optional_column(heading, &cells.iter().map(Option::as_deref).collect::<Vec<_>>());
     };
+    add_column("read", |user| granted(&user.rights, Right::Read));
     add_column("hosts", |user| hosts(&user.rights));
     add_column("max connections", |user| Some(user.rights.max_connections?.to_string()));
     add_column("old token until", overlap_end);
@@ -41,13 +46,14 @@ pub fn caller(caller: &CallerReport) -> String {
 
 fn lines(name: &str, rights: &Rights) -> String {
     let mut text = format!("user         {name}\nrole         {}\n", role(rights));
-    for right in Right::ALL {
+    for right in COMMON_RIGHTS {
         let channels = match rights.role {
             Some(UserRole::Operator) => "all channels, by its role".into(),
             _ => granted(rights, *right).unwrap_or_else(|| "none".into()),
         };
         text.push_str(&format!("{right:<13}{channels}\n"));
     }
+    text.extend(granted(rights, Right::Read).map(|read| format!("read         {read}\n")));
     text.extend(hosts(rights).map(|hosts| format!("hosts        {hosts}\n")));
     let limit =
         rights.max_connections.map(|most| format!("connections  {most} to a node at most\n"));
@@ -60,6 +66,7 @@ pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
         ("publish to", granted(rights, Right::Publish)),
         ("consume from", granted(rights, Right::Consume)),
         ("manage", granted(rights, Right::Manage)),
+        ("read", granted(rights, Right::Read)),
         ("report as", hosts(rights)),
     ];
     let mut parts: Vec<_> =

@@ -22,6 +22,7 @@ mod protection;
 mod publish;
 mod qos;
 mod quotas;
+mod redefine;
 mod revise;
 mod seek;
 mod settle;
@@ -59,12 +60,7 @@ impl Machine {
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            let answer = system::check(command)
-                .and_then(|()| self.check_protection(command))
-                .and_then(|()| self.step_under_quotas(place, command));
-            if answer.is_ok() {
-                self.raise_level(command.level());
-            }
+            let answer = self.run(place, command);
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
             for publish in command.publishes() {
@@ -73,6 +69,15 @@ impl Machine {
         }
         self.trim_to_quotas();
         replies
+    }
+
+    /// Runs a command, unless a rule that holds for several kinds of commands refuses it.
+    fn run(&mut self, place: LogPosition, command: &Command) -> Answer {
+        system::check(command)?;
+        self.check_protection(command)?;
+        let reply = self.step_under_quotas(place, command)?;
+        self.raise_level(command.level());
+        Ok(reply)
     }
 
     /// Runs a command, and counts the bytes of the channels that it has changed.
@@ -86,6 +91,9 @@ impl Machine {
         for id in std::mem::replace(&mut self.touched, earlier) {
             self.count_bytes(id);
             self.touched.insert(id);
+        }
+        if let Ok(Reply::ChannelCreated { channel }) = &answer {
+            self.remove_spare_dead_letter_channels(*channel);
         }
         answer
     }
@@ -208,9 +216,11 @@ impl Machine {
             Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::SettleUnwanted(unwanted) => self.settle_unwanted(unwanted),
-            Command::BeginProtocol14 | Command::BeginProtocol15 | Command::BeginProtocol16 => {
-                Ok(Reply::Done)
-            }
+            Command::BeginProtocol14
+            | Command::BeginProtocol15
+            | Command::BeginProtocol16
+            | Command::BeginProtocol17 => Ok(Reply::Done),
+            Command::Redefine(parts) => self.redefine(place, &parts.0),
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)
             }
@@ -257,12 +267,17 @@ impl Machine {
             }
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
-            Command::ChangeUser { name, change } => self.change_user(name, change, None, None),
+            Command::ChangeUser { name, change } => {
+                self.change_user(name, change, None, None, None)
+            }
             Command::ChangeUserWithHosts { name, change, hosts } => {
-                self.change_user(name, change, Some(hosts), None)
+                self.change_user(name, change, Some(hosts), None, None)
             }
             Command::ChangeUserWithProxies { name, change, hosts, proxies } => {
-                self.change_user(name, change, hosts.as_ref(), Some(proxies))
+                self.change_user(name, change, hosts.as_ref(), Some(proxies), None)
+            }
+            Command::ChangeUserWithRead { name, change, hosts, proxies, read } => {
+                self.change_user(name, change, hosts.as_ref(), proxies.as_ref(), Some(read))
             }
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)

@@ -1,6 +1,8 @@
 //! Refuses the commands that `deletion_protection` forbids. Every way in ends in one of them.
+//!
+//! `loss_protection` forbids the same. The leader checks all else that it forbids, with a forecast.
 
-use crate::machine::{Command, Machine, Proxy};
+use crate::machine::{Channel, Command, Machine, Proxy};
 use crate::types::{
     BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
     limits,
@@ -48,19 +50,27 @@ impl Machine {
 
     /// Whether a proxy is to be deleted for inactivity. A protected one never is.
     pub fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
-        proxy.is_inactive(now) && self.check_proxy_unprotected(proxy.id(), "expire").is_ok()
+        proxy.is_inactive(now) && self.may_expire(proxy)
+    }
+
+    pub(in crate::machine) fn may_expire(&self, proxy: &Proxy) -> bool {
+        self.check_proxy_unprotected(proxy.id(), "expire").is_ok()
+    }
+
+    /// Whether any channel has `loss_protection`.
+    pub fn has_loss_protection(&self) -> bool {
+        self.channels().any(Channel::has_loss_protection)
     }
 
     fn check_unprotected(&self, id: ChannelId, consequence: &str) -> Result<(), Rejection> {
         let Some(channel) = self.channel(id) else { return Ok(()) };
-        if QosKey::DELETION_PROTECTION.resolve(&[channel.qos()]) == 0 {
+        let keys = [QosKey::DELETION_PROTECTION, QosKey::LOSS_PROTECTION];
+        let Some(key) = keys.into_iter().find(|key| key.resolve(&[channel.qos()]) != 0) else {
             return Ok(());
-        }
+        };
         let name = channel.name();
-        let message = format!("channel '{name}' has deletion_protection, so {consequence}");
-        let hint = format!(
-            "if you mean it, first run `aqueduct qos set {name} deletion_protection=false`"
-        );
+        let message = format!("channel '{name}' has {key}, so {consequence}");
+        let hint = format!("if you mean it, first run `aqueduct qos set {name} {key}=false`");
         Err(Rejection::new(Code::NotAllowed, message).hint(hint))
     }
 

@@ -41,7 +41,9 @@ impl Machine {
         match command {
             Command::CreateChannel { name, .. }
                 if !self.names.contains_key(name)
-                    && !self.names.contains_key(&name.dead_letter()) =>
+                    && !self
+                        .channel_by_name(&name.dead_letter())
+                        .is_some_and(|of| self.takes_place(of)) =>
             {
                 let mut quotas = self.quota_accounts().iter().filter(|of| of.spec.covers(name));
                 quotas.try_for_each(|quota| self.check_count(quota, QuotaResource::Channels))
@@ -63,6 +65,23 @@ impl Machine {
                 check(*channel, QuotaResource::Schedules)
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Removes the spare dead-letter channels that share a `max_channels` with a new channel. They take no
+    /// place, so nothing else would limit their number.
+    pub(super) fn remove_spare_dead_letter_channels(&mut self, new: ChannelId) {
+        let limited = self.quotas_of(new).filter(|quota| quota.spec.max_channels.is_some());
+        let is_removable = |id: &ChannelId| {
+            self.channel(*id).is_some_and(|channel| self.is_spare(channel))
+                && self.check_protection(&Command::DeleteChannel { channel: *id }).is_ok()
+        };
+        let spare: Vec<ChannelId> =
+            limited.flat_map(QuotaAccount::channels).filter(is_removable).collect();
+        for id in spare {
+            // One that a bridge exports stays, and one under two quotas is gone the second time.
+            let _ = self.delete_channel(id);
+            self.count_bytes(id);
         }
     }
 

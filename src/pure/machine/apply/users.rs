@@ -38,11 +38,13 @@ impl Machine {
         change: &RightsChange,
         hosts: Option<&ChannelSet>,
         proxies: Option<&ProxySet>,
+        read: Option<&ChannelSet>,
     ) -> Answer {
         let mut user = self.copy_of_user(name)?;
         user.rights = change.applied_to(&user.rights);
         user.rights.hosts = hosts.cloned().unwrap_or(user.rights.hosts);
         user.rights.consume_proxies = proxies.cloned().unwrap_or(user.rights.consume_proxies);
+        user.rights.read = read.cloned().unwrap_or(user.rights.read);
         check_rights(name, &user.rights)?;
         self.put_user(user)
     }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::slot::Tally;
+use super::slot::{Slot, Tally};
 use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 #[cfg(not(test))]
 use crate::types::limits::{DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX};
-use crate::types::{ChannelId, Name, ProxyId, Qos, QosKey, Seq};
+use crate::types::{ChannelId, Name, PayloadKey, ProxyId, Qos, QosKey, Seq};
 
 /// Few, so that tests get there.
 #[cfg(test)]
@@ -76,12 +76,58 @@ pub struct DeadLetters {
     pub counts: DeadLetterCounts,
     #[serde(skip)]
     sum: HashSum,
+    /// How many letters have each payload; derived.
+    #[serde(skip)]
+    payloads: BTreeMap<PayloadKey, u32>,
+    /// The bytes of the letters beyond the first of each payload; derived.
+    #[serde(skip)]
+    repeated_bytes: u64,
 }
 
 impl DeadLetters {
     pub fn new(channel: ChannelId) -> DeadLetters {
         let (letters, counts) = (BTreeMap::new(), DeadLetterCounts::default());
-        DeadLetters { channel, letters, counts, sum: HashSum::default() }
+        DeadLetters {
+            channel,
+            letters,
+            counts,
+            sum: HashSum::default(),
+            payloads: BTreeMap::new(),
+            repeated_bytes: 0,
+        }
+    }
+
+    /// The bytes that are stored once, but belong to several letters.
+    pub fn repeated_bytes(&self) -> u64 {
+        self.repeated_bytes
+    }
+
+    /// Counts the payload of a new letter.
+    pub fn add_payload(&mut self, slot: &Slot) {
+        let letters = self.payloads.entry(slot.key()).or_default();
+        *letters += 1;
+        if *letters > 1 {
+            self.repeated_bytes += u64::from(slot.size);
+        }
+    }
+
+    /// Stops counting the payload of a removed letter.
+    pub fn remove_payload(&mut self, slot: &Slot) {
+        match self.payloads.get_mut(&slot.key()) {
+            Some(letters @ 2..) => {
+                *letters -= 1;
+                self.repeated_bytes = self.repeated_bytes.saturating_sub(slot.size.into());
+            }
+            _ => drop(self.payloads.remove(&slot.key())),
+        }
+    }
+
+    /// Counts the payloads of all letters anew.
+    pub fn recount_payloads(&mut self, slot_of: &dyn Fn(Seq) -> Option<Slot>) {
+        let slots: Vec<Slot> = self.letters.keys().filter_map(|seq| slot_of(*seq)).collect();
+        self.payloads.clear();
+        self.repeated_bytes = 0;
+        slots.iter().for_each(|slot| self.add_payload(slot));
     }
 
     pub fn len(&self) -> u64 {

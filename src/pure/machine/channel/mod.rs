@@ -214,6 +214,19 @@ impl Channel {
         self.slots.allowance.tally
     }
 
+    /// Those of [`Channel::held_bytes`] that only a replay of the history holds, or fewer.
+    pub(super) fn replayed_bytes(&self) -> u64 {
+        if self.is_dead_letters() {
+            return 0;
+        }
+        self.allowance().bytes.saturating_sub(self.subject_usage().bytes)
+    }
+
+    /// The QoS property `loss_protection`.
+    pub fn has_loss_protection(&self) -> bool {
+        QosKey::LOSS_PROTECTION.resolve(&[&self.qos]) != 0
+    }
+
     /// The pending events that count towards the limits at which publishes are refused.
     pub fn queued(&self) -> Tally {
         Tally {
@@ -288,7 +301,7 @@ impl Channel {
     }
 
     /// The first retained event from `start` on, or the next event to come.
-    pub(super) fn start_seq(&self, start: Start) -> Seq {
+    pub fn start_seq(&self, start: Start) -> Seq {
         let retained = match start {
             Start::New => None,
             Start::All => Some(self.first_retained()),
@@ -472,6 +485,7 @@ impl Channel {
         let waiting = self.proxies.len() as u32;
         let seq = self.next_seq();
         self.letters.insert(seq, letter);
+        self.letters.add_payload(slot);
         let mark = DeliveryAttributes {
             priority: slot.mark.priority,
             start: Timestamp(if slot.mark.again { slot.since_first() } else { 0 }),
@@ -529,6 +543,9 @@ impl Channel {
     /// Removes dead letters that no proxy waits for any more.
     pub(super) fn remove_dead_letters(&mut self, sequences: &SeqRanges) {
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
+            if let Some(slot) = self.letters.get(seq).and(self.slot(seq)) {
+                self.letters.remove_payload(&slot);
+            }
             self.letters.remove(seq);
             self.slots.let_go(seq);
         }
@@ -559,6 +576,7 @@ impl Channel {
         self.dedup.resum(self.id);
         self.letters.resum();
         self.slots.resum(self.letters.iter_from(0).map(|(seq, _)| seq));
+        self.letters.recount_payloads(&|seq| self.slots.get(seq));
         self.resum_subjects();
     }
 

@@ -81,6 +81,11 @@ impl Channel {
         self.setting(QosKey::ON_SAME_SUBJECT) == KEEP_LATEST
     }
 
+    /// Whether a new event can cancel or supersede an earlier one of its subject.
+    pub(in crate::machine) fn replaces_subjects(&self) -> bool {
+        [REPLACE, KEEP_LATEST].contains(&self.setting(QosKey::ON_SAME_SUBJECT))
+    }
+
     /// Records the order of each subject's events from now on.
     pub(in crate::machine) fn begin_subject_order(&mut self) {
         self.subject_counts.records_order = true;

@@ -1,6 +1,7 @@
 //! The commands of the replicated state machine.
 
 mod arguments;
+mod redefinition;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use self::arguments::{
     FilterResults, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target,
 };
+pub use self::redefinition::Redefinition;
 use super::{
     Firing, KeyRecord, Overdue, ReporterId, RightsChange, ScheduleDefinition, SubjectKey,
     TimeOffset, Transact, Unwanted, WebhookUpdate,
@@ -554,6 +556,18 @@ pub enum Command {
     SetTimeBack {
         offset: TimeOffset,
         next_times: BTreeMap<u64, Option<Timestamp>>,
+    },
+    /// From here on, older commands have the effects of protocol version 17.
+    BeginProtocol17,
+    /// Changes several definitions, all or none.
+    Redefine(Redefinition),
+    /// Like `ChangeUserWithProxies`, and replaces the channels that the user may read.
+    ChangeUserWithRead {
+        name: Name,
+        change: RightsChange,
+        hosts: Option<ChannelSet>,
+        proxies: Option<ProxySet>,
+        read: ChannelSet,
     },
 }
 

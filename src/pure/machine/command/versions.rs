@@ -23,6 +23,8 @@ impl Command {
             Command::SetDeadLetterChannel { settings, .. } => {
                 settings.iter().map(|(key, value)| key.since_with(*value)).fold(14, u16::max)
             }
+            Command::Redefine(parts) => parts.0.iter().map(Command::since).fold(17, u16::max),
+            Command::AddUser { rights, .. } if !rights.read.is_empty() => 17,
             Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => 16,
             Command::ChangeUserWithProxies { .. } => 16,
             Command::SetFilter { .. }
@@ -81,7 +83,9 @@ impl Command {
             | Command::RemoveQuota { .. }
             | Command::SetScheduleWithDeadline { .. }
             | Command::RunSchedule { .. } => 16,
-            Command::SetTimeBack { .. } => 17,
+            Command::SetTimeBack { .. }
+            | Command::BeginProtocol17
+            | Command::ChangeUserWithRead { .. } => 17,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

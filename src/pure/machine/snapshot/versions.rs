@@ -225,4 +225,17 @@ pub(super) const SECTIONS: &[Section] = &[
             take(rest).map(|read: Option<_>| machine.earlier_offsets = read.map(Arc::new))
         },
     },
+    // The level is 17. From here on, users may have the right `read`, and channels `loss_protection`.
+    Section {
+        version: 33,
+        is_needed: |machine| machine.level >= ProtocolLevel::V17,
+        write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V17)),
+        read: |machine, rest| {
+            // Not `raise_level`: the quotas are counted when all has been decoded.
+            if take::<bool>(rest)? {
+                machine.level = ProtocolLevel::V17;
+            }
+            Ok(())
+        },
+    },
 ];

@@ -21,6 +21,7 @@ mod random_filters;
 mod random_jobs;
 mod random_users;
 mod random_webhooks;
+mod redefine;
 mod restored;
 mod scattered;
 mod scripts;

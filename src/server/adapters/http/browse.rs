@@ -86,7 +86,7 @@ async fn events(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    caller.require(Need::Data(Right::Consume, &channel)).await?;
+    caller.require(Need::Data(Right::Read, &channel)).await?;
     let mut warnings = Warnings::default();
     let selection = Selection::parse(&uri, &mut warnings)?;
     if wants_stream(&headers) {
@@ -131,7 +131,7 @@ async fn event(
     caller: Caller,
     Path((channel, seq)): Path<(Name, Seq)>,
 ) -> Result<Response, ApiError> {
-    caller.require(Need::Data(Right::Consume, &channel)).await?;
+    caller.require(Need::Data(Right::Read, &channel)).await?;
     let mut query = EventQuery::default();
     (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
     let mut page = caller.admin().events(&channel, &query).await?.value;

@@ -26,6 +26,7 @@ use super::warning::Warnings;
 use super::{ApiError, Caller, limits};
 use crate::client::{Delivery, SubscribeOptions, Subscriber};
 use crate::core::filter::Origin;
+use crate::support::reports::start_warnings;
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
@@ -44,7 +45,7 @@ pub async fn open(
     caller: Caller,
     channel: Name,
     selection: Selection,
-    warnings: Warnings,
+    mut warnings: Warnings,
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
     let seen = last_event_id(headers)?.or(match selection.from {
@@ -52,6 +53,11 @@ pub async fn open(
         _ => None,
     });
     let waiting = Waiting::admit(&caller)?;
+    // A reader that resumes is told of its gap instead.
+    if let Some(start) = selection.from.filter(|_| seen.is_none()) {
+        warnings
+            .add_forecast(Box::pin(start_warnings(&caller.admin(), &channel, start, None)).await);
+    }
     let left = selection.max.unwrap_or(u64::MAX);
     let (subscriber, place) = tokio::select! { biased;
         reason = caller.ended() => return Err(reason.into()),

@@ -8,7 +8,7 @@ use crate::core::filter::{Filter, ParseError};
 use crate::support::event_times::UNIX_SECONDS;
 use crate::support::qos_warnings;
 use crate::transport::Network;
-use crate::types::{QosKey, Start};
+use crate::types::{ForecastWarning, QosKey, Start};
 use crate::wire::admin::{QosSpec, Target};
 
 /// The warnings of one answer. Further ones are left out.
@@ -78,6 +78,11 @@ impl Warnings {
     /// Checks the units of properties, as the request has written them.
     pub fn check_units(&mut self, spec: &QosSpec) {
         self.add_all(qos_warnings::of_values(spec));
+    }
+
+    /// Adds the warnings of a forecast.
+    pub fn add_forecast(&mut self, warnings: Vec<ForecastWarning>) {
+        self.add_all(warnings.into_iter().map(|warning| (warning.message, warning.hint)));
     }
 
     /// Adds messages, each with its hint.

@@ -93,7 +93,7 @@ impl Change {
     }
 
     /// Whether it is about the definition of an unnamed consumer's private proxy.
-    pub(super) fn is_private(&self) -> bool {
+    pub(crate) fn is_private(&self) -> bool {
         self.has_values()
             && self.object == Object::Proxy
             && self.name.parse().is_ok_and(|name: Name| name.is_own())
@@ -102,7 +102,7 @@ impl Change {
 
 /// Whether `@system` gets a record of this request.
 pub fn is_recorded(request: &Request) -> bool {
-    Change::of_request(request).is_some()
+    matches!(request, Request::Redefine { .. }) || Change::of_request(request).is_some()
 }
 
 /// The kind of object, the kind of change, the channel and the object's name.

@@ -2,7 +2,9 @@
 
 use crate::core::machine::is_of_bridge;
 use crate::types::{MemberCluster, Name, ProxyId, QosKey, Right, Seq};
-use crate::wire::admin::{AdminServiceRequest as Request, DeadLetterFilter, ProxySpec, Target};
+use crate::wire::admin::{
+    AdminServiceRequest as Request, DeadLetterFilter, EventQuery, ProxySpec, Target,
+};
 use crate::wire::{AttachTarget, ClientMessage, LaneTarget, SettleDelivery};
 use aqueduct_client::unstable::QosEntry;
 
@@ -14,10 +16,12 @@ const CONSUME_OR_MANAGE: &[Right] = &[Right::Consume, Right::Manage];
 pub enum Need<'a> {
     /// None: it concerns only what the connection has opened, or where the cluster takes clients.
     Nothing,
-    /// This right on a channel, on a data connection.
+    /// This right on a channel, on a data connection. `consume` also meets a need for `read`.
     Data(Right, &'a Name),
     /// The same, for a lane, proxy or event of a bridge. A user also needs `manage`.
     Bridge(Right, &'a Name),
+    /// `read` or `consume` on a channel, on an admin connection.
+    Read(&'a Name),
     /// `consume` on a channel or on this proxy of it, on a data connection.
     Consume(&'a Name, &'a Name),
     /// `consume` on this proxy or its channel. [`Need::of_proxy`] says more; as it is, only a
@@ -25,7 +29,7 @@ pub enum Need<'a> {
     Proxy(ProxyId),
     /// Any user. The answer shows only what that user may see.
     AnyUser,
-    /// Any right on a channel or on one of its proxies, or the role `monitor`.
+    /// Any right but `read` on a channel or on one of its proxies, or the role `monitor`.
     View(&'a Name),
     /// One of these rights on a channel, on an admin connection.
     AnyOf(&'static [Right], &'a Name),
@@ -66,7 +70,7 @@ impl<'a> Need<'a> {
                 AttachTarget::Durable { name, admin, .. } => {
                     Need::of_proxy(&attach.channel, name, admin.as_ref())
                 }
-                AttachTarget::Volatile { .. } => Need::Data(Right::Consume, &attach.channel),
+                AttachTarget::Volatile { .. } => Need::Data(Right::Read, &attach.channel),
             },
             ClientMessage::Settle(settle)
             | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
@@ -106,6 +110,18 @@ impl<'a> Need<'a> {
     /// The need for reading the events of one proxy, or else of the whole channel.
     pub fn to_read(channel: &'a Name, proxy: Option<&'a Name>) -> Need<'a> {
         proxy.map_or(consume(channel), |proxy| Need::OnProxy(CONSUME, channel, proxy))
+    }
+
+    /// The need for the forecast of a request, which changes nothing.
+    pub(super) fn to_forecast(request: &'a Request) -> Need<'a> {
+        match Need::of_request(request) {
+            Need::AnyOf(_, channel)
+            | Need::OnProxy(_, channel, _)
+            | Need::Webhook(channel)
+            | Need::Schedule(channel) => Need::View(channel),
+            need @ Need::Read(_) => need,
+            _ => Need::Monitor,
+        }
     }
 
     /// The need for reading the dead letters of a proxy.
@@ -164,6 +180,11 @@ pub(super) fn dead_letter_route(request: &Request) -> Option<(Need<'_>, Name)> {
 
 fn consume(channel: &Name) -> Need<'_> {
     Need::AnyOf(CONSUME, channel)
+}
+
+/// The events that are pending for a proxy are not for a mere reader.
+fn of_query<'a>(channel: &'a Name, query: &EventQuery) -> Need<'a> {
+    if query.proxy.is_some() { consume(channel) } else { Need::Read(channel) }
 }
 
 fn manage(channel: &Name) -> Need<'_> {

@@ -84,6 +84,15 @@ impl Principal {
     /// Like [`Principal::decide`], for everything that an admin request needs.
     pub(crate) fn decide_request(&self, request: &AdminServiceRequest) -> Result<(), Rejection> {
         self.decide(Need::of_request(request))?;
+        match request {
+            AdminServiceRequest::Forecast { requests } => {
+                requests.iter().try_for_each(|part| self.decide(Need::to_forecast(part)))?;
+            }
+            AdminServiceRequest::Redefine { requests, .. } => {
+                requests.iter().try_for_each(|part| self.decide_request(part))?;
+            }
+            _ => {}
+        }
         let Some((source, target)) = dead_letter_route(request) else { return Ok(()) };
         let decided = self.decide(source);
         decided.and_then(|()| self.decide(Need::Data(Right::Publish, &target))).map_err(
@@ -98,9 +107,9 @@ impl Principal {
     fn beyond_proxies(&self, need: Need) -> Option<Rejection> {
         let Principal::User(user) = self else { return None };
         let (channel, proxy) = match need {
-            Need::Data(Right::Consume, channel) | Need::AnyOf([Right::Consume], channel) => {
-                (channel.clone(), None)
-            }
+            Need::Data(Right::Consume | Right::Read, channel)
+            | Need::Read(channel)
+            | Need::AnyOf([Right::Consume], channel) => (channel.clone(), None),
             Need::Consume(channel, proxy) | Need::OnProxy(_, channel, proxy) => {
                 (channel.clone(), Some(proxy))
             }
@@ -148,6 +157,9 @@ impl Principal {
                 refusal.message.push_str(", which the lanes, proxies and events of bridges need");
                 refusal
             }
+            Need::Data(Right::Read, channel) => {
+                self.lacks_read(lacks_right(&[Right::Consume], channel), channel)
+            }
             Need::Data(right, channel) | Need::Bridge(right, channel) => {
                 lacks_right(&[right], channel)
             }
@@ -162,6 +174,9 @@ impl Principal {
                 let message = "a member cluster's token allows no administration here";
                 Rejection::new(Code::Unauthorized, message)
                     .hint("it may report its own cluster; use a user's token for anything else")
+            }
+            Need::Read(channel) => {
+                self.lacks_read(lacks_right(&[Right::Consume], channel), channel)
             }
             Need::OnProxy(rights, channel, proxy) => lacks_proxy(rights, channel, proxy),
             Need::AnyOf(rights, channel) | Need::Letters(rights, channel, _) => {
@@ -196,6 +211,16 @@ impl Principal {
         }
     }
 
+    /// Adds to the refusal of `consume` that a smaller right would do.
+    fn lacks_read(&self, mut refusal: Rejection, channel: &Name) -> Rejection {
+        if matches!(self, Principal::User(_)) && origin(channel) == *channel {
+            refusal.hint.push_str(&format!(
+                "; `--read {channel}` is enough for this, and cannot settle events"
+            ));
+        }
+        refusal
+    }
+
     /// A refusal whose hint is the command that grants what is missing.
     fn not_allowed(&self, message: String, flag: &str) -> Rejection {
         let hint = match self {
@@ -218,6 +243,9 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
     let proxies = &rights.consume_proxies;
     match need {
         Need::Nothing | Need::AnyUser => true,
+        Need::Data(Right::Read, channel) | Need::Read(channel) => {
+            any_of(&[Right::Read, Right::Consume], channel)
+        }
         Need::Data(right, channel) => rights.allow(right, channel),
         Need::Bridge(right, channel) => {
             rights.allow(right, channel) && rights.allow(Right::Manage, channel)
@@ -225,7 +253,7 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Consume(channel, proxy) => rights.allow_proxy(channel, proxy),
         Need::View(channel) => {
             is_monitor
-                || any_of(Right::ALL, channel)
+                || any_of(&[Right::Publish, Right::Consume, Right::Manage], channel)
                 || proxies.has_any_of(channel)
                 || proxies.has_any_of(&origin(channel))
         }
@@ -261,12 +289,13 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
         Need::Nothing | Need::Report => true,
         Need::Data(right, channel) | Need::Bridge(right, channel) => match right {
             Right::Publish => member.publish.has(channel),
-            Right::Consume => member.consume.has(channel),
+            Right::Consume | Right::Read => member.consume.has(channel),
             _ => false,
         },
         Need::Consume(channel, _) => member.consume.has(channel),
         Need::Proxy(_)
         | Need::AnyUser
+        | Need::Read(_)
         | Need::View(_)
         | Need::AnyOf(..)
         | Need::OnProxy(..)

@@ -6,8 +6,11 @@ use super::change::Change;
 use super::connections::Client;
 use super::values::Values;
 use crate::core::system::limits::RECORD_BYTES_MAX;
-use crate::types::Code;
+use crate::types::{Code, ExpectedLoss};
 use crate::wire::admin::{AdminServiceResponse as Response, SubjectCancelled};
+
+/// The most losses in one record.
+const LOSSES_MAX: usize = 8;
 
 /// A change, with its effects.
 #[derive(Debug)]
@@ -19,6 +22,8 @@ pub struct Record {
     pub new: Value,
     /// The events that were destroyed, or taken from a proxy.
     pub dropped: u64,
+    /// What the leader expected the change to lose or stop.
+    pub losses: Vec<ExpectedLoss>,
     /// Whether the count of dropped events ended before the dropping did.
     pub is_still_dropping: bool,
     /// The events that an operation acted on.
@@ -34,6 +39,7 @@ impl Record {
             old: old.map_or(Value::Null, |old| old.differing_from(new)),
             new: new.map_or(Value::Null, |new| new.differing_from(old)),
             dropped: 0,
+            losses: Vec::new(),
             is_still_dropping: false,
             events: None,
             error: None,
@@ -100,6 +106,16 @@ impl Record {
         });
         if let Some(events) = self.events {
             data["events"] = events.into();
+        }
+        if !self.losses.is_empty() {
+            let shown = self.losses.iter().take(LOSSES_MAX).map(|loss| {
+                let ExpectedLoss { kind, channel, name, events, exact, .. } = loss;
+                json!({"kind": kind, "channel": channel, "name": name, "events": events, "exact": exact})
+            });
+            data["losses"] = shown.collect();
+        }
+        if self.losses.len() > LOSSES_MAX {
+            data["truncated"] = true.into();
         }
         if self.is_still_dropping {
             data["still_dropping"] = true.into();

@@ -49,6 +49,8 @@ pub(super) struct SharedState {
     machine: RwLock<Machine>,
     pub payloads: Payloads,
     pub changes: ChangeHub,
+    /// When the last complete erasure began, in seconds since the Unix epoch, or 0.
+    pub erased_at_s: AtomicU64,
     pub committed: Mutex<CommittedLog>,
     audits: Mutex<BTreeMap<u64, Audit>>,
     /// Checkpoints applied since the last snapshot was begun.
@@ -109,6 +111,7 @@ impl SharedState {
             machine: RwLock::new(Machine::new()),
             payloads,
             changes: ChangeHub::default(),
+            erased_at_s: AtomicU64::new(0),
             committed: Mutex::default(),
             audits: Mutex::default(),
             checkpoints: AtomicU64::new(0),

@@ -25,6 +25,8 @@ struct Bucket {
     /// In millionths of an event, so that it falls by the rate in each microsecond.
     level: u64,
     leaked_at: u64,
+    /// The rate at that time.
+    rate: u64,
     second: u64,
     count: u64,
     previous_count: u64,
@@ -49,6 +51,10 @@ impl Bucket {
             self.level = 0;
             return u64::MAX;
         };
+        // What an earlier rate has let in must not take long to leak at a lower one.
+        if rate < std::mem::replace(&mut self.rate, rate) {
+            self.level = self.level.min(rate.saturating_mul(SECOND_US));
+        }
         self.level = self.level.saturating_sub(rate.saturating_mul(elapsed));
         match rate.saturating_mul(seconds).saturating_sub(self.level.div_ceil(SECOND_US)) {
             0 => 0,
@@ -225,4 +231,18 @@ fn is_full(machines: &MachinePair, quota: &QuotaAccount, publish: &Publish) -> b
 pub(crate) fn held_bytes(machines: &MachinePair, quota: &QuotaAccount) -> u64 {
     let in_memory = machines.transient.and_then(|machine| machine.quota_account(&quota.name));
     quota.held + in_memory.map_or(0, |of| of.held)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lowered_rate_lets_events_pass_within_a_second() {
+        let mut bucket = Bucket::default();
+        let room = bucket.room(Some(5000), 1, Timestamp(1));
+        bucket.add(room);
+        assert_eq!(bucket.room(Some(50), 1, Timestamp(2)), 0);
+        assert_eq!(bucket.room(Some(50), 1, Timestamp(2 + SECOND_US)), 50);
+    }
 }

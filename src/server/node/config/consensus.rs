@@ -1,4 +1,4 @@
-//! The settings of elections, snapshot transfer, the scrub and the audit, and their checks.
+//! The settings of elections, snapshot transfer, the scrub, the audit and erasure, and their checks.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -19,6 +19,8 @@ const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
 const RATE_MIN: ByteSize = ByteSize(64 << 10);
 /// Each audit walks all ledgers on every node.
 const AUDIT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Each erasure writes two snapshots, and there are two erasures in this time.
+const ERASE_WITHIN_MIN: Duration = Duration::from_secs(10);
 
 /// The part of a node's [`Settings`](super::Settings) that tunes its replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,6 +39,9 @@ pub struct ConsensusSettings {
     /// How often the leader has all nodes hash their state for comparison. Zero means never.
     #[serde(with = "duration")]
     pub audit_interval: Duration,
+    /// The time within which removed and expired events leave the node's files. Zero means no limit.
+    #[serde(with = "duration")]
+    pub erase_within: Duration,
 }
 
 impl Default for ConsensusSettings {
@@ -46,6 +51,7 @@ impl Default for ConsensusSettings {
             snapshot_bytes_per_s: ByteSize(limits::SNAPSHOT_BYTES_PER_S),
             scrub_bytes_per_s: ByteSize(limits::SCRUB_BYTES_PER_S),
             audit_interval: Duration::from_secs(300),
+            erase_within: Duration::from_secs(24 * 3600),
         }
     }
 }
@@ -72,6 +78,14 @@ impl ConsensusSettings {
             findings.error(
                 "audit_interval",
                 format!("{given} is too short: {least} at least, or 0 for never"),
+            );
+        }
+        if !self.erase_within.is_zero() && self.erase_within < ERASE_WITHIN_MIN {
+            let [given, least] =
+                [self.erase_within, ERASE_WITHIN_MIN].map(humantime::format_duration);
+            findings.error(
+                "erase_within",
+                format!("{given} is too short: {least} at least, or 0 for no limit"),
             );
         }
         for (key, rate) in [

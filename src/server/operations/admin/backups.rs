@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::context::AdminContext;
 use super::state::backups::State;
-use crate::core::storage::Pinned;
+use crate::core::storage::{BackupFiles, StorageError};
 use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{Code, Rejection, limits};
@@ -43,7 +43,10 @@ impl<N: Net> AdminContext<N> {
         };
         let pin = async {
             let state = match self.replica().snapshot_from(index).await {
-                Ok(pinned) => State::Ready(Arc::new(pinned)),
+                Ok(pinned) => {
+                    let files = self.on_disk(move || BackupFiles::new(pinned)).await;
+                    files.map_or_else(State::Failed, |files| State::Ready(Arc::new(files)))
+                }
                 Err(error) => State::Failed(error.into()),
             };
             self.backups().set_state(id, state);
@@ -63,7 +66,7 @@ impl<N: Net> AdminContext<N> {
         loop {
             let now = self.env().monotonic();
             match self.backups().touch(id, now)? {
-                State::Ready(pinned) => return Ok(Some(self.plan(&pinned))),
+                State::Ready(files) => return Ok(Some(self.plan(&files))),
                 State::Failed(rejection) => return Err(rejection),
                 State::Building if now >= deadline => return Ok(None),
                 State::Building => self.env().sleep(POLL_INTERVAL).await,
@@ -71,8 +74,8 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    fn plan(&self, pinned: &Pinned) -> BackupPlan {
-        let last = pinned.snapshot.last;
+    fn plan(&self, files: &BackupFiles) -> BackupPlan {
+        let last = files.last();
         let file = |file: &crate::core::storage::FileInfo| BackupFile {
             name: file.name.clone(),
             len: file.len,
@@ -83,7 +86,7 @@ impl<N: Net> AdminContext<N> {
             node_id: self.me(),
             last_index: last.index,
             last_term: last.term,
-            files: pinned.files().iter().map(file).collect(),
+            files: files.files().iter().map(file).collect(),
         }
     }
 
@@ -94,21 +97,24 @@ impl<N: Net> AdminContext<N> {
         name: String,
         offset: u64,
     ) -> Result<BackupPiece, Rejection> {
-        let State::Ready(pinned) = self.backups().touch(id, self.env().monotonic())? else {
+        let State::Ready(files) = self.backups().touch(id, self.env().monotonic())? else {
             return Err(Rejection::new(Code::BadRequest, "the backup has no plan yet")
                 .hint("ask for the plan first"));
         };
         let read = move || {
-            // The client would detect corruption too, but only finding it here starts a repair.
-            if offset == 0 {
-                pinned.verify(&name)?;
-            }
-            pinned
-                .read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES)
+            files
+                .read(&name, offset, limits::BACKUP_PIECE_BYTES)
                 .map(|bytes| BASE64_STANDARD.encode(bytes))
         };
+        Ok(BackupPiece { base64: self.on_disk(read).await? })
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Rejection> {
         match self.env().blocking(read).await {
-            Some(Ok(base64)) => Ok(BackupPiece { base64 }),
+            Some(Ok(value)) => Ok(value),
             Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
                 "try again after the repair, or from another node, and check this node's disk",
             )),

@@ -5,10 +5,11 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::context::{AdminContext, after_change};
+use super::drafts::{Draft, finished};
 use super::rejections::unexpected_reply;
 use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members, running_importer};
 use crate::client::{AdminClient, AdminError};
-use crate::core::machine::{Bridge, Command, Reply};
+use crate::core::machine::{Bridge, Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
 use crate::transport::{Net, Network};
@@ -29,8 +30,21 @@ impl<N: Net> AdminContext<N> {
     pub async fn define_bridge(
         &self,
         name: &Name,
-        mut spec: BridgeSpec,
+        spec: BridgeSpec,
     ) -> Result<BridgeReport, Rejection> {
+        match self.commit(self.draft_bridge(name.clone(), spec)?).await? {
+            Reply::BridgeDefined { .. } => {}
+            other => return Err(unexpected_reply(&other)),
+        }
+        self.bridge_handle().notify_changed();
+        self.bridge(name).await.map_err(after_change)
+    }
+
+    pub(super) fn draft_bridge(
+        &self,
+        name: Name,
+        mut spec: BridgeSpec,
+    ) -> Result<Draft, Rejection> {
         if self.replica().protocol_version() < ROUTES_SINCE {
             let message = format!("bridges need protocol version {ROUTES_SINCE}");
             return Err(Rejection::new(Code::VersionMismatch, message).hint(
@@ -43,13 +57,7 @@ impl<N: Net> AdminContext<N> {
             self.replica().check_version(SCHEMES_SINCE, "bridge addresses with a scheme")?;
         }
         spec.tag = self.env().random();
-        let command = Command::DefineBridge { name: name.clone(), wish: Box::new(spec) };
-        match self.execute(command).await? {
-            Reply::BridgeDefined { .. } => {}
-            other => return Err(unexpected_reply(&other)),
-        }
-        self.bridge_handle().notify_changed();
-        self.bridge(name).await.map_err(after_change)
+        Ok(finished(Command::DefineBridge { name, wish: Box::new(spec) }))
     }
 
     /// Changes a bridge, and then removes the proxies of the imports that it no longer has.
@@ -58,19 +66,47 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         update: BridgeUpdate,
     ) -> Result<BridgeUpdated, Rejection> {
-        let (bridge, before) = self.defined(name)?;
+        let removed = self.removed_legs(name, &update)?;
+        self.commit(self.draft_bridge_update(name.clone(), update)?).await?;
+        let mut updated = BridgeUpdated::default();
+        updated.left_at_peer = self.finish_bridge_update(name, &removed).await?;
+        Ok(updated)
+    }
+
+    pub(super) fn draft_bridge_update(
+        &self,
+        name: Name,
+        update: BridgeUpdate,
+    ) -> Result<Draft, Rejection> {
         let filters = update.legs.iter().filter_map(|leg| leg.filter.as_deref());
         for filter in filters.filter(|filter| !filter.trim().is_empty()) {
             self.check_filter_of(&Subscription::default().with_filter(Some(filter)))?;
         }
+        Ok(Box::new(move |machine| {
+            Ok(Command::UpdateBridge { bridge: id_of(machine, &name)?, update: Box::new(update) })
+        }))
+    }
+
+    /// The legs that an update is about to remove.
+    pub(super) fn removed_legs(
+        &self,
+        name: &Name,
+        update: &BridgeUpdate,
+    ) -> Result<Vec<Leg>, Rejection> {
+        let (_, bridge) = self.defined(name)?;
         let is_removed = |leg: &&Leg| update.removed.contains(&(leg.way, leg.source().clone()));
-        let removed: Vec<Leg> = before.spec().legs.iter().filter(is_removed).cloned().collect();
-        self.execute(Command::UpdateBridge { bridge, update: Box::new(update) }).await?;
+        Ok(bridge.spec().legs.iter().filter(is_removed).cloned().collect())
+    }
+
+    /// Follows a committed update. Returns the proxies of the `removed` legs that may be left at the peer.
+    pub(super) async fn finish_bridge_update(
+        &self,
+        name: &Name,
+        removed: &[Leg],
+    ) -> Result<Vec<String>, Rejection> {
         self.bridge_handle().notify_changed();
-        let (_, after) = self.defined(name).map_err(after_change)?;
-        let mut updated = BridgeUpdated::default();
-        updated.left_at_peer = self.remove_proxies_at_peer(&after, &removed).await;
-        Ok(updated)
+        let (_, bridge) = self.defined(name).map_err(after_change)?;
+        Ok(self.remove_proxies_at_peer(&bridge, removed).await)
     }
 
     /// Asks the peer of a bridge whether the bridge can run, and sends it the changes of the imports.
@@ -289,6 +325,15 @@ impl<N: Net> AdminContext<N> {
         let found = self.replica().read(|facts| facts.bridge(name).cloned());
         found.map(|bridge| (bridge.id(), bridge)).ok_or_else(|| unknown_bridge(name))
     }
+}
+
+/// Only for a forecast: a real removal has further steps.
+pub(super) fn draft_bridge_removal(name: Name) -> Draft {
+    Box::new(move |machine| Ok(Command::DeleteBridge { bridge: id_of(machine, &name)? }))
+}
+
+fn id_of(machine: &Machine, name: &Name) -> Result<BridgeId, Rejection> {
+    machine.bridge(name).map(Bridge::id).ok_or_else(|| unknown_bridge(name))
 }
 
 fn unknown_bridge(name: &Name) -> Rejection {

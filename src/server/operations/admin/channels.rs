@@ -4,6 +4,8 @@
 //! such read runs at a time. The soft state is then added a page at a time.
 
 use super::context::{AdminContext, after_change};
+use super::drafts::Draft;
+use super::qos::find_channel;
 use super::rejections::{find_proxy, unknown_channel};
 use super::report::{self, PAGE_ITEMS};
 use crate::core::consensus::Replica;
@@ -68,9 +70,8 @@ impl<N: Net> AdminContext<N> {
         if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
             // A new leader may not have applied the protection yet.
             self.linearize().await?;
-            self.replica().read(|machine| machine.check_origin_unprotected(name))?;
         }
-        self.execute(Command::DeleteChannel { channel: report.id }).await?;
+        self.commit(draft_channel_removal(name.clone())).await?;
         Ok(report)
     }
 
@@ -85,7 +86,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     pub(super) async fn delete_proxy(&self, channel: &Name, proxy: &Name) -> Result<(), Rejection> {
-        self.execute(Command::DeleteProxy { proxy: self.proxy_id(channel, proxy)? }).await.map(drop)
+        self.commit(draft_proxy_removal(channel.clone(), proxy.clone())).await.map(drop)
     }
 
     /// Reports one durable proxy.
@@ -127,6 +128,21 @@ impl<N: Net> AdminContext<N> {
             report::add_stats(proxy, &stats);
         }
     }
+}
+
+pub(super) fn draft_channel_removal(name: Name) -> Draft {
+    Box::new(move |machine| {
+        let channel = find_channel(machine, &name)?.id();
+        machine.check_origin_unprotected(&name)?;
+        Ok(Command::DeleteChannel { channel })
+    })
+}
+
+pub(super) fn draft_proxy_removal(channel: Name, proxy: Name) -> Draft {
+    Box::new(move |machine| {
+        let proxy = find_proxy(machine, find_channel(machine, &channel)?, &proxy)?.id();
+        Ok(Command::DeleteProxy { proxy })
+    })
 }
 
 fn with_lanes(

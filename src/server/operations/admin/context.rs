@@ -96,6 +96,8 @@ struct Inner<N> {
     hosts: Hosts,
     processes: Processes,
     long_reads: OneAtATime,
+    /// Apart from the long reads, so that no change waits for a report.
+    forecasts: OneAtATime,
     deployment: Deployment,
     clock_offset_ms: parking_lot::Mutex<Option<i64>>,
     time_change: tokio::sync::RwLock<()>,
@@ -133,6 +135,7 @@ impl<N: Net> AdminContext<N> {
             hosts: Default::default(),
             processes: Processes::default(),
             long_reads: OneAtATime::default(),
+            forecasts: OneAtATime::default(),
             deployment,
             clock_offset_ms: parking_lot::Mutex::default(),
             time_change: tokio::sync::RwLock::default(),
@@ -282,6 +285,10 @@ impl<N: Net> AdminContext<N> {
         &self.0.long_reads
     }
 
+    pub(super) fn forecasts(&self) -> &OneAtATime {
+        &self.0.forecasts
+    }
+
     pub(super) fn object_locks(&self) -> &ObjectLocks {
         &self.0.object_locks
     }
@@ -375,8 +382,15 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// Proposes a command. A rejection by the state machine becomes the error.
+    /// Proposes a command, unless `loss_protection` forbids it. A rejection by the state machine becomes
+    /// the error.
     pub async fn execute(&self, command: Command) -> Result<Reply, Rejection> {
+        self.check_loss_protection(&command).await?;
+        self.execute_unchecked(command).await
+    }
+
+    /// Like [`Self::execute`], for a command that has passed a forecast.
+    pub(super) async fn execute_unchecked(&self, command: Command) -> Result<Reply, Rejection> {
         match self.replica().execute(SourceId::Admin.into(), command).await? {
             Reply::Rejected(rejection) => Err(rejection),
             reply => Ok(reply),

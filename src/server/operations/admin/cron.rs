@@ -29,32 +29,58 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         spec: ScheduleSpec,
     ) -> Result<ScheduleReport, Rejection> {
-        let definition = cron::definition(&spec)?;
+        let warnings = cron::warnings(&cron::definition(&spec)?);
         // Every worker may set it at its start, so an equal schedule is answered without a log entry.
         self.linearize().await?;
-        let old = self.find_schedule(channel, name).ok().map(|(_, old)| old);
-        let changed = old.as_ref().is_none_or(|old| !old.is_set_to(&definition, spec.deadline_ms));
-        let warnings = cron::warnings(&definition);
-        if changed {
-            let _same_time = self.time_change().read().await;
-
-            let target = self.destination(channel)?;
-            let now = self.date();
-            let overdue = self.overdue_times(channel, name, now).await?;
-            let name = name.clone();
-            let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
-            let command = off_runtime(move || {
-                let event = target.admit(&cron::event(&name, &definition, now, "")?)?;
-                check_size(event.len(), bytes_max)?;
-                cron::set_command(target.channel, name, &spec, now, overdue)
-            });
-            self.execute(command.await??).await?;
+        let is_new = self.find_schedule(channel, name).is_err();
+        let same_time = self.time_change().read().await;
+        let command = self.schedule_command(channel, name, spec).await?;
+        let changed = command.is_some();
+        if let Some(command) = command {
+            self.execute(command).await?;
         }
+        drop(same_time);
         let mut report = self.schedule_report(channel, name).await.map_err(after_change)?;
-        report.created = old.is_none();
+        report.created = is_new;
         report.changed = changed;
         report.warnings = warnings;
         Ok(report)
+    }
+
+    /// The command that sets a schedule, unless it is so already. The caller holds `time_change`.
+    pub(super) async fn schedule_command(
+        &self,
+        channel: &Name,
+        name: &Name,
+        spec: ScheduleSpec,
+    ) -> Result<Option<Command>, Rejection> {
+        let definition = cron::definition(&spec)?;
+        if self
+            .find_schedule(channel, name)
+            .is_ok_and(|(_, old)| old.is_set_to(&definition, spec.deadline_ms))
+        {
+            return Ok(None);
+        }
+        let target = self.destination(channel)?;
+        let now = self.date();
+        let overdue = self.overdue_times(channel, name, now).await?;
+        let name = name.clone();
+        let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
+        let command = off_runtime(move || {
+            let event = target.admit(&cron::event(&name, &definition, now, "")?)?;
+            check_size(event.len(), bytes_max)?;
+            cron::set_command(target.channel, name, &spec, now, overdue)
+        });
+        command.await?.map(Some)
+    }
+
+    pub(super) fn schedule_removal(
+        &self,
+        channel: &Name,
+        name: &Name,
+    ) -> Result<Command, Rejection> {
+        let (channel, _) = self.find_schedule(channel, name)?;
+        Ok(Command::RemoveSchedule { channel, name: name.clone() })
     }
 
     pub(crate) async fn pause_schedule(
@@ -106,8 +132,8 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         name: &Name,
     ) -> Result<ScheduleReport, Rejection> {
-        let (id, schedule) = self.find_schedule(channel, name)?;
-        self.execute(Command::RemoveSchedule { channel: id, name: name.clone() }).await?;
+        let (_, schedule) = self.find_schedule(channel, name)?;
+        self.execute(self.schedule_removal(channel, name)?).await?;
         let mut report =
             report(channel.clone(), name.clone(), &Schedule { next: None, ..schedule });
         report.changed = true;

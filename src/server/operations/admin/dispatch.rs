@@ -192,6 +192,10 @@ impl<N: Net> Call<'_, N> {
             SetTime { dry_run } => call.changed(admin.set_time(dry_run).await),
             SetQuota { name, spec } => call.changed(admin.set_quota(&name, spec).await),
             RemoveQuota { name } => call.changed(admin.remove_quota(&name).await),
+            Forecast { requests } =>
+                call.read(async { Ok(admin.forecast(call.principal, requests).await) }).await,
+            Redefine { requests, accepted } =>
+                call.changed(admin.redefine(call.principal, requests, accepted).await),
             Quotas {} => call.read(async { Ok(admin.quotas(call.principal).await) }).await,
         }
     }

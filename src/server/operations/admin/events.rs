@@ -7,7 +7,7 @@ use super::scan::{Candidates, Criteria};
 use crate::core::filter::{Origin, Selector};
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, Name, Rejection, Seq, Start, Timestamp, limits};
+use crate::types::{Code, Name, Rejection, Seq, Start, limits};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 impl<N: Net> AdminContext<N> {
@@ -27,7 +27,7 @@ impl<N: Net> AdminContext<N> {
             let mut page = self.empty_page(channel);
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
             let start = machine.calendar().log_start(query.from);
-            let range = position(channel, start)..page.end;
+            let range = channel.start_seq(start)..page.end;
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
             Ok::<_, Rejection>((page, candidates))
         })?;
@@ -75,17 +75,6 @@ pub(super) fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
 fn subscription(machine: &Machine, proxy: &Proxy) -> (Selector, Seq) {
     let watermark = proxy.content_filter().map_or(Seq::MAX, |filter| filter.watermark);
     (Selector::new(machine.interest(proxy), proxy.on_filter_error()), watermark)
-}
-
-/// The first retained event from `start` on, or else the channel's next sequence.
-pub(super) fn position(channel: &Channel, start: Start) -> Seq {
-    let found = match start {
-        Start::New => None,
-        Start::All => Some(channel.first_retained()),
-        Start::Seq(seq) => channel.next_retained(seq),
-        Start::Time(ms) => channel.retained_since(Timestamp(0).plus_millis(ms)),
-    };
-    found.unwrap_or(channel.next_seq())
 }
 
 /// Says why the page of the single event `seq` is empty.

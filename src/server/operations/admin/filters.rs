@@ -1,6 +1,7 @@
 //! Admin operations that change and report filters.
 
 use super::context::AdminContext;
+use super::drafts::Draft;
 use super::qos::{ResolvedTarget, cut, find_channel};
 use super::rejections::find_proxy;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
@@ -20,17 +21,30 @@ impl<N: Net> AdminContext<N> {
         target: &Target,
         expression: Option<&str>,
     ) -> Result<FilterChanged, Rejection> {
-        let subscription = Subscription::default().with_filter(expression);
-        self.check_filter_of(&subscription)?;
-        let of = self.machine_target(target)?;
+        let draft = self.draft_filter(target.clone(), expression)?;
         let old = self.replica().read(|machine| {
             let found = ResolvedTarget::new(machine, target)?;
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
             Ok::<_, Rejection>(found.proxy.map(Proxy::types).or(admin).and_then(text))
         })?;
+        let filter = text(&Subscription::default().with_filter(expression));
+        Ok(FilterChanged::new(target, old, filter, cut(self.commit(draft).await?)?))
+    }
+
+    pub(super) fn draft_filter(
+        &self,
+        target: Target,
+        expression: Option<&str>,
+    ) -> Result<Draft, Rejection> {
+        let subscription = Subscription::default().with_filter(expression);
+        self.check_filter_of(&subscription)?;
         let filter = text(&subscription);
-        let command = Command::SetFilter { target: of, filter: filter.clone() };
-        Ok(FilterChanged::new(target, old, filter, cut(self.execute(command).await?)?))
+        Ok(Box::new(move |machine| {
+            Ok(Command::SetFilter {
+                target: ResolvedTarget::new(machine, &target)?.target(),
+                filter,
+            })
+        }))
     }
 
     /// Reports the filters of a channel's admins and proxies.

@@ -11,7 +11,7 @@ use super::call::Call;
 use super::context::AdminContext;
 use super::copies::DAMAGED_NODE;
 use super::recording::Recording;
-use crate::core::access::{self, Change, Client, Need, Principal, Visibility};
+use crate::core::access::{self, Client, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
@@ -121,14 +121,8 @@ impl<N: Net> AdminHandler<N> {
         self.admin.check_system(&request)?;
         self.admin.check_formed_for(&request)?;
         let visibility = Visibility::of(&principal, &request);
-        let mut response = match Change::of_request(&request) {
-            Some(change) => {
-                let recording = Recording {
-                    admin: self.admin.clone(),
-                    client: self.client.clone(),
-                    change,
-                    request: request.clone(),
-                };
+        let mut response = match Recording::of(&self.admin, &self.client, &request) {
+            Some(recording) => {
                 let handler = self.clone();
                 let principal = principal.clone();
                 let execute = async move { handler.execute(&principal, context, request).await };

@@ -6,16 +6,17 @@
 use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
 
 use super::context::AdminContext;
+use super::drafts::Draft;
 use super::rejections::{find_proxy, unknown_channel};
 use crate::core::access::{Need, Principal};
 use crate::core::filter::Filter;
 use crate::core::machine::{
-    Bridge, Command, Lane, Machine, Proxy, ReporterId, Target, is_of_bridge,
+    Bridge, Command, Lane, Machine, Proxy, Redefinition, ReporterId, Target, is_of_bridge,
 };
 use crate::transport::Net;
 use crate::types::{
     ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right,
-    limits,
+    Subscription, limits,
 };
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
@@ -84,23 +85,14 @@ impl<N: Net> AdminContext<N> {
                 "an import cannot set dead_letter_channel",
             ));
         }
-        let (id, old) = self.replica().read(|machine| {
-            find_import(machine, principal, &channel, &proxy)
-                .map(|of| (of.id(), of.types().clone()))
+        let commands = self.replica().read(|machine| {
+            import_commands(machine, principal, (&channel, &proxy), update, known_as)
         })?;
-        let new = update.applied_to(&old);
-        let filter = addressed(new.filter(), known_as);
-        let target = || Target::Proxy(id);
-        if filter.as_deref() != old.filter() {
-            self.check_filter_of(&new.clone().with_filter(filter.as_deref()))?;
-            self.execute(Command::SetFilter { target: target(), filter }).await?;
-        }
-        if new.without_filter() != old.without_filter() {
-            let (add, remove) = (new.iter().cloned().collect(), old.iter().cloned().collect());
-            self.execute(Command::Subscribe { target: target(), add, remove }).await?;
-        }
-        if !update.qos.is_empty() {
-            self.execute(Command::ChangeQos { target: target(), settings: update.qos }).await?;
+        for command in commands {
+            if let Command::SetFilter { filter, .. } = &command {
+                self.check_filter_of(&Subscription::default().with_filter(filter.as_deref()))?;
+            }
+            self.execute(command).await?;
         }
         Ok(())
     }
@@ -175,6 +167,47 @@ fn find_leg<'a>(
     })?;
     let existing = proxy.as_ref().filter(|proxy| found.proxy(proxy).is_some());
     existing.map(|proxy| find_import(machine, principal, channel, proxy)).transpose()
+}
+
+/// The commands that change the proxy of an import. Every release can read them.
+fn import_commands(
+    machine: &Machine,
+    principal: &Principal,
+    (channel, proxy): (&Name, &Name),
+    update: ProxyUpdate,
+    known_as: Option<&Name>,
+) -> Result<Vec<Command>, Rejection> {
+    let proxy = find_import(machine, principal, channel, proxy)?;
+    let old = proxy.types();
+    let new = update.applied_to(old);
+    let filter = addressed(new.filter(), known_as);
+    let target = || Target::Proxy(proxy.id());
+    let mut commands = Vec::new();
+    if filter.as_deref() != old.filter() {
+        commands.push(Command::SetFilter { target: target(), filter });
+    }
+    if new.without_filter() != old.without_filter() {
+        let (add, remove) = (new.iter().cloned().collect(), old.iter().cloned().collect());
+        commands.push(Command::Subscribe { target: target(), add, remove });
+    }
+    if !update.qos.is_empty() {
+        commands.push(Command::ChangeQos { target: target(), settings: update.qos });
+    }
+    Ok(commands)
+}
+
+/// Those commands as one, for a forecast.
+pub(super) fn draft_import_update(
+    principal: Principal,
+    (channel, proxy): (Name, Name),
+    update: ProxyUpdate,
+    known_as: Option<Name>,
+) -> Draft {
+    Box::new(move |machine| {
+        let commands =
+            import_commands(machine, &principal, (&channel, &proxy), update, known_as.as_ref())?;
+        Ok(Command::Redefine(Redefinition(commands)))
+    })
 }
 
 /// The proxy of an import, if it was made with the same kind of token as the principal's.

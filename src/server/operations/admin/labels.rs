@@ -1,8 +1,9 @@
 //! Admin operations on the labels of a channel. The state machine checks keys and limits.
 
 use super::context::{AdminContext, after_change};
+use super::drafts::Draft;
 use super::qos::find_channel;
-use crate::core::machine::{Channel, Command};
+use crate::core::machine::Command;
 use crate::transport::Net;
 use crate::types::limits::LABEL_BYTES_MAX;
 use crate::types::{Code, Name, Rejection};
@@ -22,17 +23,21 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         changes: LabelChanges,
     ) -> Result<ChannelLabels, Rejection> {
-        let length = |(key, value): (&String, &Option<String>)| {
-            key.len() + value.as_ref().map_or(0, String::len)
-        };
-        // Enough to remove all labels and to set as many. Anything longer is kept out of the log.
-        if changes.iter().map(length).sum::<usize>() > 2 * LABEL_BYTES_MAX {
-            let message = format!("the labels of a channel have at most {LABEL_BYTES_MAX} bytes");
-            return Err(Rejection::new(Code::BadRequest, message).hint("set shorter values"));
-        }
-        let channel =
-            self.replica().read(|machine| find_channel(machine, name).map(Channel::id))?;
-        self.execute(Command::ChangeLabels { channel, changes }).await?;
+        self.commit(draft_labels(name.clone(), changes)?).await?;
         self.labels(name).map_err(after_change)
     }
+}
+
+pub(super) fn draft_labels(channel: Name, changes: LabelChanges) -> Result<Draft, Rejection> {
+    let length = |(key, value): (&String, &Option<String>)| {
+        key.len() + value.as_ref().map_or(0, String::len)
+    };
+    // Enough to remove all labels and to set as many. Anything longer is kept out of the log.
+    if changes.iter().map(length).sum::<usize>() > 2 * LABEL_BYTES_MAX {
+        let message = format!("the labels of a channel have at most {LABEL_BYTES_MAX} bytes");
+        return Err(Rejection::new(Code::BadRequest, message).hint("set shorter values"));
+    }
+    Ok(Box::new(move |machine| {
+        Ok(Command::ChangeLabels { channel: find_channel(machine, &channel)?.id(), changes })
+    }))
 }

@@ -7,6 +7,7 @@ use aqueduct_client::unstable::QosEntry;
 use self::target::unknown_admin;
 pub(super) use self::target::{ResolvedTarget, find_channel};
 use super::context::{AdminContext, after_change};
+use super::drafts::{Draft, finished};
 use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
@@ -61,10 +62,31 @@ impl<N: Net> AdminContext<N> {
 
     /// Sets all properties of `requested`, or none.
     pub async fn set_qos(&self, target: &Target, requested: &QosSpec) -> Result<QosSet, Rejection> {
-        let settings = self.settings(target.level(), requested, &target.to_string())?;
-        let of = self.machine_target(target)?;
-        let cut = cut(self.execute(set_command(of, &settings)).await?)?;
+        let cut = cut(self.commit(self.draft_qos(target.clone(), requested)?).await?)?;
         Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
+    }
+
+    pub(super) fn draft_qos(
+        &self,
+        target: Target,
+        requested: &QosSpec,
+    ) -> Result<Draft, Rejection> {
+        let settings = self.settings(target.level(), requested, &target.to_string())?;
+        Ok(Box::new(move |machine| {
+            Ok(set_command(ResolvedTarget::new(machine, &target)?.target(), &settings))
+        }))
+    }
+
+    pub(super) fn draft_channel(
+        &self,
+        name: &Name,
+        requested: &QosSpec,
+    ) -> Result<Draft, Rejection> {
+        let settings = self.settings(Level::Channel, requested, &format!("channel '{name}'"))?;
+        Ok(finished(Command::CreateChannel {
+            name: name.clone(),
+            qos: QosEntry::collect(settings),
+        }))
     }
 
     /// Creates a channel with the given properties.
@@ -73,10 +95,7 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         requested: &QosSpec,
     ) -> Result<ChannelReport, Rejection> {
-        let settings = self.settings(Level::Channel, requested, &format!("channel '{name}'"))?;
-        let command =
-            Command::CreateChannel { name: name.clone(), qos: QosEntry::collect(settings) };
-        match self.execute(command).await? {
+        match self.commit(self.draft_channel(name, requested)?).await? {
             Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
             other => Err(unexpected_reply(&other)),
         }
@@ -99,15 +118,28 @@ impl<N: Net> AdminContext<N> {
         requested: &QosSpec,
         types: Subscription,
     ) -> Result<AdminChanged, Rejection> {
-        let level = side.admin_level();
-        let settings = self.settings(level, requested, &format!("{level} '{name}'"))?;
-        self.check_filter_of(&types)?;
-        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
-        let (name, qos) = (name.clone(), QosEntry::collect(settings));
-        let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
-        let cut = cut(self.execute(command).await?)?;
-        let admin = self.admin(channel, side, &name).map_err(after_change)?;
+        let draft = self.draft_admin(channel.clone(), side, name.clone(), requested, types)?;
+        let cut = cut(self.commit(draft).await?)?;
+        let admin = self.admin(channel, side, name).map_err(after_change)?;
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
+    }
+
+    pub(super) fn draft_admin(
+        &self,
+        channel: Name,
+        side: Side,
+        name: Name,
+        requested: &QosSpec,
+        types: Subscription,
+    ) -> Result<Draft, Rejection> {
+        let level = side.admin_level();
+        let qos =
+            QosEntry::collect(self.settings(level, requested, &format!("{level} '{name}'"))?);
+        self.check_filter_of(&types)?;
+        Ok(Box::new(move |machine| {
+            let channel = find_channel(machine, &channel)?.id();
+            Ok(Command::CreateAdmin { channel, side, name, qos, types })
+        }))
     }
 
     /// Removes an admin with its proxies or lanes, and returns its last report.
@@ -117,10 +149,9 @@ impl<N: Net> AdminContext<N> {
         side: Side,
         name: &Name,
     ) -> Result<AdminChanged, Rejection> {
-        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         let admin = self.admin(channel, side, name)?;
-        let command = Command::DeleteAdmin { channel: id, side, name: name.clone() };
-        let cut = cut(self.execute(command).await?)?;
+        let cut =
+            cut(self.commit(draft_admin_removal(channel.clone(), side, name.clone())).await?)?;
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
     }
 
@@ -139,17 +170,33 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         requested: ProxySpec,
     ) -> Result<ProxyCreated, Rejection> {
-        self.create_proxy_with(channel, requested, None).await
+        let name = requested.name.clone();
+        self.commit_proxy(channel, &name, self.draft_proxy(channel.clone(), requested, None)?).await
     }
 
-    /// Like [`Self::create_proxy`], optionally with a webhook and whether an existing one may have
-    /// another secret.
-    pub(super) async fn create_proxy_with(
+    /// Proposes the draft of a proxy, and reports that proxy.
+    pub(super) async fn commit_proxy(
         &self,
         channel: &Name,
+        name: &Name,
+        draft: Draft,
+    ) -> Result<ProxyCreated, Rejection> {
+        match self.commit(draft).await? {
+            Reply::ProxyReady { start_seq, created, .. } => {
+                let proxy = self.proxy_report(channel, name).await.map_err(after_change)?;
+                Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
+            }
+            other => Err(unexpected_reply(&other)),
+        }
+    }
+
+    /// The draft of a proxy, optionally with a webhook and whether an existing one may have another secret.
+    pub(super) fn draft_proxy(
+        &self,
+        channel: Name,
         requested: ProxySpec,
         webhook: Option<(Webhook, bool)>,
-    ) -> Result<ProxyCreated, Rejection> {
+    ) -> Result<Draft, Rejection> {
         let ProxySpec { name, start, admin, qos, types } = requested;
         let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         self.check_filter_of(&types)?;
@@ -162,42 +209,39 @@ impl<N: Net> AdminContext<N> {
             return Err(Rejection::new(Code::VersionMismatch, message)
                 .hint("start the members that are down"));
         }
-        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
-        // A proxy that exists keeps its position.
-        if self
-            .replica()
-            .read(|machine| machine.channel(id).is_some_and(|c| c.proxy(&name).is_none()))
-        {
-            let next_seq = self
-                .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
-            start.check(channel, next_seq, self.date())?;
-        }
-        let existing = self.replica().read(|machine| {
-            let proxy = machine.proxy(machine.channel(id)?.proxy(&name)?)?;
-            proxy.types().filter().map(str::to_string)
+        let next_seq = self.read_state(|machines| {
+            let id = machines.replicated().channel_by_name(&channel)?.id();
+            machines.of(id).channel(id).map(Channel::next_seq)
         });
-        let types = filter::with_existing_text(types, existing.as_deref());
-        let (qos, known) = (QosEntry::collect(settings), name.clone());
-        let command = match webhook {
-            None => Command::CreateProxy { channel: id, name, start, admin, qos, types },
-            Some((webhook, any_secret)) => Command::CreateWebhookProxy {
-                channel: id,
-                name,
-                start,
-                admin,
-                qos,
-                types,
-                webhook: Box::new(webhook),
-                any_secret,
-            },
-        };
-        match self.execute(command).await? {
-            Reply::ProxyReady { start_seq, created, .. } => {
-                let proxy = self.proxy_report(channel, &known).await.map_err(after_change)?;
-                Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
+        let now = self.date();
+        Ok(Box::new(move |machine| {
+            let found = find_channel(machine, &channel)?;
+            let existing = found.proxy(&name).and_then(|id| machine.proxy(id));
+            // A proxy that exists keeps its position.
+            if existing.is_none() {
+                start.check(&channel, next_seq.unwrap_or(1), now)?;
             }
-            other => Err(unexpected_reply(&other)),
-        }
+            let types =
+                filter::with_existing_text(types, existing.and_then(|of| of.types().filter()));
+            let channel = found.id();
+            let qos = QosEntry::collect(settings);
+            Ok(match webhook {
+                None => Command::CreateProxy { channel, name, start, admin, qos, types },
+                Some((webhook, any_secret)) => {
+                    let webhook = Box::new(webhook);
+                    Command::CreateWebhookProxy {
+                        channel,
+                        name,
+                        start,
+                        admin,
+                        qos,
+                        types,
+                        webhook,
+                        any_secret,
+                    }
+                }
+            })
+        }))
     }
 
     /// Suspends or resumes an admin, a proxy or a lane.
@@ -215,8 +259,7 @@ impl<N: Net> AdminContext<N> {
         add: Vec<TypePattern>,
         remove: Vec<TypePattern>,
     ) -> Result<Subscribed, Rejection> {
-        let of = self.machine_target(target)?;
-        let cut = cut(self.execute(Command::Subscribe { target: of, add, remove }).await?)?;
+        let cut = cut(self.commit(draft_types(target.clone(), add, remove)).await?)?;
         let types = self.replica().read(|machine| {
             let found = ResolvedTarget::new(machine, target)?;
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
@@ -281,6 +324,26 @@ impl<N: Net> AdminContext<N> {
         self.replica()
             .read(|machine| ResolvedTarget::new(machine, target).map(|found| found.target()))
     }
+}
+
+pub(super) fn draft_admin_removal(channel: Name, side: Side, name: Name) -> Draft {
+    Box::new(move |machine| {
+        Ok(Command::DeleteAdmin { channel: find_channel(machine, &channel)?.id(), side, name })
+    })
+}
+
+pub(super) fn draft_types(
+    target: Target,
+    add: Vec<TypePattern>,
+    remove: Vec<TypePattern>,
+) -> Draft {
+    Box::new(move |machine| {
+        Ok(Command::Subscribe {
+            target: ResolvedTarget::new(machine, &target)?.target(),
+            add,
+            remove,
+        })
+    })
 }
 
 fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection> {

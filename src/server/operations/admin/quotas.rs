@@ -3,6 +3,7 @@
 use bytesize::ByteSize;
 
 use super::context::{AdminContext, after_change};
+use super::drafts::{Draft, finished};
 use crate::core::access::{Need, Principal};
 use crate::core::delivery::{MachinePair, held_bytes};
 use crate::core::machine::{Command, Machine, QuotaAccount, unknown_quota};
@@ -17,8 +18,7 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         spec: QuotaSpec,
     ) -> Result<QuotaReport, Rejection> {
-        spec.check()?;
-        self.execute(Command::SetQuota { name: name.clone(), spec }).await?;
+        self.commit(draft_quota(name.clone(), spec)?).await?;
         self.quota(name).map_err(after_change)
     }
 
@@ -78,10 +78,16 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
+pub(super) fn draft_quota(name: Name, spec: QuotaSpec) -> Result<Draft, Rejection> {
+    spec.check()?;
+    Ok(finished(Command::SetQuota { name, spec }))
+}
+
 /// Whether a quota covers a channel that the principal may see, or one of its patterns.
 fn may_see(principal: &Principal, machine: &Machine, quota: &QuotaAccount) -> bool {
     let rights = principal.rights();
-    let mut patterns = Right::ALL.iter().flat_map(|right| rights.channels(*right).patterns());
+    let sets = [Right::Publish, Right::Consume, Right::Manage].map(|right| rights.channels(right));
+    let mut patterns = sets.iter().flat_map(|channels| channels.patterns());
     let mut channels = quota.channels().filter_map(|id| machine.channel(id));
     principal.meets(Need::Monitor)
         || patterns.any(|pattern| quota.spec.covers(&Name::made(pattern.clone().into())))

@@ -1,14 +1,14 @@
 //! Admin operations that purge a proxy's pending events, or move the proxy.
 
 use super::context::{AdminContext, after_change};
-use super::events::position;
+use super::drafts::Draft;
 use super::qos::find_channel;
 use super::rejections::{find_proxy, unexpected_reply};
 use super::report;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::core::machine::{Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
-use crate::types::{Code, Name, Rejection, Seq, SeqRange, SeqRanges, Start, limits};
+use crate::types::{Code, Name, Rejection, SeqRange, SeqRanges, Start, limits};
 use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
 
@@ -82,13 +82,14 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         start: Start,
     ) -> Result<ProxyMoved, Rejection> {
-        let now = self.date();
+        let draft = self.draft_seek(channel.clone(), name.clone(), start)?;
         let (before, warning) = self.read_proxy(channel, name, |machine, channel, proxy| {
-            start.check(channel.name(), channel.next_seq(), now)?;
-            let start = machine.calendar().log_start(start);
-            Ok((report::proxy(machine, proxy), not_retained(channel, start)))
+            Ok((
+                report::proxy(machine, proxy),
+                machine.missing_start(channel.id(), start, "the proxy"),
+            ))
         })?;
-        match self.execute(Command::Seek { proxy: before.id, start }).await? {
+        match self.commit(draft).await? {
             Reply::ProxyReady { .. } => {}
             other => return Err(unexpected_reply(&other)),
         }
@@ -99,6 +100,22 @@ impl<N: Net> AdminContext<N> {
         let mut moved = ProxyMoved::new(channel.clone(), before, proxy, position);
         moved.warning = warning;
         Ok(moved)
+    }
+
+    pub(super) fn draft_seek(
+        &self,
+        channel: Name,
+        name: Name,
+        start: Start,
+    ) -> Result<Draft, Rejection> {
+        let now = self.date();
+        self.read_proxy(&channel, &name, |_, found, _| {
+            start.check(&channel, found.next_seq(), now)
+        })?;
+        Ok(Box::new(move |machine| {
+            let proxy = find_proxy(machine, find_channel(machine, &channel)?, &name)?.id();
+            Ok(Command::Seek { proxy, start })
+        }))
     }
 
     /// Reads a proxy from the machine that has its channel's events.
@@ -132,22 +149,4 @@ fn rest_of_purge(
     let end = cursor.end.min(all.end);
     let from = machine.next_unsettled(proxy.id(), cursor.from.max(all.from));
     Ok(PurgeCursor::new(proxy.id(), from.unwrap_or(end), end))
-}
-
-/// A warning if events that `start` asks for are no longer retained.
-fn not_retained(channel: &Channel, start: Start) -> Option<String> {
-    let found = position(channel, start);
-    let is_gone = |seq: Seq| seq >= channel.first_seq() && channel.slot(seq).is_none();
-    match start {
-        Start::Seq(seq) if seq.max(channel.first_seq()) < found => Some(format!(
-            "The channel no longer retains event {}, so the proxy continues at event {found}.",
-            seq.max(1)
-        )),
-        Start::Time(_) if is_gone(found.saturating_sub(1)) => Some(format!(
-            "The channel no longer retains event {}. Events from the requested time on may be \
-             missing, and the proxy continues at event {found}.",
-            found - 1
-        )),
-        _ => None,
-    }
 }

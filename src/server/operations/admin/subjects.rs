@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::context::AdminContext;
-use super::events::{criteria, position};
+use super::events::criteria;
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
@@ -83,7 +83,7 @@ impl<N: Net> AdminContext<N> {
         let (page, candidates) = self.replica().read(|machine| {
             let channel = machine.channel_with_last_events(name)?;
             let start = machine.calendar().log_start(query.from);
-            let range = position(channel, start)..channel.next_seq();
+            let range = channel.start_seq(start)..channel.next_seq();
             let next = |from| channel.next_last_of_subject(from);
             let candidates =
                 Candidates::among(machine, channel, self.origin(channel), &next, range);

@@ -1,6 +1,7 @@
 //! Admin operations on users. The state machine checks names, tokens and limits.
 
 use super::context::AdminContext;
+use super::drafts::Draft;
 use crate::core::machine::{Command, RightsChange, unknown_user};
 use crate::transport::Net;
 use crate::types::{Name, Rejection, Rights, TokenDigest, User};
@@ -30,35 +31,9 @@ impl<N: Net> AdminContext<N> {
         name: Name,
         change: UserChange,
     ) -> Result<UserReport, Rejection> {
-        let UserChange {
-            publish,
-            consume,
-            manage,
-            role,
-            max_connections,
-            hosts,
-            consume_proxies,
-            ..
-        } = change;
-        let change = RightsChange { publish, consume, manage, role, max_connections };
-        let proxies = match consume_proxies {
-            // Older members can read the command if there is no proxy to grant or to withdraw.
-            Some(none) if none.is_empty() => {
-                self.linearize().await?;
-                let user = self.replica().read(|machine| machine.user(&name).cloned());
-                user.is_some_and(|user| !user.rights.consume_proxies.is_empty()).then_some(none)
-            }
-            other => other,
-        };
-        let command = match (proxies, hosts) {
-            (Some(proxies), hosts) => {
-                Command::ChangeUserWithProxies { name: name.clone(), change, hosts, proxies }
-            }
-            (None, Some(hosts)) => {
-                Command::ChangeUserWithHosts { name: name.clone(), change, hosts }
-            }
-            (None, None) => Command::ChangeUser { name: name.clone(), change },
-        };
+        // The command depends on the rights that the user has now.
+        self.linearize().await?;
+        let command = self.replica().read(draft_user_change(name.clone(), change))?;
         self.propose_for_user(command).await?;
         self.user(&name)
     }
@@ -104,4 +79,37 @@ impl<N: Net> AdminContext<N> {
         self.webhook_handle().notify_changed();
         Ok(())
     }
+}
+
+/// The oldest command that can make a change. Older members can read it if it grants and withdraws no newer
+/// kind of right.
+pub(super) fn draft_user_change(name: Name, change: UserChange) -> Draft {
+    Box::new(move |machine| {
+        let UserChange {
+            publish,
+            consume,
+            manage,
+            role,
+            max_connections,
+            hosts,
+            consume_proxies,
+            read,
+            ..
+        } = change;
+        let change = RightsChange { publish, consume, manage, role, max_connections };
+        let old = machine.user(&name).map(|user| user.rights.clone()).unwrap_or_default();
+        let proxies =
+            consume_proxies.filter(|new| !(new.is_empty() && old.consume_proxies.is_empty()));
+        let read = read.filter(|new| !(new.is_empty() && old.read.is_empty()));
+        Ok(match (read, proxies, hosts) {
+            (Some(read), proxies, hosts) => {
+                Command::ChangeUserWithRead { name, change, hosts, proxies, read }
+            }
+            (None, Some(proxies), hosts) => {
+                Command::ChangeUserWithProxies { name, change, hosts, proxies }
+            }
+            (None, None, Some(hosts)) => Command::ChangeUserWithHosts { name, change, hosts },
+            (None, None, None) => Command::ChangeUser { name, change },
+        })
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::context::{AdminContext, after_change};
+use super::drafts::Draft;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
 use crate::adapters::webhook::{self, State};
@@ -28,10 +29,9 @@ impl<N: Net> AdminContext<N> {
         proxy: ProxySpec,
         spec: WebhookSpec,
     ) -> Result<WebhookCreated, Rejection> {
-        self.check_webhook(Some(&spec.url)).await?;
-        let mut webhook = Webhook::new(spec.url, spec.secret.clone(), owner(caller));
-        webhook.mode = spec.mode;
-        let made = self.create_proxy_with(channel, proxy, Some((webhook, spec.any_secret))).await?;
+        let name = proxy.name.clone();
+        let draft = self.draft_webhook(caller, channel.clone(), proxy, spec.clone()).await?;
+        let made = self.commit_proxy(channel, &name, draft).await?;
         self.webhook_handle().notify_changed();
         let report = self.webhook(channel, &made.proxy.name).await.map_err(after_change)?;
         let has_secret = self.replica().read(|machine| {
@@ -39,6 +39,34 @@ impl<N: Net> AdminContext<N> {
         });
         let has_secret = has_secret || made.created;
         Ok(WebhookCreated::new(made, report, has_secret))
+    }
+
+    pub(super) async fn draft_webhook(
+        &self,
+        caller: &Principal,
+        channel: Name,
+        proxy: ProxySpec,
+        spec: WebhookSpec,
+    ) -> Result<Draft, Rejection> {
+        self.check_webhook(Some(&spec.url)).await?;
+        let mut webhook = Webhook::new(spec.url, spec.secret, owner(caller));
+        webhook.mode = spec.mode;
+        self.draft_proxy(channel, proxy, Some((webhook, spec.any_secret)))
+    }
+
+    pub(super) async fn draft_webhook_change(
+        &self,
+        caller: &Principal,
+        channel: Name,
+        proxy: Name,
+        change: WebhookChange,
+    ) -> Result<Draft, Rejection> {
+        let WebhookChange { url, secret, mode, .. } = change;
+        self.check_webhook(url.as_ref()).await?;
+        let update = Box::new(WebhookUpdate { url, secret, mode, owner: owner(caller) });
+        Ok(Box::new(move |machine| {
+            Ok(Command::SetWebhook { proxy: id_of(machine, &channel, &proxy)?, update })
+        }))
     }
 
     /// Changes the webhook of a proxy, or gives it one. `caller` becomes its owner.
@@ -49,10 +77,9 @@ impl<N: Net> AdminContext<N> {
         proxy: &Name,
         change: WebhookChange,
     ) -> Result<WebhookReport, Rejection> {
-        let WebhookChange { url, secret, mode, .. } = change;
-        self.check_webhook(url.as_ref()).await?;
-        let update = Box::new(WebhookUpdate { url, secret, mode, owner: owner(caller) });
-        self.execute(Command::SetWebhook { proxy: self.proxy_id(channel, proxy)?, update }).await?;
+        let draft =
+            self.draft_webhook_change(caller, channel.clone(), proxy.clone(), change).await?;
+        self.commit(draft).await?;
         self.webhook_handle().notify_changed();
         let mut report = self.webhook(channel, proxy).await.map_err(after_change)?;
         // The worker may not have seen the change yet, which can be the end of its obstacle.
@@ -70,9 +97,9 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<WebhookReport, Rejection> {
         // A deposed leader must not answer that there is no webhook.
         self.linearize().await?;
-        let id = self.proxy_id(channel, proxy)?;
+        let command = self.replica().read(draft_webhook_removal(channel.clone(), proxy.clone()))?;
         let report = self.webhook(channel, proxy).await?;
-        self.execute(Command::RemoveWebhook { proxy: id }).await?;
+        self.execute(command).await?;
         self.webhook_handle().notify_changed();
         Ok(report)
     }
@@ -142,10 +169,16 @@ impl<N: Net> AdminContext<N> {
     }
 
     pub(super) fn proxy_id(&self, channel: &Name, proxy: &Name) -> Result<ProxyId, Rejection> {
-        self.replica().read(|machine| {
-            find_proxy(machine, find_channel(machine, channel)?, proxy).map(Proxy::id)
-        })
+        self.replica().read(|machine| id_of(machine, channel, proxy))
     }
+}
+
+fn id_of(machine: &Machine, channel: &Name, proxy: &Name) -> Result<ProxyId, Rejection> {
+    find_proxy(machine, find_channel(machine, channel)?, proxy).map(Proxy::id)
+}
+
+pub(super) fn draft_webhook_removal(channel: Name, proxy: Name) -> Draft {
+    Box::new(move |machine| Ok(Command::RemoveWebhook { proxy: id_of(machine, &channel, &proxy)? }))
 }
 
 /// The name under which a principal owns a webhook. A node has all rights, like `root`.

@@ -534,6 +534,11 @@ impl Model {
             Command::RecordJobs { proxy, jobs, .. } => self.record_jobs(*proxy, jobs),
             Command::RecordLeases { .. } => unreachable!("leases have tests of their own"),
             Command::ChangeUserWithProxies { .. } => unreachable!("`stored.rs` tests it"),
+            Command::ChangeUserWithRead { .. }
+            | Command::Redefine(_)
+            | Command::BeginProtocol17 => {
+                unreachable!("`redefine.rs` tests it")
+            }
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
             | Command::SilenceHosts { .. }

@@ -6,13 +6,15 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Admin, Reply, has_code, made, ok, repeated, split, warned, with};
-use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
 use crate::support::reports::{filters_of, other_qos, other_subscription};
 use crate::types::{Code, Name, Qos, Rejection, Side, TypePattern};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -137,11 +139,18 @@ async fn create_admin(
 
 /// Remove an admin with its proxies or lanes
 #[utoipa::path(delete, path = "/v1/channels/{channel}/admins/{side}/{admin}", tag = "admins",
-    responses((status = 200, description = "Its last report.", body = Answer<AdminChanged>)))]
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "Its last report.", body = Answer<WithLosses<AdminChanged>>)))]
 async fn remove_admin(
     caller: Caller,
     Path((channel, side, name)): Path<(Name, Side, Name)>,
-    _: NoOptions,
+    options: RemovalOptions,
 ) -> Reply {
-    ok(&caller.admin().remove_admin(&channel, side, &name).await?)
+    let request =
+        AdminServiceRequest::RemoveAdmin { channel: channel.clone(), side, name: name.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().remove_admin(&channel, side, &name).await?))
 }

@@ -9,6 +9,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Admin, Reply, made, ok, split, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warning, Warnings};
@@ -19,6 +20,7 @@ use crate::types::{
     BridgeSpec, BridgeUpdate, Code, Direction, Leg, LegUpdate, Level, Name, Rejection, TypePattern,
     parse,
 };
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     Answer, BridgeChange, BridgeDetails, BridgeRemoved, BridgeReport, LegFilter,
 };
@@ -188,6 +190,8 @@ struct BridgeChangeRequest {
     known_as: Option<Name>,
     /// Makes a bridge without exports the standby of this one.
     standby_for: Option<Name>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// A leg to add or to change. A field that is left out stays as it is.
@@ -228,7 +232,7 @@ async fn waiting(
 
 /// Change a bridge; the events that wait for it stay
 #[utoipa::path(patch, path = "/v1/bridges/{bridge}", tag = "bridges", request_body = BridgeChangeRequest,
-    responses((status = 200, description = "It was changed.", body = Answer<Warned<Removal>>)))]
+    responses((status = 200, description = "It was changed.", body = Answer<WithLosses<Removal>>)))]
 async fn change_bridge(
     caller: Caller,
     Path(name): Path<Name>,
@@ -261,25 +265,36 @@ async fn change_bridge(
     update.known_as = body.known_as;
     update.standby_for = body.standby_for;
 
+    let request = AdminServiceRequest::UpdateBridge { name: name.clone(), update: update.clone() };
+    let mut outlook = Outlook::of(&caller.admin(), request).await?;
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
     let admin = caller.admin();
     let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
     let dropped = waiting(&admin, &name, is_removed).await?;
     let (head, updated) = split(admin.update_bridge(&name, &update).await?);
-    let mut warnings = warnings_of(&admin, &name).await;
-    warnings.check_units(&input.0);
-    update.legs.iter().for_each(|leg| warnings.check_filter(leg.filter.as_deref()));
+    outlook.warnings.add_all(bridge_warnings(&admin, &name).await);
+    outlook.warnings.check_units(&input.0);
+    update.legs.iter().for_each(|leg| outlook.warnings.check_filter(leg.filter.as_deref()));
     let removed = BridgeRemoved { name, left_at_peer: updated.left_at_peer };
-    ok(&with(&head, warnings.about(Removal { removed, dropped })))
+    ok(&outlook.added_to(with(&head, Removal { removed, dropped })))
 }
 
 /// Remove a bridge and its proxies
 #[utoipa::path(delete, path = "/v1/bridges/{bridge}", tag = "bridges",
-    responses((status = 200, description = "What was dropped, and what is left at the peer.", body = Answer<Removal>)))]
-async fn remove_bridge(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "What was dropped, and what is left at the peer.", body = Answer<WithLosses<Removal>>)))]
+async fn remove_bridge(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
+    let request = AdminServiceRequest::RemoveBridge { name: name.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
     let admin = caller.admin();
     let dropped = waiting(&admin, &name, |_, _| true).await?;
     let (head, removed) = split(admin.remove_bridge(&name).await?);
-    ok(&with(&head, Removal { removed, dropped }))
+    ok(&outlook.added_to(with(&head, Removal { removed, dropped })))
 }
 
 /// Stop a bridge; events wait at their source

@@ -8,18 +8,18 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{
     Reply, has_code, listing, made, not_found_if, ok, repeated, split, visible_channel, warned,
     with,
 };
-use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
+use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::access::Need;
-use crate::support::reports::{
-    explain_by_id, if_supported, last_values_lost_by_removal, other_qos,
-};
+use crate::support::reports::{explain_by_id, if_supported, other_qos};
 use crate::types::{Code, Level, Name, Qos, Rejection, Right};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
     Suppliers,
@@ -116,12 +116,19 @@ fn compare(existing: Answer<ChannelReport>, qos: &Qos, warnings: Warnings) -> Re
 
 /// Remove a channel with all its events and proxies
 #[utoipa::path(delete, path = "/v1/channels/{channel}", tag = "channels",
-    responses((status = 200, description = "Its last report.", body = Answer<Warned<ChannelReport>>)))]
-async fn remove_channel(caller: Caller, Path(channel): Path<Name>, _: NoOptions) -> Reply {
-    let admin = caller.admin();
-    let mut warnings = Warnings::default();
-    warnings.add_all(last_values_lost_by_removal(&admin, &channel).await?);
-    ok(&warned(admin.remove_channel(&channel).await?, warnings))
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "Its last report.", body = Answer<WithLosses<ChannelReport>>)))]
+async fn remove_channel(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    options: RemovalOptions,
+) -> Reply {
+    let request = AdminServiceRequest::RemoveChannel { name: channel.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().remove_channel(&channel).await?))
 }
 
 /// Report the labels of a channel

@@ -5,13 +5,15 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::{Outlook, WithLosses};
 use super::target::{ADMIN, Named, PROXY, below};
-use super::{Reply, listing, ok, warned};
+use super::{Reply, listing, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
-use crate::adapters::http::warning::{Warned, Warning, Warnings};
+use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{Api, Caller, ReadingCaller};
 use crate::core::filter::Filter;
 use crate::types::{Name, TypePattern};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, ChannelFilters, FilterChanged, Subscribed};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -35,20 +37,31 @@ async fn list_filters(caller: Caller, Path(channel): Path<Name>) -> Reply {
 struct FilterRequest {
     /// An expression in CloudEvents SQL.
     filter: String,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// Replace the target's filter
 ///
 /// On the consumer side, the new filter applies to every pending event that is not in flight.
 #[utoipa::path(put, path = "/filter", tag = "filters", request_body = FilterRequest,
-    responses((status = 200, description = "The change.", body = Answer<Warned<FilterChanged>>)))]
+    responses((status = 200, description = "The change.", body = Answer<WithLosses<FilterChanged>>)))]
 async fn set_target_filter(
     caller: Caller,
     Named(target): Named,
     Json(body): Json<FilterRequest>,
 ) -> Reply {
     let filter = Some(body.filter.as_str());
-    ok(&warned(caller.admin().set_filter(&target, filter).await?, Warnings::of_filter(filter)))
+    let request = AdminServiceRequest::SetFilter {
+        target: target.clone(),
+        filter: Some(body.filter.clone()),
+    };
+    let mut outlook = Outlook::of(&caller.admin(), request).await?;
+    outlook.warnings.check_filter(filter);
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().set_filter(&target, filter).await?))
 }
 
 /// Remove the target's filter
@@ -88,16 +101,27 @@ struct TypesRequest {
     add: Option<Vec<TypePattern>>,
     /// Without any pattern left, every type matches.
     remove: Option<Vec<TypePattern>>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// Add and remove patterns of the event types that the target receives
 #[utoipa::path(patch, path = "/types", tag = "filters", request_body = TypesRequest,
-    responses((status = 200, description = "The new patterns.", body = Answer<Subscribed>)))]
+    responses((status = 200, description = "The new patterns.", body = Answer<WithLosses<Subscribed>>)))]
 async fn change_target_types(
     caller: Caller,
     Named(target): Named,
     Json(body): Json<TypesRequest>,
 ) -> Reply {
     let (add, remove) = (body.add.unwrap_or_default(), body.remove.unwrap_or_default());
-    ok(&caller.admin().subscribe(&target, &add, &remove).await?)
+    let request = AdminServiceRequest::Subscribe {
+        target: target.clone(),
+        add: add.clone(),
+        remove: remove.clone(),
+    };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().subscribe(&target, &add, &remove).await?))
 }

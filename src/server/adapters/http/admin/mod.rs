@@ -15,6 +15,7 @@ mod filters;
 mod hosts;
 mod input;
 mod jobs;
+mod losses;
 mod member_clusters;
 mod overview;
 mod proxies;

@@ -8,16 +8,17 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::webhooks::WebhookInput;
 use super::{Admin, Reply, listing, made, ok, split, uncached, visible_channel, warned, with};
-use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::with_existing_text;
 use crate::support::reports::{
     FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, other_qos,
-    other_subscription, state_text,
+    other_subscription, start_warnings, state_text,
 };
 use crate::types::{
     Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Subscription,
@@ -179,6 +180,7 @@ async fn create_proxy(
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
     let mut warnings = Warnings::of_filter(filter.as_deref());
     warnings.check_start(spec.start);
+    warnings.add_forecast(start_warnings(&admin, &channel, spec.start, Some(&spec)).await);
     warnings.check_units(&input.0);
     let (answer, webhook, secret) = match body.webhook {
         None => (create_or_compare(&caller, &admin, &channel, &spec, &qos).await?, None, None),
@@ -259,13 +261,20 @@ fn difference(
 
 /// Remove a durable proxy; its pending events are no longer kept for it
 #[utoipa::path(delete, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
-    responses((status = 200, description = "The channel without it.", body = Answer<ChannelReport>)))]
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "The channel without it.", body = Answer<WithLosses<ChannelReport>>)))]
 async fn remove_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
-    _: NoOptions,
+    options: RemovalOptions,
 ) -> Reply {
-    ok(&caller.admin().remove_proxy(&channel, &name).await?)
+    let request =
+        AdminServiceRequest::RemoveProxy { channel: channel.clone(), proxy: name.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().remove_proxy(&channel, &name).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -293,6 +302,8 @@ async fn purge_proxy(
 #[schema(examples(json!({"from": "time:-1h"})))]
 struct SeekRequest {
     from: Position,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// Move a proxy back into history, or forward
@@ -300,13 +311,19 @@ struct SeekRequest {
 /// Every retained event from the position on is pending, in a new ledger.
 #[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/seek", tag = "proxies",
     request_body = SeekRequest,
-    responses((status = 200, description = "The proxy before and after.", body = Answer<Warned<ProxyMoved>>)))]
+    responses((status = 200, description = "The proxy before and after.", body = Answer<WithLosses<ProxyMoved>>)))]
 async fn seek_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<SeekRequest>,
 ) -> Reply {
-    let mut warnings = Warnings::default();
-    warnings.check_start(body.from.0);
-    ok(&warned(caller.admin().seek(&channel, &name, body.from.0).await?, warnings))
+    let start = body.from.0;
+    let request =
+        AdminServiceRequest::Seek { channel: channel.clone(), proxy: name.clone(), start };
+    let mut outlook = Outlook::of(&caller.admin(), request).await?;
+    outlook.warnings.check_start(start);
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
+    ok(&outlook.added_to(caller.admin().seek(&channel, &name, start).await?))
 }

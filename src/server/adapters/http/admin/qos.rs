@@ -6,13 +6,14 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
+use super::losses::{Outlook, WithLosses};
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
 use super::{Admin, Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, NoOptions};
-use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
-use crate::support::reports::{PropertyDefinition, PropertyList, last_values_lost_by_change};
+use crate::support::reports::{PropertyDefinition, PropertyList};
 use crate::types::{Level, QosKey, QosValues};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -51,30 +52,24 @@ struct QosChanged {
 /// Properties that are not named stay as they are. If one value is invalid, none is set.
 #[utoipa::path(patch, path = "/qos", tag = "qos",
     request_body(content = QosInput, example = json!({"max_deliveries": 5, "ack_wait": "1m"})),
-    responses((status = 200, description = "The new properties.", body = Answer<Warned<QosChanged>>)))]
+    responses((status = 200, description = "The new properties.", body = Answer<WithLosses<QosChanged>>)))]
 async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
     let set: Vec<_> = body.entries(target.level())?.iter().map(|entry| entry.key()).collect();
     let admin = caller.admin();
-    let mut warnings = loss_warnings(&admin, &target, &body).await?;
+    let mut outlook = outlook(&admin, &target, &body).await?;
     let (answer, cut) = repeated(|| admin.change_qos_as_text(&target, &body.0)).await?;
     let (head, values) = split(answer);
-    warnings.check_qos(&admin, &target, &set).await;
-    ok(&with(&head, warnings.about(QosChanged { values, cut })))
+    outlook.warnings.check_qos(&admin, &target, &set).await;
+    ok(&outlook.added_to(with(&head, QosChanged { values, cut })))
 }
 
-/// The warnings about data that a change will delete. They need the state before the change.
-async fn loss_warnings(
-    admin: &Admin,
-    target: &Target,
-    change: &QosInput,
-) -> Result<Warnings, ApiError> {
-    let mut warnings = Warnings::default();
-    if let Ok(entries) = change.entries(target.level()) {
-        let settings: Vec<_> = entries.iter().map(|entry| entry.setting()).collect();
-        warnings.check_units(&change.0);
-        warnings.add_all(last_values_lost_by_change(admin, target, &settings).await?);
+async fn outlook(admin: &Admin, target: &Target, change: &QosInput) -> Result<Outlook, ApiError> {
+    let request = AdminServiceRequest::SetQos { target: target.clone(), wish: change.0.clone() };
+    let mut outlook = Outlook::of(admin, request).await?;
+    if change.entries(target.level()).is_ok() {
+        outlook.warnings.check_units(&change.0);
     }
-    Ok(warnings)
+    Ok(outlook)
 }
 
 /// Whether properties could be set.
@@ -91,17 +86,20 @@ struct QosCheck {
 /// Check whether QoS properties could be set on the target, and change nothing
 #[utoipa::path(post, path = "/qos/validate", tag = "qos",
     request_body(content = QosInput, example = json!({"ack_wait": "soon"})),
-    responses((status = 200, description = "The faults, if any.", body = Answer<Warned<QosCheck>>)))]
+    responses((status = 200, description = "The faults, if any.", body = Answer<WithLosses<QosCheck>>)))]
 async fn validate_target_qos(
     ReadingCaller(caller): ReadingCaller,
     Named(target): Named,
     Json(body): Json<QosInput>,
 ) -> Reply {
     let (head, checked) = split(caller.admin().validate_qos(&target, &body.0).await?);
-    let (level, errors) = (checked.level, checked.errors);
+    let (level, mut errors) = (checked.level, checked.errors);
     let possible = QosKey::at(level).map(PropertyDefinition::of).collect();
-    let warnings = loss_warnings(&caller.admin(), &target, &body).await?;
-    ok(&with(&head, warnings.about(QosCheck { ok: checked.ok, level, errors, possible })))
+    let outlook = outlook(&caller.admin(), &target, &body).await?;
+    if let Some(refusal) = outlook.refusal().filter(|_| checked.ok) {
+        errors.extend(body.0.iter().map(|(name, value)| QosFault::for_now(name, value, refusal)));
+    }
+    ok(&outlook.added_to(with(&head, QosCheck { ok: errors.is_empty(), level, errors, possible })))
 }
 
 /// Suspend the target

@@ -5,10 +5,12 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::{Outlook, WithLosses};
 use super::{Reply, made, not_found_if, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, Caller};
 use crate::types::{ChannelSet, Code, Name, QuotaSpec};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, QuotaList, QuotaReport};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -27,6 +29,8 @@ struct QuotaRequest {
     max_webhooks: Option<u64>,
     max_schedules: Option<u64>,
     max_events_per_s: Option<u64>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// List the quotas with their use
@@ -40,8 +44,8 @@ async fn list_quotas(caller: Caller) -> Reply {
 
 /// Create or replace a quota
 #[utoipa::path(put, path = "/v1/quotas/{quota}", tag = "quotas", request_body = QuotaRequest,
-    responses((status = 201, description = "It is new.", body = Answer<QuotaReport>),
-        (status = 200, description = "It is replaced.", body = Answer<QuotaReport>)))]
+    responses((status = 201, description = "It is new.", body = Answer<WithLosses<QuotaReport>>),
+        (status = 200, description = "It is replaced.", body = Answer<WithLosses<QuotaReport>>)))]
 async fn set_quota(
     caller: Caller,
     Path(name): Path<Name>,
@@ -54,9 +58,14 @@ async fn set_quota(
     spec.max_webhooks = body.max_webhooks;
     spec.max_schedules = body.max_schedules;
     spec.max_events_per_s = body.max_events_per_s;
+    let request = AdminServiceRequest::SetQuota { name: name.clone(), spec: spec.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
     let known = caller.admin().quotas().await?.value.quotas;
     let is_new = known.iter().all(|quota| quota.name != name);
-    made(is_new, &caller.admin().set_quota(&name, &spec).await?)
+    made(is_new, &outlook.added_to(caller.admin().set_quota(&name, &spec).await?))
 }
 
 /// Remove a quota

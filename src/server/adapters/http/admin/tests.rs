@@ -60,6 +60,8 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("CountLastValues", "the warnings of removals and QoS changes make it"),
     ("RetryWaitingJobs", "a step of `aqueduct jobs retry --all`"),
     ("DeleteProxy", "a step of `aqueduct apply --prune`"),
+    ("Redefine", "a step of `aqueduct apply`"),
+    ("Forecast", "a step of each route that can lose something"),
     ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];

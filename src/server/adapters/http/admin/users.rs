@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Reply, listing, made, not_found_if, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warning, Warnings};
@@ -16,6 +17,7 @@ use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
 use crate::core::machine::unknown_user;
 use crate::types::{ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
+use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     AccessKeyList, AccessKeyReport, Answer, CallerReport, ConnectionList, ConnectionReport,
     UserChange, UserList, UserReport,
@@ -82,6 +84,8 @@ struct UserRequest {
     consume: Option<ConsumeSet>,
     consume_proxies: Option<ProxySet>,
     manage: Option<ChannelSet>,
+    /// The channels that it may browse and stream, without any right on their proxies.
+    read: Option<ChannelSet>,
     /// The hosts that an agent with this token may report.
     hosts: Option<ChannelSet>,
     role: Option<UserRole>,
@@ -130,6 +134,7 @@ async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
         proxies(body.consume.as_ref(), body.consume_proxies).unwrap_or_default();
     rights.consume = body.consume.unwrap_or_default().channels;
     rights.manage = body.manage.unwrap_or_default();
+    rights.read = body.read.unwrap_or_default();
     rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
     issued(&caller, &body.name, true, caller.admin().add_user(&body.name, &rights).await)
@@ -162,6 +167,11 @@ struct RightsRequest {
     manage: Option<Option<ChannelSet>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<ChannelSet>)]
+    read: Option<Option<ChannelSet>>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
     hosts: Option<Option<ChannelSet>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<UserRole>)]
@@ -182,7 +192,7 @@ pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 ///
 /// If they become narrower, the user's connections, polls and streams end.
 #[utoipa::path(patch, path = "/v1/users/{user}", tag = "users", request_body = RightsRequest,
-    responses((status = 200, description = "The user.", body = Answer<UserReport>)))]
+    responses((status = 200, description = "The user.", body = Answer<WithLosses<UserReport>>)))]
 async fn change_user(
     caller: Caller,
     Path(name): Path<Name>,
@@ -197,7 +207,14 @@ async fn change_user(
     change.manage = body.manage.map(Option::unwrap_or_default);
     change.hosts = body.hosts.map(Option::unwrap_or_default);
     (change.role, change.max_connections) = (body.role, body.max_connections);
-    ok(&caller.admin().change_user(&name, &change).await.map_err(|error| refusal(&name, error))?)
+    change.read = body.read.map(Option::unwrap_or_default);
+    let request = AdminServiceRequest::ChangeUser { name: name.clone(), change: change.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
+    }
+    let changed = caller.admin().change_user(&name, &change).await;
+    ok(&outlook.added_to(changed.map_err(|error| refusal(&name, error))?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -222,9 +239,16 @@ async fn rotate_token(
 
 /// Remove a user, and revoke its tokens
 #[utoipa::path(delete, path = "/v1/users/{user}", tag = "users",
-    responses((status = 200, description = "Its last report.", body = Answer<UserReport>)))]
-async fn remove_user(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    ok(&caller.admin().remove_user(&name).await.map_err(|error| refusal(&name, error))?)
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "Its last report.", body = Answer<WithLosses<UserReport>>)))]
+async fn remove_user(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
+    let request = AdminServiceRequest::RemoveUser { name: name.clone() };
+    let outlook = Outlook::of(&caller.admin(), request).await?;
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
+    let removed = caller.admin().remove_user(&name).await;
+    ok(&outlook.added_to(removed.map_err(|error| refusal(&name, error))?))
 }
 
 /// List a user's access keys for Amazon SQS

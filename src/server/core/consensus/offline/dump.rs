@@ -264,14 +264,22 @@ fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>
     secret.into_iter().for_each(|secret| *secret = WebhookSecret::from_key([0; 32]));
 }
 
-fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
-    hide_token(&mut command);
-    if !bodies
-        && let Command::SetSchedule { definition, .. }
-        | Command::SetScheduleWithDeadline { definition, .. } = &mut command
-    {
-        definition.template.clear();
+fn hide_details(command: &mut Command, bodies: bool) {
+    hide_token(command);
+    match command {
+        Command::Redefine(parts) => parts.0.iter_mut().for_each(|part| hide_details(part, bodies)),
+        Command::SetSchedule { definition, .. }
+        | Command::SetScheduleWithDeadline { definition, .. }
+            if !bodies =>
+        {
+            definition.template.clear();
+        }
+        _ => {}
     }
+}
+
+fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
+    hide_details(&mut command, bodies);
     let Command::Publish(publish) = command else {
         if !bodies {
             command.publishes_mut().iter_mut().for_each(|publish| publish.events.clear());

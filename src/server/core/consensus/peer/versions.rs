@@ -118,6 +118,9 @@ fn feature(command: &Command) -> &'static str {
     match command {
         Command::SetFilter { .. } => "filters",
         Command::Seek { .. } => "seeks",
+        Command::Redefine(_) => "several changes in one step",
+        Command::AddUser { rights, .. } if !rights.read.is_empty() => "the right `read`",
+        Command::ChangeUserWithRead { .. } => "the right `read`",
         Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {
             "rights on proxies"
         }

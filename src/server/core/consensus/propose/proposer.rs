@@ -507,6 +507,7 @@ fn command_bytes(command: &Command) -> usize {
         Command::SettleUnwanted(_)
         | Command::RecordJobs { .. }
         | Command::Transact(_)
+        | Command::Redefine(_)
         | Command::SetSchedule { .. }
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),

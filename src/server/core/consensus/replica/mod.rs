@@ -198,6 +198,12 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.proposer.lane_turns(lanes)
     }
 
+    /// The time, in seconds since the Unix epoch, before which all deleted events have left this node's
+    /// files. It is 0 until the first erasure since the start.
+    pub(crate) fn erased_at_s(&self) -> u64 {
+        self.shared().erased_at_s.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Bytes of commands that wait for a log entry.
     pub fn waiting_bytes(&self) -> usize {
         self.0.proposer.waiting_bytes()

@@ -27,6 +27,8 @@ pub struct Options {
     pub space: SpaceOptions,
     /// Rate limit for sending a snapshot.
     pub snapshot_bytes_per_s: u64,
+    /// The time within which deleted events leave the files. Zero means that there is no limit.
+    pub erase_within: Duration,
 }
 
 debug_without_token!(Options {
@@ -36,7 +38,8 @@ debug_without_token!(Options {
     payload_cache_bytes,
     scrub,
     space,
-    snapshot_bytes_per_s
+    snapshot_bytes_per_s,
+    erase_within
 });
 
 impl Options {
@@ -54,6 +57,7 @@ impl Options {
             },
             space: SpaceOptions { floor: 0, ballast: 0, reserve: limits::ROOM_TO_OPEN_BYTES },
             snapshot_bytes_per_s: limits::SNAPSHOT_BYTES_PER_S,
+            erase_within: Duration::ZERO,
         }
     }
 }

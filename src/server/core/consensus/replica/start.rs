@@ -116,6 +116,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.run_until_stopped(replica.detector_task(dialer.clone()).run(alarms));
     replica.run_until_stopped(replica.clone().watch_for_stalls());
     replica.spawn_maintenance(dialer.clone(), options.snapshot_log_bytes);
+    replica.spawn_eraser(options.erase_within);
     replica.spawn_disk_monitor(dialer, disk, options.space, set_space, set_write_block);
     replica.run_until_stopped(scrubber.run());
     replica.stop_when_log_fails();

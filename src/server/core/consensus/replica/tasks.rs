@@ -13,6 +13,7 @@ use crate::core::consensus::payload::repair::Repairer;
 use crate::core::consensus::peer::dial::Dialer;
 use crate::core::consensus::propose::clock_sync::ClockSync;
 use crate::core::consensus::raft::config::RaftRuntime;
+use crate::core::consensus::snapshot::erasure::Eraser;
 use crate::core::consensus::snapshot::policy::SnapshotScheduler;
 use crate::support::env::WatchSender;
 use crate::support::env::disk::Disk;
@@ -48,6 +49,16 @@ impl<E: RaftRuntime> Replica<E> {
         self.run_until_stopped(snapshots.run());
         self.run_until_stopped(catch_up::run(shared.clone(), env.clone()));
         self.run_until_stopped(repairer.run());
+    }
+
+    /// Removes deleted events from the node's files, unless `within` is zero.
+    pub(super) fn spawn_eraser(&self, within: std::time::Duration) {
+        let Inner { raft, shared, env, .. } = &*self.0;
+        if !within.is_zero() {
+            let eraser =
+                Eraser { raft: raft.clone(), shared: shared.clone(), within, env: env.clone() };
+            self.run_until_stopped(eraser.run());
+        }
     }
 
     pub(super) fn spawn_disk_monitor<N: Net>(

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod build;
+pub mod erasure;
 pub mod marks;
 pub mod policy;
 pub mod receive;

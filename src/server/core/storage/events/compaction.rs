@@ -26,6 +26,8 @@ pub(super) struct Compaction<'a> {
     /// The last index of the newer snapshot. Segments with later events belong to an incoming
     /// snapshot, and are kept.
     pub last: u64,
+    /// The names of the segments that are rewritten even if most of their bytes are needed.
+    pub forced: &'a [String],
 }
 
 /// The result of one compaction pass.
@@ -82,7 +84,8 @@ impl Compaction<'_> {
                 }
                 continue;
             }
-            let is_sparse = segment.is_sparse(disk, &living);
+            let is_sparse =
+                self.forced.contains(&segment.info.file.name) || segment.is_sparse(disk, &living);
             if is_sparse && copied < budget && rewriter.copy(segment, &living)? {
                 copied += segment.live_bytes(disk, &living);
                 continue;

@@ -20,8 +20,10 @@
 //! Once the event store exceeds 128 MiB, new segments are evicted from the page cache. Fresh pages
 //! cost a virtual machine up to a third of its processor time.
 
+mod backup;
 mod compaction;
 mod damage;
+mod erasure;
 mod files;
 mod keys;
 mod layout;
@@ -43,6 +45,7 @@ mod tests;
 
 mod writer;
 
+pub(crate) use backup::BackupFiles;
 pub use damage::Damage;
 pub use files::FileInfo;
 pub use keys::Keys;

@@ -15,15 +15,22 @@ use crate::types::PayloadKey;
 pub struct Pinned {
     /// The snapshot that is pinned.
     pub snapshot: SnapshotInfo,
-    segments: Vec<Arc<Segment>>,
-    guard: FileGuard,
+    /// The keys that it needs from the segments.
+    pub(super) held: Keys,
+    pub(super) segments: Vec<Arc<Segment>>,
+    pub(super) guard: FileGuard,
 }
 
 impl EventStore {
     /// Keeps the files of the current snapshot from being deleted; `None` if there is no snapshot.
     pub fn pin(&self) -> Option<Pinned> {
         let (snapshot, segments, guard) = self.pin_current()?;
-        Some(Pinned { snapshot, segments, guard })
+        Some(Pinned {
+            snapshot: snapshot.info.clone(),
+            held: snapshot.held.clone(),
+            segments,
+            guard,
+        })
     }
 }
 

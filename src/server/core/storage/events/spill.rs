@@ -96,6 +96,12 @@ impl SpillSegments {
         self.give_up(|segment| !segment.is_beyond(index));
     }
 
+    /// Discards the segments that have an event of entry `index` or of an earlier one. A snapshot must cover
+    /// that entry, and the log have all later ones.
+    pub(crate) fn leave_all_up_to(&self, index: u64) {
+        self.give_up(|segment| segment.keys.first().is_some_and(|key| key.index <= index));
+    }
+
     fn give_up(&self, goes: impl Fn(&Segment) -> bool) {
         let gone: Vec<SpillSegment> =
             self.lock().extract_if(.., |one| goes(&one.segment)).collect();

@@ -205,7 +205,7 @@ impl EventStore {
     }
 
     /// Pins the current snapshot and the segments it needs; `None` if there is no snapshot.
-    pub(super) fn pin_current(&self) -> Option<(SnapshotInfo, Vec<Arc<Segment>>, FileGuard)> {
+    pub(super) fn pin_current(&self) -> Option<(Arc<Snapshot>, Vec<Arc<Segment>>, FileGuard)> {
         // Lock the pins first, so that a concurrent commit cannot delete these files.
         let mut pins = self.0.pins.lock();
         let state = self.state();
@@ -215,7 +215,7 @@ impl EventStore {
         let names = segments.iter().map(|segment| segment.info.file.clone());
         let files = std::iter::once(snapshot.file.clone()).chain(names).collect();
         let guard = self.pin_with(&mut pins, files);
-        Some((snapshot.info.clone(), segments, guard))
+        Some((snapshot.clone(), segments, guard))
     }
 
     /// Pins live files. The caller holds the commit lock.
@@ -228,6 +228,14 @@ impl EventStore {
             *pins.entry(file.name.clone()).or_default() += 1;
         }
         FileGuard { store: self.clone(), files }
+    }
+
+    /// Whether a pin keeps a file that is no longer live.
+    pub(super) fn has_pinned_leftovers(&self) -> bool {
+        let pins = self.0.pins.lock();
+        let state = self.state();
+        let live = state.name_set();
+        pins.keys().any(|name| !live.contains(name.as_str()))
     }
 
     /// Adds received segments of an incoming snapshot to the manifest.

@@ -102,7 +102,8 @@ impl SnapshotWriter {
         let name = self.orphans.snapshot_name();
         let snapshot = Snapshot::write(store.disk(), name, (last, meta, held), &machine)?;
         let info = snapshot.info.clone();
-        let compaction = Compaction { orphans: &self.orphans, needed: &needed, last: last.index };
+        let compaction =
+            Compaction { orphans: &self.orphans, needed: &needed, last: last.index, forced: &[] };
         compaction.commit(State { current: Some(Arc::new(snapshot)), previous, segments })?;
         Ok(info)
     }
@@ -128,7 +129,7 @@ impl EventStore {
         let (last, segments) = (current.info.last.index, old.segments.clone());
         let state =
             State { current: Some(Arc::new(copy)), previous: old.current.clone(), segments };
-        Compaction { orphans: &orphans, needed: &current.held, last }.commit(state)
+        Compaction { orphans: &orphans, needed: &current.held, last, forced: &[] }.commit(state)
     }
 }
 

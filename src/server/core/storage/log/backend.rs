@@ -33,6 +33,10 @@ pub trait Backend: Send {
     /// May remove records whose entries all lie below `index`. Recovery ignores any that remain.
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError>;
 
+    /// Keeps the records after entry `index` apart from the earlier ones, so that [`Backend::drop_below`]
+    /// can remove all of those.
+    fn separate_after(&mut self, index: u64);
+
     /// Returns a reader of the same records, for use on any thread.
     fn reader(&self) -> Arc<dyn BackendReader>;
 

@@ -24,6 +24,8 @@ pub struct FileBackend {
     files: Arc<Files>,
     file_bytes: u64,
     dirty: bool,
+    /// No file has records from both sides of this entry's end.
+    separated_after: Option<u64>,
 }
 
 struct Files {
@@ -69,7 +71,7 @@ impl FileBackend {
             disk.sync(&path).map_err(StorageError::sync(format!("syncing {path}")))?;
         }
         let files = Arc::new(Files { disk, list: Mutex::new(list) });
-        Ok(FileBackend { files, file_bytes, dirty: false })
+        Ok(FileBackend { files, file_bytes, dirty: false, separated_after: None })
     }
 
     /// Whether a disk holds no log.
@@ -164,7 +166,13 @@ impl Backend for FileBackend {
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
         let mut list = self.files.list();
         let next = list.last().map_or(1, |file| file.generation + 1);
-        if list.last().is_none_or(|file| file.bytes >= self.file_bytes) {
+        let is_separate = |file: &LogFile| {
+            self.separated_after.is_some_and(|index| {
+                file.records.first().is_some_and(|record| record.first <= index)
+                    && records.first().is_some_and(|record| record.first > index)
+            })
+        };
+        if list.last().is_none_or(|file| file.bytes >= self.file_bytes || is_separate(file)) {
             let file = LogFile { generation: next, ..LogFile::default() };
             let failed = || StorageError::io(format!("creating {}", file.path()));
             if let Some(full) = list.last().filter(|_| self.dirty) {
@@ -245,6 +253,10 @@ impl Backend for FileBackend {
             self.files.disk.sync_dir(DIR).map_err(failed())?;
         }
         Ok(())
+    }
+
+    fn separate_after(&mut self, index: u64) {
+        self.separated_after = Some(index);
     }
 
     fn reader(&self) -> Arc<dyn BackendReader> {

@@ -59,6 +59,8 @@ pub(super) enum Op {
     },
     /// Small appends use this journal from now on.
     UseJournal(Journal),
+    /// See `Backend::separate_after`.
+    SeparateAfter(u64),
     /// An operation refused at submission, queued so that its callback runs in order.
     Refused {
         error: StorageError,
@@ -76,7 +78,7 @@ impl Op {
             | Op::Purge { done, .. }
             | Op::Lost { done, .. }
             | Op::Refused { done, .. } => done(Err(error)),
-            Op::Condemned { .. } | Op::UseJournal(_) => {}
+            Op::Condemned { .. } | Op::UseJournal(_) | Op::SeparateAfter(_) => {}
         }
     }
 }

@@ -37,6 +37,8 @@ pub struct SledBackend {
     spare: Option<Spare>,
     /// Syncs since the last rollover.
     syncs: u64,
+    /// No database has records from both sides of this entry's end.
+    separated_after: Option<u64>,
     /// The thread that removes purged databases.
     remover: Option<JoinHandle<()>>,
 }
@@ -92,6 +94,7 @@ impl SledBackend {
             next_generation,
             spare: None,
             syncs: 0,
+            separated_after: None,
             remover: None,
         })
     }
@@ -261,7 +264,12 @@ impl Backend for SledBackend {
         for parts in records.chunk_by(|a, b| a.first == b.first) {
             let more: u64 = parts.iter().map(|record| record.bytes.len() as u64).sum();
             let taken = self.active.as_ref().map(ActiveTree::bytes);
-            if taken.is_none_or(|taken| taken > 0 && taken + more > most) {
+            let is_separate = self.separated_after.is_some_and(|index| {
+                let first = self.databases.list().last().and_then(|info| info.contents.first());
+                parts.iter().any(|record| record.first > index)
+                    && first.is_some_and(|first| first <= index)
+            });
+            if is_separate || taken.is_none_or(|taken| taken > 0 && taken + more > most) {
                 if self.active.as_ref().is_some_and(ActiveTree::has_unsynced) {
                     self.sync()?;
                 }
@@ -326,6 +334,10 @@ impl Backend for SledBackend {
         };
         self.remove_later(gone);
         Ok(())
+    }
+
+    fn separate_after(&mut self, index: u64) {
+        self.separated_after = Some(index);
     }
 
     fn reader(&self) -> Arc<dyn BackendReader> {

@@ -188,6 +188,17 @@ impl LogStore {
         });
     }
 
+    /// Begins new files after the last entry, and returns its index. A purge up to there then leaves nothing
+    /// of the earlier entries on the disk.
+    pub(crate) fn begin_new_files(&self) -> u64 {
+        let mut last = 0;
+        self.submit(|inner| {
+            last = inner.tail.expected().map_or(0, |next| next.saturating_sub(1));
+            Op::SeparateAfter(last)
+        });
+        last
+    }
+
     /// Records that entries before `end` were durable here although the log is shorter. The log has
     /// failed when `done` is called, and the next open finds it damaged.
     pub fn lose(&self, end: u64, done: Done) {

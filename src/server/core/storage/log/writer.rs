@@ -225,6 +225,7 @@ impl<B: Backend> Writer<B> {
                 self.journal = Some(journal);
                 return;
             }
+            Op::SeparateAfter(index) => return self.backend.separate_after(index),
             Op::Vote { vote, amends, done } => (self.save_vote(&vote, amends), done),
             Op::Truncate { after, done } => (self.guard(|w| w.truncate(after)), done),
             Op::Purge { upto, empties, done } => (self.guard(|w| w.purge(upto, empties)), done),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::core::storage::Pinned;
+use crate::core::storage::BackupFiles;
 use crate::types::{Code, Rejection, limits};
 
 /// The backups in progress, by id.
@@ -20,10 +20,10 @@ struct Backup {
 }
 
 #[derive(Clone)]
-pub enum State {
+pub(crate) enum State {
     /// The snapshot is being built.
     Building,
-    Ready(Arc<Pinned>),
+    Ready(Arc<BackupFiles>),
     Failed(Rejection),
 }
 
@@ -43,7 +43,7 @@ impl Backups {
         Ok(())
     }
 
-    pub fn touch(&self, id: u64, now: Duration) -> Result<State, Rejection> {
+    pub(crate) fn touch(&self, id: u64, now: Duration) -> Result<State, Rejection> {
         match self.0.lock().get_mut(&id) {
             Some(backup) => {
                 backup.touched = now;
@@ -53,7 +53,7 @@ impl Backups {
         }
     }
 
-    pub fn set_state(&self, id: u64, state: State) {
+    pub(crate) fn set_state(&self, id: u64, state: State) {
         if let Some(backup) = self.0.lock().get_mut(&id) {
             backup.state = state;
         }

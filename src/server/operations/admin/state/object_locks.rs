@@ -21,7 +21,10 @@ impl ObjectLocks {
         let key = (change.object, change.channel.clone(), change.name.clone());
         let lock = {
             let mut locks = self.0.lock();
-            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            // At each doubling, so that a list of thousands of changes does not visit them all for each.
+            if locks.len().is_power_of_two() {
+                locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            }
             locks.entry(key).or_default().clone()
         };
         ObjectGuard(lock.lock_owned().await)

@@ -98,4 +98,6 @@ export const api = {
   put: withJson("PUT"),
   patch: withJson("PATCH"),
   delete: (route) => call("DELETE", route),
+  /** The leader's forecast of a request, which changes nothing. */
+  dryRun: (method, route, body = {}) => withJson(method)(route, { ...body, dry_run: true }),
 };

@@ -49,6 +49,7 @@ function removeBridge({ name }) {
     text: "Its proxies are deleted, so their pending events are never transferred. This cannot be undone.",
     verb: "Remove",
     danger: true,
+    forecast: () => Promise.all([api.dryRun("DELETE", path`bridges/${name}`)]),
     async run() {
       const { left_at_peer: left } = await api.delete(path`bridges/${name}`);
       if (left.length > 0)

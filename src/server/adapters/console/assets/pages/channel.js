@@ -45,6 +45,7 @@ function deleteChannel(name) {
     label: "Name of the channel",
     name,
     verb: "Delete",
+    forecast: () => Promise.all([api.dryRun("DELETE", path`channels/${name}`)]),
     async run() {
       await api.delete(path`channels/${name}`);
       go(["channels"]);

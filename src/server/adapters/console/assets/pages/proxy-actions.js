@@ -64,18 +64,27 @@ export function createProxy(channel) {
 
 export function editSubscription({ channel, name, types: patterns, filter }) {
   const types = shortTypes(patterns);
+  const route = proxyPath(channel, name);
+  const hasOtherFilter = (values) => values.filter !== (filter ?? "");
+  function typeChange(values) {
+    const wanted = shortTypes(splitList(values.types));
+    const add = wanted.filter((type) => !types.includes(type));
+    const remove = types.filter((type) => !wanted.includes(type));
+    return add.length + remove.length > 0 && { add, remove };
+  }
   ask({
     title: `What ${name} receives`,
     text: "Pending events that no longer match are settled as filtered, and never delivered.",
     fields: [typesField(types), filterField(filter)],
     verb: "Save",
+    forecast: (values) =>
+      Promise.all([
+        values.filter && hasOtherFilter(values) && api.dryRun("PUT", `${route}/filter`, { filter: values.filter }),
+        typeChange(values) && api.dryRun("PATCH", `${route}/types`, typeChange(values)),
+      ]),
     async run(values) {
-      if (values.filter !== (filter ?? "")) await setFilter(channel, name, values.filter);
-      const wanted = shortTypes(splitList(values.types));
-      const add = wanted.filter((type) => !types.includes(type));
-      const remove = types.filter((type) => !wanted.includes(type));
-      if (add.length + remove.length > 0)
-        await api.patch(`${proxyPath(channel, name)}/types`, { add, remove });
+      if (hasOtherFilter(values)) await setFilter(channel, name, values.filter);
+      if (typeChange(values)) await api.patch(`${route}/types`, typeChange(values));
       return `Proxy ${name} was changed.`;
     },
   });
@@ -96,6 +105,7 @@ export function seekProxy({ channel, name }) {
     }),
     verb: "Seek",
     danger: true,
+    forecast: ({ from }) => Promise.all([api.dryRun("POST", `${proxyPath(channel, name)}/seek`, { from })]),
     async run({ from }) {
       await api.post(`${proxyPath(channel, name)}/seek`, { from });
       return `Proxy ${name} was moved.`;
@@ -119,12 +129,13 @@ export function purgeProxy({ channel, name, pending }) {
   });
 }
 
-export function deleteProxy({ channel, name, pending }) {
+export function deleteProxy({ channel, name }) {
   ask({
     title: `Delete ${name}?`,
-    text: `Its ledger and its ${plural(pending, "pending event")} are no longer kept. This cannot be undone.`,
+    text: "Its ledger and its pending events are no longer kept. This cannot be undone.",
     verb: "Delete",
     danger: true,
+    forecast: () => Promise.all([api.dryRun("DELETE", proxyPath(channel, name))]),
     async run() {
       await api.delete(proxyPath(channel, name));
       go(["channels", channel]);

@@ -19,7 +19,7 @@ const OVERLAPS = [
   ["86400000", "For a day"],
   ["0", "Not at all: it has leaked"],
 ];
-const LISTS = ["publish", "consume", "manage", "hosts"];
+const LISTS = ["publish", "consume", "manage", "read", "hosts"];
 
 function rightsFields(rights = {}) {
   return [
@@ -36,6 +36,7 @@ function rightsFields(rights = {}) {
       "Channels, or single proxies such as orders/billing",
     ),
     listField("Manage", "manage", rights.manage),
+    listField("Read", "read", rights.read, "Channels that it may only browse and stream"),
     listField(
       "Hosts",
       "hosts",
@@ -83,15 +84,17 @@ function addUser() {
 }
 
 function editUser({ name, rights }) {
+  // The field Consume has all proxies that are to stay.
+  const proxies = rights.consume_proxies && { consume_proxies: [] };
+  const change = (values) => ({ ...rightsOf(values), ...proxies });
   ask({
     title: `Rights of ${name}`,
     text: ["If the rights become narrower, the user's connections are closed.", ownWarning(name)],
     fields: rightsFields(rights),
     verb: "Save",
+    forecast: (values) => Promise.all([api.dryRun("PATCH", path`users/${name}`, change(values))]),
     async run(values) {
-      // The field Consume has all proxies that are to stay.
-      const proxies = rights.consume_proxies && { consume_proxies: [] };
-      await api.patch(path`users/${name}`, { ...rightsOf(values), ...proxies });
+      await api.patch(path`users/${name}`, change(values));
       return `User ${name} was changed.`;
     },
   });
@@ -120,6 +123,7 @@ function removeUser({ name }) {
     ],
     verb: "Remove",
     danger: true,
+    forecast: () => Promise.all([api.dryRun("DELETE", path`users/${name}`)]),
     async run() {
       await api.delete(path`users/${name}`);
       return `User ${name} was removed.`;
@@ -162,6 +166,7 @@ function describe({ users }) {
       ["Publish", granted("publish")],
       ["Consume", granted("consume")],
       ["Manage", granted("manage")],
+      ["Read", granted("read")],
       ["Hosts", granted("hosts")],
       isOperator() && ["Actions", buttons, "buttons"],
     ],

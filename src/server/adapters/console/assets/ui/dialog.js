@@ -1,10 +1,11 @@
 // Dialogs that ask before something is changed, and that show a secret once.
 
 import { cluster } from "../lib/cluster.js";
+import { sentence } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
 import { h } from "./dom.js";
 import { formValues, textField } from "./fields.js";
-import { actions, button, detail, errorNote, errorText } from "./parts.js";
+import { actions, button, detail, errorNote, errorText, note } from "./parts.js";
 import { toast } from "./toast.js";
 
 let lastId = 0;
@@ -25,9 +26,28 @@ export function openDialog(title, content) {
 /**
  * Asks, and then calls `run` with the values of `fields`. What `run` returns is shown as a message. If
  * it fails, the dialog stays open with the reason. Without fields, the focus starts on Cancel.
+ *
+ * `forecast` returns the answers to dry runs. Their warnings are shown at once if it takes no values.
+ * Otherwise they are shown at the first submit, and a second one makes the change.
  */
-export function ask({ title, text, fields, verb, danger = false, run }) {
+export function ask({ title, text, fields, verb, danger = false, forecast, run }) {
   const problem = h("div", { class: "problem" });
+  const losses = h("div", { role: "status" });
+  let shown = "";
+
+  /** Shows the forecast, and returns whether it has warnings that were not shown before. */
+  async function showForecast(values) {
+    const answers = await forecast(values);
+    const warnings = answers.flatMap((answer) => answer.warnings ?? []);
+    const messages = warnings.map(({ message }) => sentence(message));
+    losses.replaceChildren(...messages.map((message) => note("warn", message)));
+    const isNew = messages.length > 0 && JSON.stringify(values) !== shown;
+    shown = JSON.stringify(values);
+    return isNew;
+  }
+
+  // A refusal is shown when the request itself is made.
+  if (forecast?.length === 0) showForecast().catch(() => {});
   const submit = h("button", { class: `button ${danger ? "destructive" : "primary"}` }, verb);
 
   async function onsubmit(event) {
@@ -35,7 +55,13 @@ export function ask({ title, text, fields, verb, danger = false, run }) {
     submit.disabled = true;
     problem.replaceChildren();
     try {
-      const message = await run(formValues(event.target));
+      const values = formValues(event.target);
+      if (forecast?.length > 0 && (await showForecast(values))) {
+        losses.append(h("p", {}, `Nothing was changed yet. To go on, press ${verb} again.`));
+        submit.disabled = false;
+        return;
+      }
+      const message = await run(values);
       dialog.close();
       if (message) toast(message);
     } catch (error) {
@@ -54,6 +80,7 @@ export function ask({ title, text, fields, verb, danger = false, run }) {
       cluster.name && detail("Cluster ", h("strong", {}, cluster.name)),
       text && h("p", {}, text),
       fields,
+      losses,
       problem,
       actions(button("Cancel", close), submit),
     ),

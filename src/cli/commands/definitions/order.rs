@@ -1,0 +1,206 @@
+//! The order of a plan's requests, and which of them are made in one step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::model::{Cluster, Definition, Key, Kind};
+use super::plan::Change;
+use super::requests;
+use super::secrets::Secrets;
+use crate::types::limits::{ATOMIC_CHANGE_BYTES_MAX, ATOMIC_CHANGES_MAX};
+use crate::types::{Name, QosKey, QuotaSpec};
+use crate::wire::admin::{AdminServiceRequest as Request, QosSpec, Target};
+
+/// Requests for the change with this index. They are made one after the other.
+#[derive(Clone)]
+pub struct Job {
+    pub change: usize,
+    pub requests: Vec<Request>,
+}
+
+/// Jobs that do not depend on each other.
+pub type Stage = Vec<Job>;
+
+pub struct Order {
+    /// Higher quotas, and new channels with their contents, which later requests can name.
+    pub first: Vec<Stage>,
+    /// All that changes channels that exist, in as few steps as fit.
+    pub steps: Vec<Vec<Job>>,
+    /// Users, member clusters, new and removed bridges, and the removals that wait for those.
+    pub last: Vec<Stage>,
+    /// Whether the leader knows steps of several requests.
+    pub has_steps: bool,
+}
+
+impl Order {
+    pub fn of(changes: &[Change], cluster: &Cluster, secrets: &Secrets) -> Order {
+        let mut new_channels = BTreeSet::new();
+        let mut bridged = BTreeSet::new();
+        for change in changes {
+            match &change.old {
+                None if change.key.kind == Kind::Channel => {
+                    new_channels.insert(&change.key.name);
+                }
+                Some(Definition::Bridge(old)) => {
+                    bridged.extend(old.legs.iter().map(|leg| &leg.local))
+                }
+                _ => {}
+            }
+        }
+        let mut first = Vec::new();
+        let mut together = Vec::new();
+        let mut last = Vec::new();
+        for (index, change) in changes.iter().enumerate() {
+            let Key { channel, kind, name } = &change.key;
+            let list = match (kind, &change.old, &change.new) {
+                _ if channel.as_ref().is_some_and(|of| new_channels.contains(of)) => &mut first,
+                (Kind::Channel, _, None) if bridged.contains(name) => &mut last,
+                (_, Some(Definition::Bridge(old)), Some(Definition::Bridge(new)))
+                    if old.standby_for == new.standby_for =>
+                {
+                    &mut together
+                }
+                (Kind::Bridge | Kind::User | Kind::Member, ..) => &mut last,
+                _ => &mut together,
+            };
+            list.push(Job {
+                change: index,
+                requests: requests::of(change, secrets, cluster.quotas.is_some()),
+            });
+        }
+        let steps = split(changes, together);
+        let mut first = by_stage(changes, first);
+        if !first.is_empty() || steps.len() > 1 {
+            first.insert(0, raised_quotas(changes));
+        }
+        Order { first, steps, last: by_stage(changes, last), has_steps: cluster.makes_forecasts }
+    }
+}
+
+fn by_stage(changes: &[Change], jobs: Vec<Job>) -> Vec<Stage> {
+    let mut stages = BTreeMap::<u8, Stage>::new();
+    jobs.into_iter()
+        .for_each(|job| stages.entry(changes[job.change].stage()).or_default().push(job));
+    stages.into_values().collect()
+}
+
+/// Fills steps with whole channels. Bridges and quotas come last, so that a quota is lowered last.
+fn split(changes: &[Change], jobs: Vec<Job>) -> Vec<Vec<Job>> {
+    let mut groups = BTreeMap::<(bool, Option<&Name>), Vec<Job>>::new();
+    for job in jobs {
+        let channel = changes[job.change].key.channel.as_ref();
+        groups.entry((channel.is_none(), channel)).or_default().push(job);
+    }
+    let mut steps = vec![(Vec::new(), Size::default())];
+    for group in groups.into_values() {
+        // Only a channel that is too large by itself is split, in an order that is safe at every point.
+        let parts = if Size::of(&group).fits() {
+            vec![group]
+        } else {
+            one_by_one(changes, group).into_iter().flatten().map(|job| vec![job]).collect()
+        };
+        let is_ordered = parts.len() > 1;
+        if is_ordered {
+            steps.push((Vec::new(), Size::default()));
+        }
+        for part in parts {
+            let size = Size::of(&part);
+            if steps.last().is_some_and(|(_, used)| !used.plus(size).fits()) {
+                steps.push((Vec::new(), Size::default()));
+            }
+            if let Some((step, used)) = steps.last_mut() {
+                step.extend(part);
+                *used = used.plus(size);
+            }
+        }
+    }
+    let steps = steps.into_iter().map(|(step, _)| step).filter(|step| !step.is_empty());
+    steps.map(|step| by_stage(changes, step).into_iter().flatten().collect()).collect()
+}
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    requests: usize,
+    /// As JSON, which is longer than the commands are.
+    bytes: usize,
+}
+
+impl Size {
+    fn of(jobs: &[Job]) -> Size {
+        let requests = || jobs.iter().flat_map(|job| &job.requests);
+        let bytes =
+            requests().map(|request| serde_json::to_vec(request).map_or(0, |json| json.len()));
+        Size { requests: requests().count(), bytes: bytes.sum() }
+    }
+
+    fn plus(self, other: Size) -> Size {
+        Size { requests: self.requests + other.requests, bytes: self.bytes + other.bytes }
+    }
+
+    fn fits(self) -> bool {
+        self.requests <= ATOMIC_CHANGES_MAX && self.bytes <= ATOMIC_CHANGE_BYTES_MAX
+    }
+}
+
+/// For each changed quota, the higher of its old and new limits. They hold until the last step.
+fn raised_quotas(changes: &[Change]) -> Stage {
+    let raised = changes.iter().enumerate().filter_map(|(index, change)| {
+        let (Some(Definition::Quota(old)), Some(Definition::Quota(new))) =
+            (&change.old, &change.new)
+        else {
+            return None;
+        };
+        let higher = |old: Option<u64>, new: Option<u64>| Some(old?.max(new?));
+        let mut spec = QuotaSpec::new(new.channels.clone());
+        spec.max_bytes = higher(old.max_bytes, new.max_bytes);
+        spec.max_channels = higher(old.max_channels, new.max_channels);
+        spec.max_proxies = higher(old.max_proxies, new.max_proxies);
+        spec.max_webhooks = higher(old.max_webhooks, new.max_webhooks);
+        spec.max_schedules = higher(old.max_schedules, new.max_schedules);
+        spec.max_events_per_s = higher(old.max_events_per_s, new.max_events_per_s);
+        let name = change.key.name.clone();
+        (spec != *old)
+            .then(|| Job { change: index, requests: vec![Request::SetQuota { name, spec }] })
+    });
+    raised.collect()
+}
+
+/// The jobs of a step for a cluster that takes one request at a time. Proxies and then admins first set their
+/// own values, and unset them last. So each effective value is always either the old or the new one.
+pub fn one_by_one(changes: &[Change], step: Vec<Job>) -> Vec<Stage> {
+    let mut stages = BTreeMap::<(u8, u8), Stage>::new();
+    let mut add = |place, change, requests: Vec<Request>| {
+        if !requests.is_empty() {
+            stages.entry(place).or_default().push(Job { change, requests });
+        }
+    };
+    for Job { change, requests } in step {
+        let mut others = Vec::new();
+        for request in requests {
+            let Request::SetQos {
+                target: target @ (Target::Proxy { .. } | Target::Admin { .. }),
+                wish,
+            } = &request
+            else {
+                others.push(request);
+                continue;
+            };
+            // A change of a rate resets its period, so the two stay together.
+            let is_unset = |(name, value): &(String, String)| {
+                value == "inherit" && !name.starts_with(QosKey::RATE_LIMIT.definition().name)
+            };
+            let (unset, set): (QosSpec, QosSpec) = wish.clone().into_iter().partition(is_unset);
+            let of = |wish: QosSpec| {
+                Vec::from_iter(
+                    (!wish.is_empty()).then(|| Request::SetQos { target: target.clone(), wish }),
+                )
+            };
+            let is_proxy = u8::from(matches!(target, Target::Proxy { .. }));
+            add((0, 1 - is_proxy), change, of(set));
+            add((2, is_proxy), change, of(unset));
+        }
+        let of = &changes[change];
+        let is_late = of.new.is_none() || of.key.kind == Kind::Quota && of.old.is_none();
+        add((if is_late { 3 } else { 1 }, of.stage()), change, others);
+    }
+    stages.into_values().collect()
+}

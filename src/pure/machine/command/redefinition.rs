@@ -1,0 +1,80 @@
+//! The list of commands in a [`Command::Redefine`].
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+use super::Command;
+
+/// Commands that take effect together.
+///
+/// In the log, each is a string of bytes of its own. So a list inside a list is refused before it is decoded,
+/// and no entry can exhaust the stack.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Redefinition(pub Vec<Command>);
+
+impl Serialize for Redefinition {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        if to.is_human_readable() {
+            return self.0.serialize(to);
+        }
+        let encoded = self.0.iter().map(|command| postcard::to_extend(command, Vec::new()));
+        encoded.collect::<Result<Vec<Vec<u8>>, _>>().map_err(ser::Error::custom)?.serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Redefinition {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Redefinition, D::Error> {
+        if from.is_human_readable() {
+            return Vec::deserialize(from).map(Redefinition);
+        }
+        let variant = |bytes: &[u8]| postcard::take_from_bytes::<u32>(bytes).map(|(of, _)| of);
+        let empty = postcard::to_extend(&Command::Redefine(Redefinition::default()), Vec::new());
+        let list = empty.and_then(|bytes| variant(&bytes)).map_err(de::Error::custom)?;
+        let decode = |bytes: &Vec<u8>| {
+            if variant(bytes) == Ok(list) {
+                return Err(de::Error::custom("a list of changes holds another list"));
+            }
+            postcard::from_bytes(bytes).map_err(de::Error::custom)
+        };
+        let encoded = Vec::<Vec<u8>>::deserialize(from)?;
+        encoded.iter().map(decode).collect::<Result<_, _>>().map(Redefinition)
+    }
+}
+
+impl Command {
+    /// Whether it may be a part of a [`Command::Redefine`].
+    pub fn is_redefinition(&self) -> bool {
+        self.may_lose_events()
+            || matches!(
+                self,
+                Command::DeleteChannel { .. }
+                    | Command::CreateAdmin { .. }
+                    | Command::DeleteAdmin { .. }
+                    | Command::CreateProxy { .. }
+                    | Command::CreateWebhookProxy { .. }
+                    | Command::DeleteProxy { .. }
+                    | Command::SetWebhook { .. }
+                    | Command::RemoveWebhook { .. }
+                    | Command::ChangeLabels { .. }
+                    | Command::SetSchedule { .. }
+                    | Command::SetScheduleWithDeadline { .. }
+                    | Command::RemoveSchedule { .. }
+                    | Command::RemoveQuota { .. }
+            )
+    }
+
+    /// Whether it changes one definition, and can lose events in a way that
+    /// [`Machine::check_protection`](crate::machine::Machine::check_protection) does not see.
+    pub fn may_lose_events(&self) -> bool {
+        matches!(
+            self,
+            Command::SetQos { .. }
+                | Command::ChangeQos { .. }
+                | Command::SetDeadLetterChannel { .. }
+                | Command::Subscribe { .. }
+                | Command::SetFilter { .. }
+                | Command::Seek { .. }
+                | Command::SetQuota { .. }
+                | Command::UpdateBridge { .. }
+        )
+    }
+}

@@ -1,0 +1,98 @@
+//! Remembers which step has changed what.
+
+use std::collections::BTreeMap;
+
+use crate::machine::{Command, Machine, Target};
+use crate::types::{BridgeId, ChannelId, Direction, Name, ProxyId, Side};
+
+/// What a command changes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Channel(ChannelId),
+    Admin(ChannelId, Name),
+    Proxy(ChannelId, Name),
+    Bridge(BridgeId),
+    User(Name),
+    /// Any quota.
+    Quota,
+}
+
+#[derive(Default)]
+pub(super) struct Causes {
+    /// The last step that has changed each subject.
+    last: BTreeMap<Subject, usize>,
+    /// The number of changes in each channel.
+    counts: BTreeMap<ChannelId, usize>,
+}
+
+impl Causes {
+    /// Notes a command that is about to run on `machine`.
+    pub fn note(&mut self, machine: &Machine, command: &Command, step: usize) {
+        for subject in subjects(machine, command) {
+            if let Subject::Channel(id) | Subject::Admin(id, _) | Subject::Proxy(id, _) = &subject {
+                *self.counts.entry(*id).or_default() += 1;
+            }
+            self.last.insert(subject, step);
+        }
+    }
+
+    /// The step of the first of these subjects that has changed.
+    pub fn step(&self, subjects: &[Subject]) -> usize {
+        subjects.iter().find_map(|subject| self.last.get(subject).copied()).unwrap_or(0)
+    }
+
+    pub fn steps_in(&self, channel: ChannelId) -> usize {
+        self.counts.get(&channel).copied().unwrap_or(0)
+    }
+}
+
+fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
+    let of_proxy = |id: &ProxyId| {
+        machine.proxy(*id).map(|proxy| Subject::Proxy(proxy.channel(), proxy.name().clone()))
+    };
+    let subject = match command {
+        Command::SetQos { target, .. }
+        | Command::ChangeQos { target, .. }
+        | Command::Subscribe { target, .. }
+        | Command::SetFilter { target, .. } => match target {
+            Target::Channel(id) => Some(Subject::Channel(*id)),
+            Target::Admin(id, Side::Consumer, name) => Some(Subject::Admin(*id, name.clone())),
+            Target::Proxy(id) => of_proxy(id),
+            Target::Admin(_, Side::Supplier, _) | Target::Lane(_) => None,
+        },
+        Command::DeleteChannel { channel } => Some(Subject::Channel(*channel)),
+        Command::DeleteAdmin { channel, side: Side::Consumer, name } => {
+            Some(Subject::Admin(*channel, name.clone()))
+        }
+        Command::CreateProxy { channel, name, .. }
+        | Command::CreateWebhookProxy { channel, name, .. } => {
+            Some(Subject::Proxy(*channel, name.clone()))
+        }
+        Command::DeleteProxy { proxy }
+        | Command::Seek { proxy, .. }
+        | Command::SetDeadLetterChannel { proxy, .. } => of_proxy(proxy),
+        Command::SetQuota { .. } => Some(Subject::Quota),
+        Command::RemoveUser { name }
+        | Command::ChangeUser { name, .. }
+        | Command::ChangeUserWithHosts { name, .. }
+        | Command::ChangeUserWithProxies { name, .. }
+        | Command::ChangeUserWithRead { name, .. } => Some(Subject::User(name.clone())),
+        Command::UpdateBridge { bridge, .. } | Command::DeleteBridge { bridge } => {
+            return of_bridge(machine, *bridge);
+        }
+        _ => None,
+    };
+    Vec::from_iter(subject)
+}
+
+/// A bridge, and the proxies of its exports.
+fn of_bridge(machine: &Machine, id: BridgeId) -> Vec<Subject> {
+    let mut subjects = vec![Subject::Bridge(id)];
+    for bridge in machine.bridges().filter(|bridge| bridge.id() == id) {
+        for leg in bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Export) {
+            let channel = machine.channel_by_name(&leg.local);
+            subjects.extend(channel.map(|of| Subject::Proxy(of.id(), bridge.proxy_name(leg))));
+        }
+    }
+    subjects
+}

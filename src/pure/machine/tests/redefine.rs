@@ -1,0 +1,182 @@
+//! Protocol 17: changes in one step, `loss_protection`, the right `read`, and what a quota does not count.
+
+use super::batch;
+use super::filters::{PROXY, World};
+use super::quotas::limit_bytes;
+use super::stored::sample;
+use super::subjects::{CHANNEL, add_proxy, event, publish, world_with};
+use crate::machine::{
+    Batch, Command, Machine, Redefinition, Reply, RightsChange, Settle, SettlePart, Target, Trial,
+};
+use crate::types::{
+    ChannelId, Code, Name, Outcome, ProxyId, Qos, QosKey, QuotaSpec, Right, Rights, SeqRange,
+    SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest,
+};
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+fn set(key: QosKey, value: i64) -> Command {
+    Command::ChangeQos { target: Target::Channel(CHANNEL), settings: vec![(key, Some(value))] }
+}
+
+fn together(commands: &[Command]) -> Command {
+    Command::Redefine(Redefinition(commands.to_vec()))
+}
+
+/// A channel in which ten events wait for one proxy.
+fn with_backlog() -> World {
+    let mut world = world_with(&[]);
+    publish(&mut world, &vec![event("a", 0); 10]);
+    world
+}
+
+fn settle(world: &mut World, proxy: ProxyId, outcome: Outcome) {
+    let sequences = SeqRanges::from_iter([SeqRange { first: 1, last: 10 }]);
+    let parts = vec![SettlePart { outcome, sequences, reason: String::new() }];
+    let found = world.machine.proxy(proxy).unwrap();
+    let (revision, fencing) = (found.revision(), found.fencing());
+    world.apply(Command::Settle(Settle { proxy, revision, fencing, parts })).unwrap();
+}
+
+/// The bytes that the quota `q` holds, which a decoded state must agree with.
+fn held(world: &World) -> u64 {
+    let held = |machine: &Machine| machine.quota_account(&name("q")).unwrap().held;
+    assert_eq!(world.machine.check_ledger(), Ok(()));
+    assert_eq!(held(&Machine::decode(&world.machine.encode()).unwrap()), held(&world.machine));
+    held(&world.machine)
+}
+
+#[test]
+fn a_list_with_a_refused_command_changes_nothing() {
+    let mut world = with_backlog();
+    let mut untouched = world.machine.clone();
+    let commands = [set(QosKey::HISTORY_EVENTS, 1), Command::DeleteProxy { proxy: ProxyId(99) }];
+    assert_eq!(world.apply(together(&commands)), Err(Code::UnknownProxy));
+    assert_eq!(world.apply(together(&[Command::Checkpoint])), Err(Code::BadRequest));
+    untouched.pass(world.machine.applied());
+    assert_eq!(world.machine.hash(), untouched.hash());
+}
+
+#[test]
+fn protection_holds_inside_a_list() {
+    let mut world = with_backlog();
+    world.apply(set(QosKey::LOSS_PROTECTION, 1)).unwrap();
+    let commands = [set(QosKey::ACK_WAIT, 5), Command::DeleteProxy { proxy: PROXY }];
+    assert_eq!(world.apply(together(&commands)), Err(Code::NotAllowed));
+}
+
+#[test]
+fn a_list_inside_a_list_does_not_decode() {
+    let entry = batch(Tenure(0), Timestamp(0), vec![together(&[together(&[])])]);
+    assert!(Batch::decode(entry.encode()).is_err());
+}
+
+#[test]
+fn loss_protection_refuses_losses_and_is_turned_off_only_by_itself() {
+    let mut world = with_backlog();
+    world.apply(set(QosKey::LOSS_PROTECTION, 1)).unwrap();
+    let refusal = |commands: &[Command]| {
+        let mut trial = Trial::new(world.machine.clone(), None, Timestamp(0));
+        commands.iter().enumerate().for_each(|(step, command)| trial.apply(step, command).unwrap());
+        trial.finish().forecast.refusal.map(|(step, _)| step)
+    };
+    let off = set(QosKey::LOSS_PROTECTION, 0);
+    let harmless = set(QosKey::ACK_WAIT, 5);
+    assert_eq!(refusal(&[harmless.clone(), set(QosKey::HISTORY_EVENTS, 10)]), None);
+    assert_eq!(refusal(&[set(QosKey::HISTORY_EVENTS, 9)]), Some(0));
+    assert_eq!(refusal(&[set(QosKey::HISTORY_AGE, 840_000)]), Some(0));
+    assert_eq!(refusal(&[set(QosKey::MAX_EVENTS_PER_CONSUMER, 9)]), Some(0));
+    assert_eq!(refusal(&[harmless.clone(), limit_bytes("q", "c", 1)]), Some(1));
+    assert_eq!(refusal(std::slice::from_ref(&off)), None);
+    assert_eq!(refusal(&[off.clone(), harmless]), Some(0));
+    assert_eq!(refusal(&[off, Command::DeleteChannel { channel: CHANNEL }]), Some(0));
+}
+
+#[test]
+fn a_replay_of_history_leaves_room_for_publishes() {
+    let mut world = with_backlog();
+    settle(&mut world, PROXY, Outcome::Acked);
+    let bytes = world.machine.channel(CHANNEL).unwrap().retained().bytes;
+    world.apply(limit_bytes("q", "c", bytes)).unwrap();
+    let seek = Command::Seek { proxy: PROXY, start: Start::All };
+    assert_eq!(world.machine.begin_before(&seek), Some(Command::BeginProtocol17));
+    world.apply(seek).unwrap();
+    assert_eq!(held(&world), bytes, "older members count the replay");
+    world.apply(Command::BeginProtocol17).unwrap();
+    assert_eq!(held(&world), 0);
+    let published = publish(&mut world, &vec![event("a", 0); 11]);
+    assert_eq!(published.runs.iter().map(|run| run.count).sum::<u32>(), 10);
+    assert_eq!(held(&world), bytes);
+}
+
+#[test]
+fn dead_letters_that_share_a_payload_count_once() {
+    let mut world =
+        world_with(&[(QosKey::MAX_DEAD_LETTERS, 100), (QosKey::MAX_DEAD_LETTER_BYTES, 1 << 20)]);
+    let other = add_proxy(&mut world, Subscription::default());
+    publish(&mut world, &vec![event("a", 0); 10]);
+    world.apply(together(&[limit_bytes("q", "c", 1 << 20)])).unwrap();
+    let bytes = held(&world);
+    settle(&mut world, PROXY, Outcome::DeadLettered);
+    settle(&mut world, other, Outcome::DeadLettered);
+    assert_eq!(held(&world), bytes);
+    let channel = world.machine.channel_by_name(&name("c").dead_letter()).unwrap().id();
+    for (first, last, left) in [(1, 10, bytes), (11, 20, 0)] {
+        let sequences = SeqRanges::from_iter([SeqRange { first, last }]);
+        world.apply(Command::DropLetters { channel, sequences }).unwrap();
+        assert_eq!(held(&world), left);
+    }
+}
+
+#[test]
+fn only_dead_letters_keep_the_place_of_a_removed_channel() {
+    let mut world = with_backlog();
+    let mut spec = QuotaSpec::new("c*".parse().unwrap());
+    spec.max_channels = Some(1);
+    world.apply(together(&[Command::SetQuota { name: name("q"), spec }])).unwrap();
+    settle(&mut world, PROXY, Outcome::DeadLettered);
+    world.apply(Command::DeleteChannel { channel: CHANNEL }).unwrap();
+    let create = Command::CreateChannel { name: name("c2"), qos: Qos::default() };
+    assert!(world.apply(create.clone()).is_err());
+    let channel: ChannelId = world.machine.channel_by_name(&name("c").dead_letter()).unwrap().id();
+    let sequences = SeqRanges::from_iter([SeqRange { first: 1, last: 10 }]);
+    world.apply(Command::DropLetters { channel, sequences }).unwrap();
+    world.apply(create).unwrap();
+    assert!(world.machine.channel(channel).is_none());
+    assert_eq!(held(&world), 0);
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_of_level_17_are_read() {
+    let mut rights = Rights::default();
+    rights.read = "c".parse().unwrap();
+    let commands = vec![
+        Command::BeginProtocol17,
+        Command::AddUser { name: name("web"), rights, token: TokenDigest::of_new_user([7; 32]).1 },
+        Command::ChangeUserWithRead {
+            name: name("web"),
+            change: RightsChange::default(),
+            hosts: None,
+            proxies: None,
+            read: "*".parse().unwrap(),
+        },
+        together(&[set(QosKey::LOSS_PROTECTION, 1), limit_bytes("q", "c", 1 << 20)]),
+    ];
+    assert!(commands.iter().all(|command| command.since() == 17));
+    let entry = batch(Tenure(0), Timestamp(8), commands);
+    let mut written = with_backlog().machine;
+    assert!(written.apply_batch(9, &entry).iter().all(|reply| *reply == Reply::Done));
+    assert_eq!(Batch::decode(sample("entry-redefine", &entry.encode()).into()), Ok(entry));
+    let stored = sample("machine-version-33", &written.encode());
+    assert_eq!(stored[4], 33);
+    let machine = Machine::decode(&stored).unwrap();
+    assert_eq!(machine.hash(), written.hash());
+    assert!(machine.has_loss_protection());
+    let rights = &machine.user(&name("web")).unwrap().rights;
+    assert!(
+        rights.allow(Right::Read, &name("c"))
+            && !rights.allow(Right::Read, &name("c").dead_letter())
+    );
+}
