@@ -154,6 +154,9 @@ async fn a_monitor_checks_a_file_and_sees_no_secret_url() {
 
     let differs = run_as(&cluster, &monitor, "apply team.toml --check", 1).await;
     let applied = run_as(&cluster, &owner, "apply team.toml", 0).await;
+    fs::write(cluster.path("own.toml"), "[users.watch]\nrole = 'monitor'\nread = 'c'\n").unwrap();
+    let own = run_as(&cluster, &monitor, "apply own.toml --check", 1).await;
+    assert!(own.contains("+ read"), "{own}");
     let matches = run_as(&cluster, &monitor, "apply team.toml --check", 0).await;
     assert!(differs.contains("cluster staging") && differs.contains("\"1s/6d\""), "{differs}");
     assert!(matches.contains("is not compared") && !matches.contains("matches"), "{matches}");

@@ -139,10 +139,15 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
             "replace event_hidden with the event, or export it with the right `consume`",
         )),
         (_, Some(User(new))) if new.role == Some(UserRole::Operator) => Ok(()),
-        (Some(User(_)), _) if change.key.name.as_str() == cluster.caller => Err(refusal(
-            "it applies this file, so it must stay an operator",
-            "keep it in the file, or use another operator's token",
-        )),
+        (Some(User(old)), _)
+            if change.key.name.as_str() == cluster.caller
+                && old.role == Some(UserRole::Operator) =>
+        {
+            Err(refusal(
+                "it applies this file, so it must stay an operator",
+                "keep it in the file, or use another operator's token",
+            ))
+        }
         _ => Ok(()),
     }
 }

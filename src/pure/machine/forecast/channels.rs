@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::causes::Subject;
 use super::{Comparison, is_stricter};
 use crate::machine::{Channel, Machine, QuotaAccount};
-use crate::types::{ChannelId, LossKind, Outcome, QosKey};
+use crate::types::{ChannelId, ForecastWarning, LossKind, Outcome, QosKey};
 
 const AT_NEW_AGE: &str = "when they reach the new age";
 
@@ -33,6 +33,13 @@ impl Comparison<'_> {
         };
         for (kind, events) in losses {
             self.add(kind, old, (events, events), true, step);
+        }
+        let letters = old.name().dead_letter();
+        if self.after.channel_by_name(&letters).is_some_and(|of| of.dead_letter_count() > 0) {
+            let message =
+                format!("the dead letters of channel '{}' stay in '{letters}'", old.name());
+            let hint = format!("`aqueduct channel rm {letters}` deletes them too");
+            self.effects.forecast.warnings.push(ForecastWarning::new(message, &hint, step));
         }
     }
 

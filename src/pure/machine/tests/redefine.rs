@@ -137,6 +137,9 @@ fn only_dead_letters_keep_the_place_of_a_removed_channel() {
     spec.max_channels = Some(1);
     world.apply(together(&[Command::SetQuota { name: name("q"), spec }])).unwrap();
     settle(&mut world, PROXY, Outcome::DeadLettered);
+    let mut trial = Trial::new(world.machine.clone(), None, Timestamp(0));
+    trial.apply(0, &Command::DeleteChannel { channel: CHANNEL }).unwrap();
+    assert!(trial.finish().forecast.warnings[0].message.contains("stay in 'c.dead'"));
     world.apply(Command::DeleteChannel { channel: CHANNEL }).unwrap();
     let create = Command::CreateChannel { name: name("c2"), qos: Qos::default() };
     assert!(world.apply(create.clone()).is_err());
