@@ -4,10 +4,11 @@
 //! way to one, it stores a mark and waits for the operator, so no pause of the other node makes it serve.
 //! A node that has accepted events since its restore never gives way to a cluster that has not.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aqueduct_client::unstable::await_name;
-use futures::future::{self, join_all, select_all};
+use futures::future::{self, select_all};
 use tarpc::context::Context;
 use tokio::time::{sleep, timeout};
 
@@ -111,17 +112,29 @@ impl<'a> RestoreCheck<'a> {
     pub async fn before_service(&self, is_first_start: bool) -> Option<String> {
         // At the first start, any new event is from a schedule that has fired just now.
         let has_own_events = !is_first_start && self.has_own_events().await;
+        let decided = Vec::from_iter(self.peers.iter().map(|_| AtomicBool::new(false)));
+        // A loop for each peer, so that the answers of the others stay fresh while a hung one is awaited.
+        let asking = (0..self.peers.len()).map(|peer| self.decide(peer, has_own_events, &decided));
+        select_all(asking.map(Box::pin)).await.0
+    }
+
+    /// Asks one peer until it displaces this node, or until no peer's last answer leaves that open.
+    async fn decide(
+        &self,
+        peer: usize,
+        has_own_events: bool,
+        decided: &[AtomicBool],
+    ) -> Option<String> {
         loop {
-            let mut is_decided = true;
-            for rival in join_all(self.peers.iter().map(|addr| self.rival_at(addr))).await {
-                let Some(rival) = rival else { continue };
-                match rival.displaces_starting(has_own_events) {
-                    Some(true) => return Some(rival.evidence),
-                    Some(false) => {}
-                    None => is_decided = false,
-                }
+            let rival = self.rival_at(&self.peers[peer]).await;
+            match rival
+                .as_ref()
+                .map_or(Some(false), |rival| rival.displaces_starting(has_own_events))
+            {
+                Some(true) => return rival.map(|rival| rival.evidence),
+                verdict => decided[peer].store(verdict.is_some(), Ordering::Relaxed),
             }
-            if is_decided {
+            if decided.iter().all(|is_decided| is_decided.load(Ordering::Relaxed)) {
                 return None;
             }
             sleep(PAUSE).await;
