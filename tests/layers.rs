@@ -20,6 +20,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
+    &["pager"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],

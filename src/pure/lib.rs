@@ -15,6 +15,7 @@ pub mod intake;
 pub mod leases;
 pub mod machine;
 pub mod machine_pair;
+pub mod pager;
 pub mod planted;
 
 use aqueduct_types as types;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
+use crate::dispatch::{FilterView, KeyQos, PageView, ProxyView, SlotView, StateView};
 use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
@@ -101,14 +101,38 @@ impl StateView for MachinePair<'_> {
         Some(slot)
     }
 
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)> {
         let found = self.channel(channel)?;
         let seq = found.next_retained(from)?;
+        if found.sealed_at(seq).is_some() {
+            return Some((seq, None));
+        }
         let mut slot = self.slot(channel, seq)?;
         if found.is_cancelled(seq) {
             slot.stop = Timestamp(1);
         }
-        Some((seq, slot))
+        Some((seq, Some(slot)))
+    }
+
+    fn sealed_from(&self, channel: ChannelId, from: Seq) -> Option<PageView<'_>> {
+        let page = &self.channel(channel)?.sealed_from(from).next()?.page;
+        Some(PageView {
+            range: page.range,
+            first_accepted: page.first_accepted,
+            last_accepted: page.last_accepted,
+            has_priorities: page.has_priorities,
+            has_starts: page.has_starts,
+            has_stops: page.first_stop.is_some(),
+            types: &page.types,
+        })
+    }
+
+    fn page_changes(&self, channel: ChannelId) -> u64 {
+        self.channel(channel).map_or(0, Channel::page_changes)
+    }
+
+    fn changed_pages(&self, channel: ChannelId, known: u64) -> Option<Vec<SeqRange>> {
+        self.channel(channel)?.changed_pages(known)
     }
 
     fn cancellations(&self, channel: ChannelId) -> u64 {

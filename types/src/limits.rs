@@ -149,6 +149,15 @@ pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
 pub const HISTORY_EVENTS: u64 = 10_000;
 /// The default history of a channel in bytes. The stricter of the two limits applies.
 pub const HISTORY_BYTES: u64 = 16 << 20;
+/// Default of the setting `event_records_max`. Beyond it, the records of the oldest events leave memory.
+#[doc(hidden)]
+pub const EVENT_RECORDS_MAX: u64 = 1_000_000;
+/// The events whose records leave memory and return together, as a page.
+#[doc(hidden)]
+pub const PAGE_EVENTS: u64 = 16_384;
+/// The most pages that are in memory for readers. Beyond it, readers take turns.
+#[doc(hidden)]
+pub const LOADED_PAGES_MAX: usize = 32;
 /// The default limit on a channel's pending bytes. Beyond it publishes are refused with
 /// `channel_full`.
 pub const CHANNEL_BYTES_MAX: u64 = 4 << 30;

@@ -23,11 +23,33 @@ pub enum Start {
     Time(u64),
 }
 
+/// The sequences from here on stand for [`Start::last`]. A channel's sequences stay below 2^63.
+const LAST_BASE: Seq = 3 << 62;
+const LAST_COUNT_MAX: u64 = 1 << 60;
+
 impl Start {
     /// For a durable consumer: attach to its proxy, and never create it, not after a failover either.
     /// A missing proxy is refused with `unknown_proxy`. On the wire this is a sequence that no channel
     /// reaches, so that older nodes refuse it too, with `bad_request`.
     pub const EXISTING_ONLY: Start = Start::Seq(Seq::MAX);
+
+    /// The newest `count` events, as far as they are retained. On the wire this is a sequence that no
+    /// channel reaches, so nodes before protocol version 17 refuse it with `bad_request`.
+    pub fn last(count: u64) -> Start {
+        Start::Seq(LAST_BASE + count.min(LAST_COUNT_MAX))
+    }
+
+    /// The count of a [`Start::last`].
+    pub fn last_count(self) -> Option<u64> {
+        let Start::Seq(seq) = self else { return None };
+        seq.checked_sub(LAST_BASE).filter(|count| *count <= LAST_COUNT_MAX)
+    }
+
+    /// The sequence at which a [`Start::last`] begins, in a channel whose next event is `next_seq`.
+    #[doc(hidden)]
+    pub fn seq_of_last(self, next_seq: Seq) -> Option<Seq> {
+        self.last_count().map(|count| next_seq.saturating_sub(count).max(1))
+    }
 
     /// Refuses a start beyond the end of a channel, since the consumer would receive events from
     /// before its start. For a time in the near future the rejection is retryable, so a client
@@ -35,7 +57,7 @@ impl Start {
     #[doc(hidden)]
     pub fn check(self, channel: &Name, next_seq: Seq, now: Timestamp) -> Result<(), Rejection> {
         match self {
-            Start::Seq(seq) if seq > next_seq => {
+            Start::Seq(seq) if seq > next_seq && self.last_count().is_none() => {
                 let message = format!(
                     "the start seq:{seq} is beyond the end of channel '{channel}', whose next event is \
                      {next_seq}"

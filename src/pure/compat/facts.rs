@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::World;
-use crate::dispatch::{FilterView, KeyQos, ProxyView, SlotView, StateView};
-use crate::leases::LeaseTable;
+use crate::dispatch::{FilterView, KeyQos, PageView, ProxyView, SlotView, StateView};
+use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::Proxy;
 use crate::machine_pair::slot_view;
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -222,8 +223,8 @@ impl<T: Facts + ?Sized> StateView for T {
         Facts::slot(self, channel, seq).map(SlotView::from)
     }
 
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
-        Facts::next_retained(self, channel, from).map(|(seq, slot)| (seq, slot.into()))
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)> {
+        Facts::next_retained(self, channel, from).map(|(seq, slot)| (seq, Some(slot.into())))
     }
 
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
@@ -248,6 +249,64 @@ impl<T: Facts + ?Sized> StateView for T {
             start_seq,
         })
     }
+
+    // The released trait knows none of the following state.
+
+    fn is_of_paused_bridge(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
+    fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
+        ProxyTiming::default()
+    }
+
+    fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {
+        None
+    }
+
+    fn job_records(&self, _proxy: ProxyId) -> Option<&JobRecords> {
+        None
+    }
+
+    fn early_starts(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    fn keeps_first(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    fn keeps_latest(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    fn skipping_proxies(&self, _channel: ChannelId) -> Vec<ProxyId> {
+        Vec::new()
+    }
+
+    fn obsolete(&self, _proxy: ProxyId) -> Option<&SeqRanges> {
+        None
+    }
+
+    fn superseded_by(&self, _proxy: ProxyId, _newer: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
+
+    fn superseding(&self, _proxy: ProxyId, _older: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
+
+    fn sealed_from(&self, _channel: ChannelId, _from: Seq) -> Option<PageView<'_>> {
+        None
+    }
+
+    fn page_changes(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    fn changed_pages(&self, _channel: ChannelId, _known: u64) -> Option<Vec<SeqRange>> {
+        None
+    }
 }
 
 impl Facts for World<'_> {
@@ -258,7 +317,8 @@ impl Facts for World<'_> {
     }
 
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotFacts)> {
-        self.pair().next_retained(channel, from).map(|(seq, slot)| (seq, slot.into()))
+        let (seq, slot) = self.pair().next_retained(channel, from)?;
+        Some((seq, slot?.into()))
     }
 
     fn subscribers_rest(&self, channel: ChannelId) -> bool {

@@ -31,7 +31,13 @@ impl Dispatcher {
         };
         let seqs = std::iter::successors(next_due(0), |seq| next_due(seq + 1)).take(STARTED_MAX);
         let mut oldest: Option<Timestamp> = None;
-        for slot in seqs.filter_map(|seq| view.slot(definition.channel, seq)) {
+        for seq in seqs {
+            let Some(slot) = view.slot(definition.channel, seq) else {
+                // A sealed event is at most as old as its page.
+                let page = view.sealed_at(definition.channel, seq);
+                oldest = oldest.into_iter().chain(page.map(|page| page.first_accepted)).min();
+                break;
+            };
             // Acceptance times rise with the sequence.
             if oldest.is_some_and(|oldest| oldest <= slot.accepted) {
                 break;

@@ -21,7 +21,9 @@ use super::proxy::serve::DispatchContext;
 use super::proxy::timers::ProxyTimers;
 use super::settle::proposals::Retry;
 use super::workers::Workers;
-use super::{Action, Attachment, ConsumerKey, Departure, Failure, Mode, Pull, Reasons, StateView};
+use super::{
+    Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons, StateView,
+};
 use crate::fairness::Claim;
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -65,6 +67,7 @@ pub struct Dispatcher {
     /// Whether job records go with them.
     pub(super) records_jobs: bool,
     pub(super) lease_actions: LeaseActions,
+    pub(super) page_reads: Vec<PageRead>,
     /// Channels whose replicated state changed since their last refresh.
     pub(super) stale: BTreeSet<ChannelId>,
     /// Whether every channel was refreshed once.
@@ -95,6 +98,7 @@ impl Dispatcher {
             is_recording: false,
             records_jobs: false,
             lease_actions: LeaseActions::default(),
+            page_reads: Vec::new(),
             stale: BTreeSet::new(),
             initialized: false,
         }
@@ -229,6 +233,14 @@ impl Dispatcher {
         self.consumers.request(consumer, pull)?;
         self.wake(consumer);
         Ok(())
+    }
+
+    /// Whether an owner's next delivery waits for a page.
+    pub(super) fn awaits_page(&self, owner: Owner) -> bool {
+        match owner {
+            Owner::Proxy(proxy) => self.queues.get(&proxy).is_some_and(|of| of.pages.is_stalled),
+            Owner::Volatile(key) => self.cursors.get(&key).is_some_and(|of| of.awaited.is_some()),
+        }
     }
 
     pub(super) fn wake(&mut self, consumer: ConsumerKey) {
@@ -632,6 +644,7 @@ impl Dispatcher {
         let context = DispatchContext { view, index, now };
         let given = queue.serve(&context, turn, &mut self.consumers, out);
         queue.key_order.refresh();
+        queue.report_reads(&mut self.page_reads);
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
         if given > 0 || queue.unproposed.has_acks() {
             self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
@@ -679,6 +692,7 @@ impl Dispatcher {
             let mut may_plan = cursor.take_filter_results(view, index, now);
             let context = DispatchContext { view, index, now };
             let given = cursor.serve(&context, turn, &mut self.consumers, out);
+            self.page_reads.extend(cursor.page_read().filter(|_| index.pages.exist));
             // The cursor's progress may have made room for more results.
             may_plan |= cursor.take_filter_results(view, index, now);
             if self.filter_work.after_subscriber_turn(cursor, &mut index.filters, may_plan) {

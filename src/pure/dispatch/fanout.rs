@@ -2,14 +2,14 @@
 //!
 //! Each has a cursor over the channel's retained events. The cursor skips events that have expired
 //! or do not match its subscription. It also skips events whose start time has not come, and returns to
-//! them when it has.
+//! them when it has. At a sealed page it waits until that is loaded, unless it wants none of its types.
 
 use super::channel::index::EventIndex;
 use super::content::subscriber::SubscriberFilter;
 use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
-use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
+use super::{Action, ConsumerKey, Delivery, PageRead, PageView, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
 /// The position of one plain subscriber. It keeps no event retained: events that leave the channel
@@ -34,6 +34,10 @@ pub(super) struct Cursor {
     /// Such events whose start time has come since.
     started: SeqRanges,
     pub(super) filter: Option<Box<SubscriberFilter>>,
+    /// The sealed event at which its last turn has stopped.
+    pub(super) awaited: Option<Seq>,
+    /// Whether its last turn has moved it.
+    has_read: bool,
 }
 
 /// The consumer is told its position after this many skipped events. If it resumes at another
@@ -63,6 +67,8 @@ impl Cursor {
             early,
             started,
             filter,
+            awaited: None,
+            has_read: false,
         }
     }
 
@@ -95,7 +101,9 @@ impl Cursor {
             return false;
         }
         self.correct_position(&DispatchContext { view, index, now });
-        let Some(filter) = &mut self.filter else { return false };
+        let Some(filter) = self.filter.as_mut().filter(|_| self.resumes.is_none()) else {
+            return false;
+        };
         let timed = self.early.first().into_iter().chain(self.started.first());
         let positions = (timed.fold(self.next, Seq::min), self.next);
         let may_plan = filter.take_results(self.consumer, &mut index.filters, positions);
@@ -123,22 +131,31 @@ impl Cursor {
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> usize {
+        self.awaited = None;
+        self.has_read = false;
         self.correct_position(context);
-        if context.view.are_subscribers_suspended(self.channel) {
+        if self.resumes.is_some() || context.view.are_subscribers_suspended(self.channel) {
             consumers.end_round(self.consumer, out);
             return 0;
         }
         let mut given = 0;
         while given < events_max
             && (self.deliver_started(context, consumers, out)
-                || self.advance(context, consumers, out))
+                || (self.awaited.is_none() && self.advance(context, consumers, out)))
         {
             given += 1;
         }
+        self.has_read = given > 0;
         if given < events_max {
             consumers.end_round(self.consumer, out);
         }
         given
+    }
+
+    /// Where its last turn has read, or what it waits for.
+    pub fn page_read(&self) -> Option<PageRead> {
+        let seq = self.awaited.or(self.has_read.then_some(self.next))?;
+        Some(PageRead { channel: self.channel, seq, waits: self.awaited.is_some() })
     }
 
     /// Corrects a position outside the channel's sequences, and handles a resumed attachment.
@@ -154,7 +171,15 @@ impl Cursor {
             self.next = if self.next > end { first } else { self.next.max(first) };
             self.filter.iter_mut().for_each(|filter| filter.restart());
         }
-        if let Some(from) = self.resumes.take().filter(|from| *from < self.next) {
+        let Some(from) = self.resumes else { return };
+        let near = from.max(self.next.saturating_sub(limits::HISTORY_EVENTS));
+        let sealed = |from| view.sealed_from(self.channel, from);
+        let pages = std::iter::successors(sealed(near), |page| sealed(page.range.last + 1));
+        let mut pages = pages.take_while(|page| from < self.next && page.range.first < self.next);
+        let is_needed =
+            |page: &PageView| page.has_starts && !index.pages.unreadable.contains(page.range.first);
+        self.awaited = pages.find(is_needed).map(|page| page.range.first);
+        if self.awaited.is_none() && self.resumes.take().is_some_and(|from| from < self.next) {
             self.look_back(*view, index, from, *now);
         }
     }
@@ -200,7 +225,7 @@ impl Cursor {
     /// Delivers an event that was skipped before its start time; returns whether it made progress.
     fn deliver_started(
         &mut self,
-        DispatchContext { view, now, .. }: &DispatchContext<impl StateView>,
+        DispatchContext { view, index, now }: &DispatchContext<impl StateView>,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> bool {
@@ -213,14 +238,18 @@ impl Cursor {
         }
         let retained = view.next_retained(self.channel, run.first);
         let done = match retained.filter(|(seq, _)| *seq <= run.last) {
-            Some((seq, slot)) if seq == run.first => {
+            Some((seq, None)) if seq == run.first && !index.pages.unreadable.contains(seq) => {
+                self.awaited = Some(seq);
+                return false;
+            }
+            Some((seq, Some(slot))) if seq == run.first => {
                 if !has_ended(&slot, *now) {
                     self.deliver(seq, &slot, consumers, out);
                 }
                 SeqRange::one(seq)
             }
             next => {
-                let last = next.map_or(run.last, |(seq, _)| seq - 1);
+                let last = next.map_or(run.last, |(seq, _)| (seq - 1).max(run.first));
                 let missed = SeqRange { first: run.first, last };
                 // Consecutive gaps are merged; the position reports keep this one separate.
                 self.report_position(consumers, out);
@@ -241,12 +270,15 @@ impl Cursor {
         out: &mut Vec<Action>,
     ) -> bool {
         let retained = context.view.next_retained(self.channel, self.next);
-        if retained.is_some_and(|(seq, _)| seq == self.next) && self.awaits_evaluation() {
+        let here = retained.filter(|(seq, _)| *seq == self.next);
+        if here.is_some() && self.awaits_evaluation() {
             return false;
         }
-        if let Some((seq, slot)) = retained.filter(|(seq, _)| *seq == self.next)
-            && let Some(after) = self.after_passing(context, seq, &slot)
-        {
+        let after = here.and_then(|(seq, slot)| match slot {
+            Some(slot) => self.after_passing(context, seq, &slot),
+            None => self.after_unwanted_page(context, seq),
+        });
+        if let Some(after) = after {
             self.next = after;
             if self.next > self.known + UNREPORTED_MAX {
                 self.report_position(consumers, out);
@@ -265,9 +297,30 @@ impl Cursor {
             self.skip_to(seq, consumers, out);
             return true;
         }
+        let Some(slot) = slot else {
+            let Some(unreadable) = context.index.pages.unreadable.around(seq) else {
+                self.awaited = Some(seq);
+                return false;
+            };
+            self.skip_to(unreadable.last + 1, consumers, out);
+            return true;
+        };
         (self.next, self.known) = (seq + 1, seq + 1);
         self.deliver(seq, &slot, consumers, out);
         true
+    }
+
+    /// The position after the sealed page of this event, if the subscriber wants none of its types.
+    fn after_unwanted_page(
+        &self,
+        context: &DispatchContext<impl StateView>,
+        seq: Seq,
+    ) -> Option<Seq> {
+        let page = context.view.sealed_at(self.channel, seq)?;
+        let wants = |(kind, _): &(TypeId, u32)| {
+            context.index.interests.wants(Owner::Volatile(self.consumer), *kind)
+        };
+        (!page.types.iter().any(wants)).then_some(page.range.last + 1)
     }
 
     /// The next position, if this event is to be skipped for now or for good.

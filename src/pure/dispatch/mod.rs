@@ -42,6 +42,7 @@
 //!   possible outcome is `filtered`, unless a consumer already has it.
 //! - A plain subscriber gets every matching event from its start on, or is told of the gap. It
 //!   keeps no event retained.
+//! - An event of a sealed page is never taken for gone. Whoever needs its record waits: see `pages`.
 //! - A poll does bounded work ([`limits::DISPATCH_EVENTS_MAX`]) and touches only what changed.
 //!
 //! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
@@ -73,6 +74,7 @@ mod flow;
 mod jobs;
 mod leases;
 mod owner;
+mod pages;
 mod proxy;
 mod settle;
 mod view;
@@ -88,7 +90,8 @@ pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport};
 pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
 pub use flow::demand::Terms;
+pub use pages::PageRead;
 pub use proxy::failures::{Failure, Reasons};
 pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};
-pub use view::{FilterView, KeyQos, ProxyView, SlotView, StateView};
+pub use view::{FilterView, KeyQos, PageView, ProxyView, SlotView, StateView};
 pub use workers::WorkerKey;

@@ -13,6 +13,8 @@ use crate::types::{
 ///
 /// Answers are exact as of some applied index; a later call may see a later index, never an earlier
 /// one. Unknown or removed ids give `None`.
+///
+/// A method has a default only if it follows from the others, so that no implementation can forget one.
 pub trait StateView {
     /// The first event at or after `from` that the proxy has not settled.
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq>;
@@ -45,13 +47,35 @@ pub trait StateView {
     /// How many events the proxy waits for.
     fn pending(&self, proxy: ProxyId) -> u64;
 
-    /// An event that is pending somewhere or retained as history.
+    /// An event that is pending somewhere or retained as history, if its record is in memory. Most events
+    /// of a sealed page have none.
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
 
-    /// The first retained event at or after `from`. A cancelled one has a stop time that is long past.
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)>;
+    /// The first retained event at or after `from`, without a slot if its page is sealed. A cancelled one has
+    /// a stop time that is long past.
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)>;
 
-    /// The retained events at or after `from` that have a delivery attribute, ascending.
+    /// The first sealed page that ends at or after `from`.
+    fn sealed_from(&self, channel: ChannelId, from: Seq) -> Option<PageView<'_>>;
+
+    /// The sealed page whose range has this sequence.
+    fn sealed_at(&self, channel: ChannelId, seq: Seq) -> Option<PageView<'_>> {
+        self.sealed_from(channel, seq).filter(|page| page.range.first <= seq)
+    }
+
+    /// Whether a pending event has no slot until its page is loaded.
+    fn is_sealed(&self, channel: ChannelId, seq: Seq) -> bool {
+        self.sealed_at(channel, seq).is_some() && self.slot(channel, seq).is_none()
+    }
+
+    /// A number that rises whenever a page of the channel is sealed or loaded.
+    fn page_changes(&self, channel: ChannelId) -> u64;
+
+    /// The pages that were sealed or loaded since that number was `known`, if they are all remembered.
+    fn changed_pages(&self, channel: ChannelId, known: u64) -> Option<Vec<SeqRange>>;
+
+    /// The retained events at or after `from` that have a delivery attribute, ascending. Those of sealed
+    /// pages are left out.
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)>;
 
     /// Those of [`StateView::marked`] that a proxy waits for, or that start after `time`.
@@ -70,7 +94,8 @@ pub trait StateView {
     /// The type of this number.
     fn event_type(&self, channel: ChannelId, id: TypeId) -> Option<&Arc<EventType>>;
 
-    /// The types of the retained events in a range, in ascending runs of one type.
+    /// The types of the retained events in a range, in ascending runs of one type. Those of sealed
+    /// pages are left out.
     fn types_in(
         &self,
         channel: ChannelId,
@@ -126,19 +151,13 @@ pub trait StateView {
     fn key_qos(&self, proxy: ProxyId) -> KeyQos;
 
     /// Whether the proxy holds the exports of a bridge that an operator has paused.
-    fn is_of_paused_bridge(&self, _proxy: ProxyId) -> bool {
-        false
-    }
+    fn is_of_paused_bridge(&self, proxy: ProxyId) -> bool;
 
     /// The period of the proxy's rate limit, and the limit of its delays.
-    fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
-        ProxyTiming::default()
-    }
+    fn timing(&self, proxy: ProxyId) -> ProxyTiming;
 
     /// The proxy's latest recorded delivery under a rate limit of less than one event a second.
-    fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {
-        None
-    }
+    fn rate_used(&self, proxy: ProxyId) -> Option<Timestamp>;
 
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
@@ -153,47 +172,31 @@ pub trait StateView {
     fn leases(&self, proxy: ProxyId) -> Option<&LeaseTable>;
 
     /// The job records of a proxy.
-    fn job_records(&self, _proxy: ProxyId) -> Option<&JobRecords> {
-        None
-    }
+    fn job_records(&self, proxy: ProxyId) -> Option<&JobRecords>;
 
     /// A number that changes whenever an event of the channel is cancelled.
     fn cancellations(&self, channel: ChannelId) -> u64;
 
     /// A number that changes whenever an event of the channel is started early.
-    fn early_starts(&self, _channel: ChannelId) -> u64 {
-        0
-    }
+    fn early_starts(&self, channel: ChannelId) -> u64;
 
     /// Whether the channel has `on_same_subject=keep_first`.
-    fn keeps_first(&self, _channel: ChannelId) -> bool {
-        false
-    }
+    fn keeps_first(&self, channel: ChannelId) -> bool;
 
     /// Whether the channel has `on_same_subject=keep_latest`.
-    fn keeps_latest(&self, _channel: ChannelId) -> bool {
-        false
-    }
+    fn keeps_latest(&self, channel: ChannelId) -> bool;
 
     /// The proxies of a channel that may have superseded or obsolete events.
-    fn skipping_proxies(&self, _channel: ChannelId) -> Vec<ProxyId> {
-        Vec::new()
-    }
+    fn skipping_proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
 
     /// The pending events of a proxy that were cancelled, or whose successor it has settled, if it has any.
-    fn obsolete(&self, _proxy: ProxyId) -> Option<&SeqRanges> {
-        None
-    }
+    fn obsolete(&self, proxy: ProxyId) -> Option<&SeqRanges>;
 
     /// The pending events of a proxy that `newer` supersedes if the proxy selects it, descending.
-    fn superseded_by(&self, _proxy: ProxyId, _newer: Seq) -> impl Iterator<Item = Seq> {
-        std::iter::empty()
-    }
+    fn superseded_by(&self, proxy: ProxyId, newer: Seq) -> impl Iterator<Item = Seq>;
 
     /// The pending events of a proxy that supersede `older` if the proxy selects them, ascending.
-    fn superseding(&self, _proxy: ProxyId, _older: Seq) -> impl Iterator<Item = Seq> {
-        std::iter::empty()
-    }
+    fn superseding(&self, proxy: ProxyId, older: Seq) -> impl Iterator<Item = Seq>;
 
     /// For a new subscriber that begins at `from` with the last events of all subjects: the sequence at
     /// which the history follows them. Otherwise 0.
@@ -234,6 +237,20 @@ pub struct SlotView {
     pub waiting: u32,
     /// The event is a replayed dead letter, so it may have been delivered before.
     pub again: bool,
+}
+
+/// A sealed page: a range of events whose records are on disk until the leader loads them.
+#[derive(Debug, Clone, Copy)]
+pub struct PageView<'a> {
+    pub range: SeqRange,
+    pub first_accepted: Timestamp,
+    pub last_accepted: Timestamp,
+    /// Whether any of its events has a priority, a start time or a stop time.
+    pub has_priorities: bool,
+    pub has_starts: bool,
+    pub has_stops: bool,
+    /// The types of its events, each with their number.
+    pub types: &'a [(TypeId, u32)],
 }
 
 /// The replicated state of a proxy's filter.

@@ -16,6 +16,8 @@ pub enum SourceId {
     Bridges,
     Webhooks,
     Schedules,
+    /// The commands that seal and load pages.
+    Pages,
 }
 
 impl From<SourceId> for u64 {
@@ -30,6 +32,7 @@ impl From<SourceId> for u64 {
             SourceId::Bridges => (5, 0),
             SourceId::Webhooks => (6, 0),
             SourceId::Schedules => (7, 0),
+            SourceId::Pages => (8, 0),
         };
         kind << 56 | number & (u64::MAX >> 8)
     }

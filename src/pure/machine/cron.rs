@@ -150,7 +150,9 @@ impl Machine {
         let counts = |proxy: &Proxy| self.level < ProtocolLevel::V16 || !is_of_bridge(proxy.name());
         let events = [schedule.last.map(|(seq, _)| seq), schedule.extras.last_run];
         events.into_iter().flatten().find_map(|seq| {
-            channel.slot(seq).filter(|slot| slot.waiting > 0)?;
+            if !channel.is_sealed(seq) {
+                channel.slot(seq).filter(|slot| slot.waiting > 0)?;
+            }
             let mut proxies = self.proxies(channel.id());
             Some((seq, proxies.find(|of| counts(of) && self.is_pending(of.id(), seq))?))
         })

@@ -114,7 +114,7 @@ impl Command {
     }
 
     /// Whether its effect can depend on [`ProtocolLevel::V15`].
-    fn changes_with_version_15(&self) -> bool {
+    pub(super) fn changes_with_version_15(&self) -> bool {
         match self {
             Command::CreateProxy { start, .. }
             | Command::CreateWebhookProxy { start, .. }

@@ -7,7 +7,8 @@
 //! It holds users, access keys, hosts, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
 //! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
 //! nothing that the leader alone can derive, such as delivery order or credit. It stores filters as
-//! text and leases as records, and evaluates neither.
+//! text and leases as records, and evaluates neither. The slots of old events leave memory in *pages*:
+//! see `channel/page.rs`.
 //!
 //! Invariants:
 //! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.
@@ -102,6 +103,8 @@ pub use channel::Channel;
 pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
 pub use channel::live::LiveRun;
 pub use channel::loss::Loss;
+pub use channel::page::{Page, page_runs};
+pub use channel::sealed::SealedPage;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use channel::subjects::table::SubjectKey;
 pub use command::{

@@ -85,7 +85,7 @@ impl QuotaAccount {
     }
 
     /// The channel with the most history and the bytes to trim, if there is too much.
-    fn excess_history(&self) -> Option<(ChannelId, u64)> {
+    pub(super) fn excess_history(&self) -> Option<(ChannelId, u64)> {
         let excess =
             (self.held + self.replayed + self.history).saturating_sub(self.spec.max_bytes?);
         let &(history, id) = self.channels.last()?;

@@ -71,6 +71,9 @@ pub(super) enum HashKind {
     Quota = 80,
     TransactionIds = 90,
     TransactionAnswer = 91,
+    Page = 100,
+    SealedPage = 101,
+    PageCopy = 102,
 }
 
 /// The most words in a numeric term.

@@ -124,13 +124,17 @@ impl Holdings {
     fn of(machine: &Machine) -> Holdings {
         let mut all = Holdings::default();
         for channel in machine.channels() {
-            all.pending += channel.pending().events;
-            all.history += channel.retained().events.saturating_sub(channel.pending().events);
+            let sealed: u64 = channel.sealed_from(0).map(|sealed| sealed.pending().events).sum();
+            let pending = channel.pending().events.saturating_sub(sealed);
+            all.pending += pending;
+            all.history += channel.records_in_memory().saturating_sub(pending);
             all.ids += channel.dedup_usage().keys;
             all.subjects += channel.subject_usage().events;
         }
         let items = |channel: &&Channel| {
-            channel.retained().events + channel.dedup_usage().keys + channel.subject_usage().events
+            channel.records_in_memory()
+                + channel.dedup_usage().keys
+                + channel.subject_usage().events
         };
         let channels = machine.channels().filter(|channel| !channel.is_system());
         all.largest = channels.max_by_key(items).map(|channel| channel.name().clone());

@@ -141,6 +141,7 @@ impl RunningNode {
             token: token.clone(),
             timing: tuning.timing(),
             erase_within: tuning.erase_within,
+            event_records_max: tuning.event_records_max,
             snapshot_bytes_per_s: tuning.snapshot_bytes_per_s.0,
             scrub: consensus::Pace { bytes_per_s: tuning.scrub_bytes_per_s.0, ..defaults.scrub },
             snapshot_log_bytes: config.snapshot_log_bytes.0,

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::table::DEFINITIONS;
+use super::table::{BYTES_MAX, COUNT_MAX};
 use super::{Definition, Level, Qos, QosKey, SettingError};
 use crate::{RedeliveryDelays, parse};
 
@@ -76,10 +77,17 @@ impl QosKey {
     }
 
     /// The effective value: the first one set in `levels`, which lists the lowest level first, or
-    /// else the default.
+    /// else the default. The limits of the history take `retention` into account.
     pub fn resolve(self, levels: &[&Qos]) -> i64 {
         let set = levels.iter().find_map(|qos| qos.implied(self));
-        set.unwrap_or_else(|| self.definition().default)
+        let retention = || Some(QosKey::RETENTION.resolve(levels)).filter(|ms| *ms > 0);
+        let value = match self {
+            QosKey::HISTORY_AGE => set.filter(|ms| *ms > 0).into_iter().chain(retention()).min(),
+            QosKey::HISTORY_EVENTS => set.or_else(|| retention().map(|_| COUNT_MAX)),
+            QosKey::HISTORY_BYTES => set.or_else(|| retention().map(|_| BYTES_MAX)),
+            _ => set,
+        };
+        value.unwrap_or_else(|| self.definition().default)
     }
 }
 

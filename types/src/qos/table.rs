@@ -51,8 +51,8 @@ const SPAN_MS: i64 = u32::MAX as i64;
 /// The latest time of a property, in milliseconds since the Unix epoch: the year 9999.
 const MOMENT_MS: i64 = 253_402_300_799_999;
 const WEEK_MS: i64 = 604_800_000;
-const COUNT_MAX: i64 = 1 << 40;
-const BYTES_MAX: i64 = 1 << 50;
+pub(super) const COUNT_MAX: i64 = 1 << 40;
+pub(super) const BYTES_MAX: i64 = 1 << 50;
 /// Ten years in milliseconds.
 const AGE_MS: i64 = 315_360_000_000;
 
@@ -200,4 +200,6 @@ table! {
         "period of rate_limit; setting rate_limit sets it too";
     LOSS_PROTECTION = 53, since 17, "loss_protection" "LossProtection", Domain::Flag, default 0, CHANNEL,
         "whether every change of definitions that would lose the channel's events is refused, and all that deletion_protection refuses";
+    RETENTION = 54, since 17, "retention" "Retention", number(0, AGE_MS, "ms"), default 0, CHANNEL,
+        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; 0: off";
 }

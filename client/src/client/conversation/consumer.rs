@@ -294,7 +294,9 @@ impl Consumer {
         self.backlog = None;
         self.earlier_filter_errors = self.filter_errors.count;
         self.settling.attach(answer.proxy);
-        if self.options.name.is_none() && self.options.from == Start::New {
+        let is_relative =
+            self.options.from == Start::New || self.options.from.last_count().is_some();
+        if self.options.name.is_none() && is_relative {
             self.position.begin(answer.next_seq);
             // After a reconnection, do not go back before the original start.
             self.options.from = Start::Seq(answer.next_seq);

@@ -7,10 +7,13 @@
 //!
 //! Nor does settled history: a new index omits it. A proxy that is created in that history, as by a
 //! seek, has it added. A plain subscriber needs only start times, and those to come are all indexed.
+//!
+//! A new index omits sealed pages too. Their events have all started, and are added when a page is loaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::interests::Interests;
+use super::pages::KnownPages;
 use crate::dispatch::content::channel::ChannelFilters;
 use crate::dispatch::{SlotView, StateView};
 use crate::types::{
@@ -81,6 +84,7 @@ pub(crate) struct EventIndex {
     pub interests: Interests,
     /// The filters of proxies and plain subscribers.
     pub filters: ChannelFilters,
+    pub pages: KnownPages,
     /// Proxies with a type filter were notified of events before this sequence.
     notified: Seq,
     /// When to propose the collected `filtered` settlements.
@@ -120,11 +124,15 @@ impl EventIndex {
     pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = view.next_seq(channel) else { return };
         self.move_early_starts(view, channel);
-        if self.known == 0 || self.entered > 2 * self.kept + SLACK {
+        let is_due = self.known == 0 || self.entered > 2 * self.kept + SLACK;
+        if let Some(loaded) = self.pages.follow(view, channel).filter(|_| !is_due) {
+            for range in loaded {
+                self.entered += self.add_older(view, channel, range);
+            }
+            view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
+        } else {
             self.build(view, channel, now);
             self.complete_from = next;
-        } else {
-            view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
         }
         self.known = next;
     }
@@ -177,10 +185,17 @@ impl EventIndex {
         let new = proxies.iter().filter(|id| !self.built_for.contains(id));
         let first = new.filter_map(|id| view.next_unsettled(*id, 0)).min();
         let Some(first) = first.filter(|first| *first < self.complete_from) else { return };
+        self.kept +=
+            self.add_older(view, channel, SeqRange { first, last: self.complete_from - 1 });
+        self.complete_from = first;
+    }
+
+    /// Adds the events of a range, whose start times have passed. Returns their number.
+    fn add_older(&mut self, view: &impl StateView, channel: ChannelId, range: SeqRange) -> usize {
         // Gathered apart and merged, because each insertion would shift the ranges behind it.
         let mut older = EventIndex::default();
         for (seq, slot) in
-            view.marked(channel, first).take_while(|(seq, _)| *seq < self.complete_from)
+            view.marked(channel, range.first).take_while(|(seq, _)| *seq <= range.last)
         {
             older.enter(seq, &SlotView { start: Timestamp(0), ..slot });
         }
@@ -188,8 +203,7 @@ impl EventIndex {
         merge(&mut self.stops, older.stops);
         self.with_priority.insert_all(&older.with_priority);
         self.with_stop.insert_all(&older.with_stop);
-        self.kept += older.entered;
-        self.complete_from = first;
+        older.entered
     }
 
     /// How many events were entered by the last build and since.
@@ -226,11 +240,12 @@ impl EventIndex {
         self.filter_due.take_if(|due| *due <= now).is_some()
     }
 
-    /// Whether the index has seen all events, definitions and early starts of the channel.
+    /// Whether the index has seen all events, definitions, early starts and pages of the channel.
     pub fn is_current(&self, view: &impl StateView, channel: ChannelId) -> bool {
         view.next_seq(channel) == Some(self.notified)
             && self.definitions == Some(view.definitions(channel))
             && self.early_starts == view.early_starts(channel)
+            && self.pages.is_current(view, channel)
     }
 
     fn clear(&mut self) {

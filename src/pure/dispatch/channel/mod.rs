@@ -2,5 +2,6 @@
 
 pub mod index;
 pub mod interests;
+pub mod pages;
 pub mod run_queue;
 pub mod timers;

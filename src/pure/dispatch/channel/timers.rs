@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use super::index::EventIndex;
-use crate::dispatch::StateView;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::pages::first_sealed;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::settle::discard;
 use crate::dispatch::settle::expiry::ChannelBacklog;
+use crate::dispatch::{PageRead, StateView};
 use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The next due time of each channel that has one.
@@ -81,7 +82,9 @@ impl Dispatcher {
         };
         let index = self.indexes.entry(channel).or_default();
         let due = index.next_due();
+        let known_pages = index.pages.revision;
         index.extend(view, channel, now);
+        let have_pages_changed = index.pages.exist && index.pages.revision != known_pages;
         let definitions = view.definitions(channel);
         let known = index.definitions.replace(definitions);
         if known != Some(definitions) {
@@ -96,6 +99,9 @@ impl Dispatcher {
                 self.define_proxies(view, channel, &proxies, next);
                 self.wake_all(channel);
             }
+        }
+        if have_pages_changed {
+            self.wake_all(channel);
         }
         self.notify_filters(view, channel, next, now);
         for id in view.skipping_proxies(channel) {
@@ -315,12 +321,23 @@ impl Dispatcher {
             queue.take_filter_results(view, index);
             evaluated = evaluated.min(view.next_unsettled(id, queue.watermark()).unwrap_or(end));
         }
+        let proxies = view.proxies(channel);
+        if index.pages.exist && discard::needs_records(policy) {
+            let sealed =
+                proxies.iter().filter_map(|id| first_sealed(view, (channel, *id), |_| true));
+            if let Some(seq) = sealed.min() {
+                self.page_reads.push(PageRead { channel, seq, waits: true });
+                evaluated = evaluated.min(seq);
+            }
+        }
         let excess = excess.saturating_sub(end - evaluated);
         let seqs = index.discarded.iter().flat_map(|range| range.first..=range.last);
-        let waited = |seq: &u64| view.slot(channel, *seq).is_some_and(|slot| slot.waiting > 0);
+        let waited = |seq: &Seq| match view.slot(channel, *seq) {
+            Some(slot) => slot.waiting > 0,
+            None => index.pages.exist && proxies.iter().any(|id| view.is_pending(*id, *seq)),
+        };
         index.discarded = seqs.filter(waited).collect();
         let discarded = index.discarded.count();
-        let proxies = view.proxies(channel);
         if has_patterns {
             self.apply_filters(view, channel);
         }

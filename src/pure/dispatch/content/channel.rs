@@ -5,6 +5,7 @@
 //! own until it has reached the end of the channel.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::job::{FilterJob, FilterJobResult, JobEvent, JobKind, take_events};
@@ -29,6 +30,8 @@ pub(crate) struct ChannelFilters {
     last_caught_up: Option<Owner>,
     /// Members to wake after the next result, even if no event passed.
     watchers: BTreeSet<Owner>,
+    /// The sealed events at which members were found to wait, since this was last taken.
+    pub awaited: BTreeSet<Seq>,
     /// The errors of all plain subscribers in this tenure.
     pub subscriber_errors: FilterErrors,
 }
@@ -168,7 +171,7 @@ impl ChannelFilters {
         let end = view.next_seq(channel).filter(|_| self.running[kind as usize].is_none())?;
         // The channel's sequences start lower after a change of its reliability.
         self.live = self.live.min(end);
-        let ready = self.ready_members(view, end, now, woken);
+        let ready = self.ready_members(view, (channel, end), now, woken);
         let has_live = self.behind.len() < self.members.len();
         let joins = |member: &Member| member.is_near || (has_live && member.watermark >= self.live);
         let takes_part = |owner: &Owner| joins(&self.members[owner]) == (kind == JobKind::Live);
@@ -188,9 +191,15 @@ impl ChannelFilters {
                 (from, next.proxy().filter(|_| ready.len() == 1))
             }
         };
+        // A job ends before a sealed page.
+        let stop = view.sealed_from(channel, from).map_or(end, |page| page.range.first);
+        if stop < end && stop <= from {
+            self.awaited.insert(from);
+            return None;
+        }
         let (events, upto) = match alone {
-            Some(proxy) => take_events(pending(view, channel, proxy, from), end),
-            None => take_events(retained(view, channel, from), end),
+            Some(proxy) => take_events(pending(view, (channel, proxy), from..stop), stop),
+            None => take_events(retained(view, channel, from..stop), stop),
         };
         let roster = self.roster();
         let behind = roster.positions(ready.iter());
@@ -209,6 +218,7 @@ impl ChannelFilters {
                 let nothing = FilterJobResult { channel, kind, unreadable: None, matches: vec![] };
                 woken.extend(self.advance(view, &running, nothing, now));
             }
+            self.awaited.extend((stop < end).then_some(stop));
             return None;
         }
         self.running[kind as usize] = Some(running);
@@ -220,7 +230,7 @@ impl ChannelFilters {
     fn ready_members(
         &mut self,
         view: &impl StateView,
-        end: Seq,
+        (channel, end): (ChannelId, Seq),
         now: Timestamp,
         woken: &mut Vec<Owner>,
     ) -> Vec<Owner> {
@@ -234,7 +244,12 @@ impl ChannelFilters {
                 woken.push(*owner);
             }
             member.is_near |= member.watermark >= end;
-            if !member.is_blocked && member.retry.is_none_or(|retry| retry <= now) {
+            if member.is_blocked || member.retry.is_some_and(|retry| retry > now) {
+                continue;
+            }
+            if view.sealed_at(channel, member.watermark).is_some() {
+                self.awaited.insert(member.watermark);
+            } else {
                 ready.push(*owner);
             }
         }
@@ -298,7 +313,8 @@ impl ChannelFilters {
             // Only a filter that does not parse stops at the first event.
             let is_broken = stopped_at == Some(running.first);
             let waits = unreadable == Some(member.watermark);
-            if is_broken || (waits && view.slot(channel, member.watermark).is_some()) {
+            let retained = view.next_retained(channel, member.watermark);
+            if is_broken || (waits && retained.is_some_and(|(seq, _)| seq == member.watermark)) {
                 member.retry = Some(now.plus_millis(limits::UNREADABLE_RETRY_MS));
             }
             if kind == JobKind::Live && is_whole && !member.is_blocked && upto >= self.live {
@@ -353,26 +369,27 @@ impl Roster {
     }
 }
 
-/// The retained events of a channel from `from` on.
+/// The retained events of a channel in a range without sealed pages.
 fn retained(
     view: &impl StateView,
     channel: ChannelId,
-    from: Seq,
+    range: Range<Seq>,
 ) -> impl Iterator<Item = JobEvent> {
     let next = move |(seq, _): &(Seq, _)| view.next_retained(channel, seq + 1);
-    let events = std::iter::successors(view.next_retained(channel, from), next);
-    events.map(|(seq, slot)| (seq, slot.key, slot.size))
+    let events = std::iter::successors(view.next_retained(channel, range.start), next);
+    let events = events.take_while(move |(seq, _)| *seq < range.end);
+    events.filter_map(|(seq, slot)| slot.map(|slot| (seq, slot.key, slot.size)))
 }
 
-/// The unsettled events of a proxy from `from` on.
+/// The unsettled events of a proxy in such a range.
 fn pending(
     view: &impl StateView,
-    channel: ChannelId,
-    proxy: ProxyId,
-    from: Seq,
+    (channel, proxy): (ChannelId, ProxyId),
+    range: Range<Seq>,
 ) -> impl Iterator<Item = JobEvent> {
     let next = move |run: &SeqRange| view.unsettled_from(proxy, run.last + 1);
-    let runs = std::iter::successors(view.unsettled_from(proxy, from), next);
+    let runs = std::iter::successors(view.unsettled_from(proxy, range.start), next);
     let event = move |seq| view.slot(channel, seq).map(|slot| (seq, slot.key, slot.size));
-    runs.flat_map(|run| run.first..=run.last).filter_map(event)
+    let seqs = runs.flat_map(|run| run.first..=run.last);
+    seqs.take_while(move |seq| *seq < range.end).filter_map(event)
 }

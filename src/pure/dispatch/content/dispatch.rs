@@ -8,7 +8,7 @@ use super::job::{FilterAction, FilterJobResult, JobKind};
 use crate::dispatch::fanout::Cursor;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
-use crate::dispatch::{ConsumerKey, Dispatcher, Pull, StateView};
+use crate::dispatch::{ConsumerKey, Dispatcher, PageRead, Pull, StateView};
 use crate::fairness::RoundRobin;
 use crate::filter::Selector;
 use crate::types::{ChannelId, FilterErrors, ProxyId, Rejection, Seq, Timestamp, limits};
@@ -117,8 +117,8 @@ impl Dispatcher {
         all.filter(|(_, errors)| errors.count > 0).map(|(id, e)| (id, e.clone())).collect()
     }
 
-    /// Like [`Dispatcher::pull`]. With a filter, the request does not end empty before the events
-    /// accepted so far are evaluated, for up to [`limits::FILTER_PULL_WAIT_MS`].
+    /// Like [`Dispatcher::pull`]. The request does not end empty before its page is loaded and a
+    /// filter has evaluated the events accepted so far, for up to [`limits::FILTER_PULL_WAIT_MS`].
     pub fn pull_evaluated(
         &mut self,
         view: &impl StateView,
@@ -128,6 +128,7 @@ impl Dispatcher {
     ) -> Result<(), Rejection> {
         let latest = now.plus_millis(limits::FILTER_PULL_WAIT_MS);
         let origin = self.consumers.origin(consumer).filter(|origin| match origin.proxy {
+            _ if view.sealed_from(origin.channel, 0).is_some() => true,
             Some(proxy) => view.filter(proxy).is_some(),
             None => self.cursors.get(&consumer).is_some_and(|cursor| cursor.filter.is_some()),
         });
@@ -151,6 +152,7 @@ impl Dispatcher {
             let Some(index) = self.indexes.get(&origin.channel) else { continue };
             let queue = origin.proxy.and_then(|proxy| self.queues.get(&proxy));
             let waits = self.run_queue.waits(origin.channel, owner)
+                || self.awaits_page(owner)
                 || queue.and_then(|q| q.filter.as_ref()).is_some_and(|f| f.awaits_barrier())
                 || index.filters.watermark(owner).is_some_and(|watermark| watermark < pull.end);
             if waits && !index.filters.is_stalled(owner) {
@@ -202,7 +204,14 @@ impl Dispatcher {
             self.refresh_if_stale(view, channel, now);
             let Some(index) = self.indexes.get_mut(&channel) else { continue };
             let mut woken = Vec::new();
-            if let Some(job) = index.filters.plan(view, (channel, kind), now, &mut woken) {
+            let job = index.filters.plan(view, (channel, kind), now, &mut woken);
+            let awaited =
+                std::mem::take(&mut index.filters.awaited).into_iter().map(|seq| (seq, true));
+            let first =
+                job.as_ref().and_then(|job| job.events.first()).filter(|_| index.pages.exist);
+            let reads = awaited.chain(first.map(|(seq, _)| (*seq, false)));
+            self.page_reads.extend(reads.map(|(seq, waits)| PageRead { channel, seq, waits }));
+            if let Some(job) = job {
                 self.filter_work.running[kind as usize] += 1;
                 self.filter_work.actions.push(FilterAction::Evaluate(job));
             }

@@ -147,7 +147,7 @@ impl Dispatcher {
         facts.activity.failed_attempts = failures.map_or(0, |failures| failures.count);
         let mut earliest = now;
         for entry in self.window_of(proxy) {
-            facts.count_failures(entry.failed);
+            facts.count_failures(entry.attempts.failed);
             if let State::InFlight { since, .. } = entry.state {
                 facts.activity.running += 1;
                 earliest = earliest.min(since);

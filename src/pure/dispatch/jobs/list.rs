@@ -82,7 +82,7 @@ impl Dispatcher {
         if let Some(entry) = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq)) {
             job.state = state_of(entry);
             job.attempts = entry.delivery;
-            job.failed_attempts = entry.failed;
+            job.failed_attempts = entry.attempts.failed;
             match entry.state {
                 State::InFlight { since, due, .. } => {
                     job.running_ms = Some(now.millis_since(since));
@@ -119,7 +119,7 @@ impl Dispatcher {
         (job.attempts > 0 || job.state == JobState::Delayed).then_some(job)
     }
 
-    pub(super) fn window_of(&self, proxy: ProxyId) -> impl Iterator<Item = &WindowEntry> {
+    pub(crate) fn window_of(&self, proxy: ProxyId) -> impl Iterator<Item = &WindowEntry> {
         self.queues.get(&proxy).into_iter().flat_map(|queue| queue.window.iter())
     }
 

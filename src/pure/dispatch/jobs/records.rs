@@ -87,7 +87,8 @@ impl Dispatcher {
             queue.records.may_have_jobs = is_on;
             let Some(known) = view.job_records(*proxy).filter(|_| is_on) else { continue };
             // These jobs began or failed before the last node was upgraded.
-            let lasting = queue.window.iter().filter(|entry| entry.has_record || entry.failed > 0);
+            let lasting =
+                queue.window.iter().filter(|entry| entry.has_record || entry.attempts.failed > 0);
             let missing: Vec<Seq> = lasting
                 .map(|entry| entry.seq)
                 .filter(|seq| known.attempts.get(*seq).is_none())

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use super::attempts::{Attempts, Logged};
 use super::queue::Queue;
 use super::records::Protected;
 use super::window::{State, WindowEntry};
@@ -150,9 +151,7 @@ impl Queue {
             }
             return;
         };
-        entry.counted |= entry.failed > 0 && entry.unrecorded == 0;
-        entry.unrecorded = entry.unrecorded.saturating_sub(1);
-        entry.failed = entry.failed.saturating_sub(1);
+        entry.attempts.resume();
         self.forget_range(SeqRange::one(seq));
         self.adopt(view, WindowEntry { state, is_lenient: true, ..entry });
     }
@@ -276,17 +275,14 @@ impl Queue {
             view.leases(self.id).and_then(|table| table.get(seq)).map_or(0, |r| r.failed);
         let delayed = view.delay(self.id, seq).map_or(0, |delay| delay.failed);
         let earlier = lease.delivery.checked_sub(1).filter(|earlier| delayed <= *earlier)?;
-        // The attempts in the log may include this one: see `count_head`.
-        let attempts = view.attempts(self.id, seq);
-        let failed = recorded.max(delayed).max(attempts.saturating_sub(1)).min(earlier);
+        let counted = view.attempts(self.id, seq);
+        let logged = Logged { failed: recorded.max(delayed), counted, has_unused: false };
         Some(WindowEntry {
             seq,
             key: slot.order_key,
             tenure: lease.tenure,
             delivery: lease.delivery,
-            failed,
-            counted: attempts > failed,
-            unrecorded: failed.saturating_sub(attempts).try_into().unwrap_or(u8::MAX),
+            attempts: Attempts::inherited(logged, earlier),
             length_ms: None,
             has_record: false,
             is_lenient: false,

@@ -72,7 +72,7 @@ impl Queue {
     }
 
     fn pause_up_to(&self, seq: Seq, max_ms: u64, now: Timestamp) -> Option<Timestamp> {
-        let failures = self.window.get(seq)?.failed.saturating_add(1);
+        let failures = self.window.get(seq)?.attempts.failed.saturating_add(1);
         // A hash spreads the events that fail together, and keeps dispatch deterministic.
         let random = xxh3_64_with_seed(&seq.to_le_bytes(), now.0 ^ self.id.0);
         let pause = self.definition.service.backoff.doubling(failures, max_ms, random);

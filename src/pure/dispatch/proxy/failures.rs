@@ -174,7 +174,7 @@ impl Dispatcher {
 
     pub fn is_suspect(&self, proxy: ProxyId, seq: Seq) -> bool {
         let Some(queue) = self.queues.get(&proxy) else { return false };
-        queue.window.get(seq).is_some_and(|entry| queue.is_suspect(seq, entry.failed))
+        queue.window.get(seq).is_some_and(|entry| queue.is_suspect(seq, entry.attempts.failed))
     }
 
     /// The first suspect among these deliveries.

@@ -50,8 +50,13 @@ impl Queue {
         {
             if let Some(slot) = view.slot(self.definition.channel, seq) {
                 self.key_order.hold(seq, slot.order_key, seen);
+                from = seq.checked_add(1);
+            } else {
+                let page = view.sealed_at(self.definition.channel, seq);
+                let last = page.map_or(seq, |page| page.range.last.min(range.last));
+                self.pages.unknown_keys.insert_range(SeqRange { first: seq, last });
+                from = last.checked_add(1);
             }
-            from = seq.checked_add(1);
             left -= 1;
         }
     }
@@ -79,7 +84,10 @@ impl Queue {
         let before = std::mem::replace(&mut self.key_order, KeyOrder::new(rules));
         self.key_order.has_batches = before.has_batches;
         for (seq, event) in before.outstanding {
-            if rules.is_ordered && view.slot(self.definition.channel, seq).is_some() {
+            let channel = self.definition.channel;
+            if rules.is_ordered
+                && (view.slot(channel, seq).is_some() || view.is_sealed(channel, seq))
+            {
                 self.key_order.hold(seq, event.key, event.seen);
             }
         }
@@ -111,7 +119,7 @@ impl Queue {
         let Some(&(_, (rank, seq))) = first.filter(|(other, _)| *other == key) else { return };
         parked.remove(&(key, (rank, seq)));
         let Some(entry) = self.window.get(seq) else { return };
-        if Retries::is_for(entry.failed, &self.definition.service) {
+        if Retries::is_for(entry.attempts.failed, &self.definition.service) {
             self.retries.ready.insert((entry.rank, seq));
         } else {
             self.ready.insert((entry.rank, seq));

@@ -1,5 +1,6 @@
 //! The delivery state of one durable proxy: which events are in flight, and which goes next.
 
+pub mod attempts;
 pub mod claims;
 pub mod delays;
 pub mod exclusive;
@@ -9,6 +10,7 @@ pub mod keys;
 pub mod lease;
 pub mod lease_rules;
 pub mod next;
+pub mod pages;
 pub mod place_set;
 pub mod progress;
 pub mod queue;

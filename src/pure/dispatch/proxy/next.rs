@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 
+use super::attempts::Attempts;
 use super::place_set::Place;
 use super::progress::Scope;
 use super::queue::Queue;
@@ -24,12 +25,7 @@ pub(super) struct Next {
     pub earlier: Option<Lease>,
     /// See [`WindowEntry::has_record`].
     pub has_record: bool,
-    /// Attempts that failed in this tenure.
-    pub failed: u32,
-    /// See [`WindowEntry::counted`].
-    pub counted: bool,
-    /// See [`WindowEntry::unrecorded`].
-    pub unrecorded: u8,
+    pub attempts: Attempts,
     /// It is known that its key lets it go.
     pub is_admitted: bool,
 }
@@ -61,8 +57,14 @@ impl Queue {
         if let Some((_, seq)) = retry.or(first.filter(|_| is_ready)) {
             return self.take_ready(seq);
         }
-        let (place, source) = first.and(new)?;
-        let may_take = self.reads_left > 0 || matches!(source, Source::Key(_));
+        let Some((place, source)) = first.and(new) else {
+            if self.may_grow() || ready.is_some() {
+                self.pages.stall_at_horizon();
+            }
+            return None;
+        };
+        let may_take = (self.reads_left > 0 || matches!(source, Source::Key(_)))
+            && !self.awaits_page(context.view, context.index, place.1);
         may_take.then(|| self.take_new(place, source))
     }
 
@@ -79,7 +81,9 @@ impl Queue {
         let scope = self.scope(context, &service);
         if let Some(seq) = self.key_order.after_batch(key) {
             let entry = self.window.get(seq)?;
-            if entry.state != State::Ready || seq >= scope.end || self.is_suspect(seq, entry.failed)
+            if entry.state != State::Ready
+                || seq >= scope.end
+                || self.is_suspect(seq, entry.attempts.failed)
             {
                 return None;
             }
@@ -89,7 +93,8 @@ impl Queue {
         let place =
             self.key_order.first_of(key, |seq| context.view.is_pending(scope.proxy, seq))?;
         let is_next = unread.is_none_or(|(other, _)| place < other);
-        (is_next && self.may_grow()).then(|| self.take_new(place, Source::Key(key)))
+        (is_next && self.may_grow() && !self.awaits_page(context.view, context.index, place.1))
+            .then(|| self.take_new(place, Source::Key(key)))
     }
 
     /// Lets a fair proxy read ahead also while its consumers are busy.
@@ -109,6 +114,9 @@ impl Queue {
                 && self.key_order.may_read_ahead()
                 && !self.key_order.outstanding.contains_key(&seq);
             let Some(slot) = may_wait.then(|| view.slot(scope.channel, seq)).flatten() else {
+                if may_wait && view.is_sealed(scope.channel, seq) {
+                    self.pages.ask_for(seq);
+                }
                 return Some((place, source));
             };
             let next = self.take_new(place, source);
@@ -146,23 +154,11 @@ impl Queue {
 
     fn take_ready(&mut self, seq: Seq) -> Option<Next> {
         let entry = self.window.get(seq)?;
-        let WindowEntry {
-            rank, delivery: delivered, failed, counted, unrecorded, has_record, ..
-        } = *entry;
+        let WindowEntry { rank, delivery: delivered, attempts, has_record, .. } = *entry;
         let earlier = Some(entry.lease()).filter(|lease| lease.tenure < self.tenure);
         self.ready.remove(&(rank, seq));
         self.retries.ready.remove(&(rank, seq));
-        Some(Next {
-            seq,
-            rank,
-            delivered,
-            earlier,
-            has_record,
-            failed,
-            counted,
-            unrecorded,
-            is_admitted: false,
-        })
+        Some(Next { seq, rank, delivered, earlier, has_record, attempts, is_admitted: false })
     }
 
     fn take_new(&mut self, (rank, seq): Place, source: Source) -> Next {
@@ -200,6 +196,9 @@ impl Queue {
         let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
         let key_order = &self.key_order;
         let excluded = self.filter.as_ref().map(|filter| &filter.excluded);
+        // Ordered keys cannot pass events whose keys are unknown.
+        let unreadable = Some(&scope.index.pages.unreadable);
+        let unreadable = unreadable.filter(|pages| !pages.is_empty() && !scope.service.by_key);
         let tenure = self.tenure.0;
         let near = Cell::new(self.near_settling);
         let skip = |seq: Seq| {
@@ -210,6 +209,9 @@ impl Queue {
                 return Some(range.last + 1);
             }
             if let Some(range) = excluded.and_then(|excluded| excluded.around(seq)) {
+                return Some(range.last + 1);
+            }
+            if let Some(range) = unreadable.and_then(|pages| pages.around(seq)) {
                 return Some(range.last + 1);
             }
             if planted(Bug::InFlightSkipped)

@@ -57,7 +57,8 @@ pub(crate) struct Scope<'a> {
     pub channel: ChannelId,
     pub service: &'a ProxyQos,
     pub index: &'a EventIndex,
-    /// Events from this sequence on are treated as not yet arrived: a filter has to evaluate them.
+    /// Events from this sequence on are treated as not yet arrived: a filter has to evaluate them, or
+    /// their page has to be loaded.
     pub end: Seq,
     pub now: Timestamp,
 }
@@ -105,7 +106,7 @@ impl Progress {
     /// In deadline order, the deadline of the next event. `waiting` is the lowest rank that was read ahead.
     pub fn next_end(&self, waiting: Option<Rank>) -> Option<Timestamp> {
         let rank = self.found.1.min(waiting.unwrap_or(Rank::MAX));
-        let by_end = self.order == Order::Deadline && rank < Rank::MAX;
+        let by_end = self.order == Order::Deadline && (0..Rank::MAX).contains(&rank);
         by_end.then_some(Timestamp(rank.unsigned_abs()))
     }
 
@@ -146,7 +147,8 @@ impl Progress {
                 let found = by_class.into_iter().chain(oldest.map(|seq| (BY_AGE, seq)));
                 let ranked = found.map(|(cursor, seq)| {
                     let slot = view.slot(scope.channel, seq);
-                    (slot.map_or(Rank::MAX, |slot| rank(scope.service, &slot)), seq, cursor)
+                    // A sealed event may be the most urgent one, so it comes first and is waited for.
+                    (slot.map_or(Rank::MIN, |slot| rank(scope.service, &slot)), seq, cursor)
                 });
                 ranked.min()
             }
@@ -264,6 +266,9 @@ impl Progress {
             }
             if must_check {
                 let Some(slot) = view.slot(scope.channel, seq) else {
+                    if view.is_sealed(scope.channel, seq) {
+                        break Some(seq);
+                    }
                     seq += 1;
                     continue;
                 };
@@ -396,6 +401,9 @@ impl PassedEvents {
             for seq in returned.chain(&self.released) {
                 match view.slot(scope.channel, seq) {
                     Some(slot) => drop(self.ranked.insert((rank(scope.service, &slot), seq))),
+                    None if view.is_sealed(scope.channel, seq) => {
+                        self.ranked.insert((ordinary(scope.service.order), seq));
+                    }
                     None => gone.insert(seq),
                 }
             }

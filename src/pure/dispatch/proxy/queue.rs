@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::exclusive::HolderState;
 use super::failures::{Failure, Failures, Reasons};
 use super::key_order::{KeyOrder, KeyRules};
+use super::pages::ProxyPages;
 use super::progress::{PassedEvents, Progress};
 use super::records::Records;
 use super::retries::Retries;
@@ -59,6 +60,7 @@ pub(crate) struct Queue {
     /// The channel's count of cancellations when the window was last checked for them.
     cancellations: u64,
     pub(crate) subjects: Subjects,
+    pub(crate) pages: ProxyPages,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
     pub(crate) passed: PassedEvents,
@@ -134,6 +136,7 @@ impl Queue {
             seek_end: 0,
             cancellations: 0,
             subjects: Subjects::default(),
+            pages: ProxyPages::default(),
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),
             reads_left: limits::DISPATCH_EVENTS_MAX,
@@ -264,8 +267,7 @@ impl Queue {
     /// report them.
     pub fn terminate(&mut self, view: &impl StateView, range: SeqRange, reason: &str) {
         let unrecorded = |slot: &WindowEntry| {
-            let is_attempt = matches!(slot.state, State::InFlight { .. }) || slot.failed == 0;
-            (slot.seq, u32::from(slot.unrecorded) + u32::from(is_attempt && !slot.counted))
+            (slot.seq, slot.attempts.missing_at_end(slot.state.is_in_flight()))
         };
         let mut attempts: Vec<(Seq, u32)> = self.window.range(range).map(unrecorded).collect();
         // An earlier leader delivered these. Attempts on record may include the last one already.
@@ -537,7 +539,7 @@ impl Queue {
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
     fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
         if self.count_failure(seq, until, failure) {
-            let unrecorded = self.window.get(seq).map_or(0, |slot| slot.unrecorded);
+            let unrecorded = self.window.get(seq).map_or(0, |slot| slot.attempts.unrecorded);
             self.record_attempts(seq, unrecorded.into());
             self.exhaust(SeqRange::one(seq));
         }
@@ -547,17 +549,13 @@ impl Queue {
     fn count_failure(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) -> bool {
         let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return false };
-        slot.failed = slot.failed.saturating_add(1);
         // However short the attempt was, the next leader is to know of it.
         slot.has_record |= self.records.has_jobs();
-        let counted = std::mem::take(&mut slot.counted);
-        let spent = max > 0 && slot.failed >= max;
         // Record the last attempt too: dead-lettering may take long to commit.
-        match (counted, max) {
-            (true, _) => {}
-            (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
-            (false, _) => self.unproposed.count(seq),
+        if slot.attempts.fail(max) {
+            self.unproposed.count(seq);
         }
+        let spent = slot.attempts.are_exhausted(max);
         self.note_failure(seq, failure, spent);
         // The lease is over, even if a dead letter is lost with this leader.
         self.retry(seq, until.filter(|_| !spent));
@@ -567,7 +565,7 @@ impl Queue {
     /// Requeues a failed event and records its delay, if any.
     pub(super) fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
         if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
-            self.unproposed.delay(seq, Delay { until, failed: slot.failed });
+            self.unproposed.delay(seq, Delay { until, failed: slot.attempts.failed });
         }
         self.requeue(seq, until);
     }
@@ -593,7 +591,8 @@ impl Queue {
         }
         let before = slot.state;
         // Without a record, the next leader takes an attempt that was counted ahead for a failed one.
-        let needs_record = slot.has_record || (slot.counted && self.records.has_jobs());
+        let needs_record =
+            slot.has_record || (slot.attempts.is_counted_ahead && self.records.has_jobs());
         let ends_record = needs_record && matches!(slot.state, State::InFlight { .. });
         match until {
             Some(until) => {
@@ -608,7 +607,7 @@ impl Queue {
                 if planted(Bug::PriorityLost) {
                     slot.rank = Rank::MAX;
                 }
-                match Retries::is_for(slot.failed, &self.definition.service) {
+                match Retries::is_for(slot.attempts.failed, &self.definition.service) {
                     true => self.retries.ready.insert((slot.rank, seq)),
                     false => self.ready.insert((slot.rank, seq)),
                 };

@@ -171,7 +171,7 @@ impl Records {
             }),
             _ => None,
         };
-        LeaseRecord { lease: entry.lease(), failed: entry.failed, holder }
+        LeaseRecord { lease: entry.lease(), failed: entry.attempts.failed, holder }
     }
 }
 

@@ -3,6 +3,7 @@
 //! Only the module `next` chooses events. [`Queue::serve`] applies suspension, pacing and the rate
 //! limit before it.
 
+use super::attempts::Logged;
 use super::next::Next;
 use super::progress::Scope;
 use super::queue::Queue;
@@ -16,6 +17,9 @@ use crate::dispatch::jobs::records::has_unused_attempt;
 use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey};
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
+
+/// How long a redelivery waits before it looks again whether its page has been loaded.
+const PAGE_WAIT_MS: u64 = 100;
 
 /// A deliverable event.
 struct Candidate {
@@ -82,6 +86,7 @@ impl Queue {
                 && self.turns.front().is_some()
                 && self.may_grow()
                 && self.reads_left > 0
+                && !self.pages.is_stalled
             {
                 // The rest of the batch is not deliverable yet; it will be collected into a new
                 // batch.
@@ -121,7 +126,7 @@ impl Queue {
         service: &'a ProxyQos,
     ) -> Scope<'a> {
         let DispatchContext { index, now, .. } = *context;
-        let (channel, end) = (self.definition.channel, self.watermark());
+        let (channel, end) = (self.definition.channel, self.watermark().min(self.pages.end()));
         Scope { proxy: self.id, channel, service, index, end, now }
     }
 
@@ -218,7 +223,8 @@ impl Queue {
                 candidate
             };
             let key = candidate.event.order_key;
-            let Next { seq, rank, failed, .. } = candidate.next;
+            let Next { seq, rank, attempts, .. } = candidate.next;
+            let failed = attempts.failed;
             let goes_alone = self.is_suspect(seq, failed) && consumers.pulls(consumer);
             if goes_alone && consumers.end_pull(consumer, out) {
                 self.put_back((rank, seq), failed);
@@ -284,6 +290,12 @@ impl Queue {
         let gone = next.delivered > 0 && !view.is_pending(self.id, seq);
         let slot = view.slot(self.definition.channel, seq).filter(|_| !gone);
         let Some(slot) = slot else {
+            if !gone && self.window.holds(seq) && view.is_sealed(self.definition.channel, seq) {
+                // It was delivered while its page was being sealed.
+                self.pages.stall_at(seq);
+                self.requeue(seq, Some(context.now.plus_millis(PAGE_WAIT_MS)));
+                return None;
+            }
             self.forget_range(SeqRange::one(seq));
             self.release_keys(SeqRange::one(seq));
             return None;
@@ -326,30 +338,25 @@ impl Queue {
         if let Some(record) = record {
             (next.earlier, next.has_record) = (Some(record.lease), true);
         }
-        let failed_before = delay.failed.max(record.map_or(0, |record| record.failed));
-        next.failed = next.failed.max(failed_before);
-        if failed_before > 0 {
-            let unrecorded = failed_before.saturating_sub(view.attempts(self.id, seq));
-            next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
+        let max = self.definition.service.max_deliveries;
+        let failed = delay.failed.max(record.map_or(0, |record| record.failed));
+        if failed > 0 || max > 0 {
+            let counted = view.attempts(self.id, seq);
+            // A delay that still runs has seen no delivery. So if it knows of 2 failures and the log counts 3
+            // attempts, the third was counted ahead for a delivery that ended in a snooze.
+            let has_unused = (delay.until > context.now && counted > delay.failed)
+                || (record.is_some() && has_unused_attempt(view, self.id, seq));
+            next.attempts.merge(Logged { failed, counted, has_unused }, max);
         }
         let failures = is_inherited.then(|| self.inherit_failures(view, seq).cloned()).flatten();
-        let max = self.definition.service.max_deliveries;
-        if max > 0 {
-            // Nothing was delivered since a running delay began. So a further attempt on record was counted
-            // ahead, for a delivery that ended in a snooze, and stands for the next one.
-            next.counted |= delay.until > context.now && view.attempts(self.id, seq) > delay.failed;
-            next.counted |= record.is_some() && has_unused_attempt(view, self.id, seq);
-            let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
-            next.failed = next.failed.max(recorded);
-            if next.failed >= max {
-                if self.definition.service.by_key {
-                    // Later events of its key wait until it is dead-lettered.
-                    self.key_order.mark_outstanding(seq, slot.order_key);
-                }
-                self.record_attempts(seq, next.unrecorded.into());
-                self.exhaust(SeqRange::one(seq));
-                return None;
+        if next.attempts.are_exhausted(max) {
+            if self.definition.service.by_key {
+                // Later events of its key wait until it is dead-lettered.
+                self.key_order.mark_outstanding(seq, slot.order_key);
             }
+            self.record_attempts(seq, next.attempts.unrecorded.into());
+            self.exhaust(SeqRange::one(seq));
+            return None;
         }
         if planted(Bug::DelayForgotten) {
             return Some(Candidate { next, event: slot });
@@ -367,31 +374,29 @@ impl Queue {
             self.key_order.parked.insert(parked);
             return None;
         }
-        if failures.is_some_and(|of| of.is_suspect(next.failed, max)) {
+        if failures.is_some_and(|of| of.is_suspect(next.attempts.failed, max)) {
             // A suspect may have to wait for a pull of its own.
             self.enter_window(&next, &slot);
-            next.delivered = next.failed;
+            next.delivered = next.attempts.failed;
         }
         Some(Candidate { next, event: slot })
     }
 
     /// Puts an event that was delivered before into the window, to wait there.
     fn enter_window(&mut self, next: &Next, event: &SlotView) {
-        let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
+        let Next { seq, rank, earlier, has_record, attempts, .. } = *next;
         if self.definition.service.by_key {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
         let tenure = earlier.map_or(self.tenure, |lease| lease.tenure);
-        let delivery = failed.max(earlier.map_or(1, |lease| lease.delivery));
+        let delivery = attempts.failed.max(earlier.map_or(1, |lease| lease.delivery));
         let (user, state, length_ms) = (UserKey::UNKNOWN, State::Ready, None);
         self.window.put(WindowEntry {
             seq,
             key: event.order_key,
             tenure,
             delivery,
-            failed,
-            counted,
-            unrecorded,
+            attempts,
             length_ms,
             has_record,
             is_lenient: false,
@@ -412,12 +417,13 @@ impl Queue {
         now: Timestamp,
     ) -> Delivery {
         let Candidate { next, event } = candidate;
-        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded, .. } =
-            next;
+        let Next { seq, rank, delivered, earlier, has_record, mut attempts, .. } = next;
         let mut earlier_tenure = event.key.index < self.tenure.0;
-        let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
+        if !attempts.is_counted_ahead && delivered == 0 && earlier_tenure {
+            attempts.is_counted_ahead = self.count_head(seq);
+        }
         let before = earlier.map_or(0, |lease| lease.delivery);
-        let delivery = delivered.max(before).max(failed).saturating_add(1);
+        let delivery = delivered.max(before).max(attempts.failed).saturating_add(1);
         if self.definition.service.by_key {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
@@ -428,9 +434,7 @@ impl Queue {
             key: event.order_key,
             tenure,
             delivery,
-            failed,
-            counted,
-            unrecorded,
+            attempts,
             length_ms,
             has_record,
             is_lenient,

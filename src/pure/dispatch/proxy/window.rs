@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::attempts::Attempts;
 use super::ring::Ring;
 use crate::dispatch::channel::index::Rank;
 use crate::dispatch::{ConsumerKey, UserKey, WorkerKey};
@@ -16,13 +17,8 @@ pub(crate) struct WindowEntry {
     pub tenure: Tenure,
     /// Number of its latest delivery.
     pub delivery: u32,
-    /// Failed attempts known before that delivery, or after it if it failed.
-    pub failed: u32,
-    /// An attempt was recorded in advance and has not failed yet.
-    pub counted: bool,
-    /// Failed attempts that were not put on record, because deliveries had no limit then. They are
-    /// recorded if the event becomes a dead letter.
-    pub unrecorded: u8,
+    /// The failed attempts before that delivery, and with it if it has failed.
+    pub attempts: Attempts,
     /// The length that a pull or a touch has chosen for its lease, in milliseconds.
     pub length_ms: Option<u32>,
     /// The log has, or will have, a lease record of it.
@@ -195,9 +191,7 @@ mod tests {
             length_ms: None,
             has_record: false,
             is_lenient: false,
-            failed: 0,
-            counted: false,
-            unrecorded: 0,
+            attempts: Attempts::default(),
             rank: 0,
             user: UserKey::UNNAMED,
             worker: WorkerKey::UNKNOWN,

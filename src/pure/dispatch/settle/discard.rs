@@ -25,6 +25,12 @@ pub(crate) trait DiscardCandidates {
     fn next_free(&self, seq: Seq) -> Seq;
 }
 
+/// Whether the policy compares the events' records. It then chooses only among the events before the first
+/// sealed one, and only those that would go whatever the later ones are.
+pub(crate) fn needs_records(policy: Discard) -> bool {
+    matches!(policy, Discard::Priority | Discard::Deadline)
+}
+
 /// Chooses `count` events by the policy, or fewer if no more may be discarded.
 pub(crate) fn choose(
     candidates: &impl DiscardCandidates,

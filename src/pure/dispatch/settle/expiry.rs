@@ -4,6 +4,7 @@
 use super::discard::{self, DiscardCandidates};
 use crate::dispatch::channel::index::{EventIndex, rank};
 use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::pages::first_sealed;
 use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::retries::Retries;
@@ -25,6 +26,7 @@ impl Queue {
         {
             self.reorder(view);
         }
+        self.follow_pages(view, index);
         let unfiltered = self.apply_filter(view, index);
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
@@ -37,12 +39,7 @@ impl Queue {
     /// others are considered again.
     pub fn reorder(&mut self, view: &impl StateView) {
         let service = self.definition.service;
-        // If such a settlement fails, the new cursor cannot tell that the event was delivered.
-        for range in self.settling.iter() {
-            self.had.insert_range(self.progress.passed(range));
-        }
-        self.progress = Progress::new(&service, self.definition.start_seq);
-        self.passed.forget_ranks();
+        self.restart_cursors();
         if planted(Bug::OrderDropsWindow) {
             self.forget_range(SeqRange { first: 0, last: Seq::MAX });
         }
@@ -53,10 +50,20 @@ impl Queue {
         }
         let ready = self.window.iter().filter(|slot| slot.state == State::Ready);
         let (retries, ready): (Vec<&WindowEntry>, _) =
-            ready.partition(|slot| Retries::is_for(slot.failed, &service));
+            ready.partition(|slot| Retries::is_for(slot.attempts.failed, &service));
         let places = |slots: Vec<&WindowEntry>| slots.iter().map(|s| (s.rank, s.seq)).collect();
         (self.ready, self.retries.ready) = (places(ready), places(retries));
         self.rebuild_key_order(view);
+    }
+
+    /// Has all events considered again that are not delivered, being settled or waiting for their keys.
+    pub fn restart_cursors(&mut self) {
+        // If such a settlement fails, the new cursor cannot tell that the event was delivered.
+        for range in self.settling.iter() {
+            self.had.insert_range(self.progress.passed(range));
+        }
+        self.progress = Progress::new(&self.definition.service, self.definition.start_seq);
+        self.passed.forget_ranks();
     }
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
@@ -118,7 +125,11 @@ impl Queue {
                 if is_out || self.settling.contains(seq) || self.is_excluded(seq) {
                     continue;
                 }
-                let Some(slot) = view.slot(self.definition.channel, seq) else { continue };
+                let Some(slot) = view.slot(self.definition.channel, seq) else {
+                    // A sealed event is checked when its page is loaded, or by that page's times.
+                    self.timed_out = self.timed_out.min(seq);
+                    continue;
+                };
                 match self.wants(index, &slot) {
                     false if place.is_some() => self.filter_out(seq),
                     false => {}
@@ -165,14 +176,31 @@ impl Queue {
         for _ in 0..limits::DISPATCH_EVENTS_MAX {
             let next = view.next_unsettled(self.id, self.timed_out);
             let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
-            let Some(slot) = view.slot(self.definition.channel, seq) else { return false };
-            let due = slot.accepted.plus_millis(timeout_ms);
+            let channel = self.definition.channel;
+            // The events that expire together, and when the first and the last of them was accepted.
+            let (last, oldest, newest) =
+                match (view.slot(channel, seq), view.sealed_at(channel, seq)) {
+                    (Some(slot), _) => (seq, slot.accepted, slot.accepted),
+                    (None, Some(page)) => {
+                        (page.range.last, page.first_accepted, page.last_accepted)
+                    }
+                    (None, None) => return false,
+                };
+            let due = oldest.plus_millis(timeout_ms);
             if due > now {
                 self.timeout_due = Some(due);
                 return false;
             }
-            self.end_pending(view, SeqRange::one(seq), Outcome::Expired);
-            self.timed_out = seq + 1;
+            // Only the records tell which of a page's events are old, and which are unwanted instead.
+            let is_unscanned =
+                self.definition.selects_by_type && !self.type_filter.has_scanned(last);
+            if newest.plus_millis(timeout_ms) > now || (last > seq && is_unscanned) {
+                self.pages.ask_for(seq);
+                return false;
+            }
+            let last = last.min(self.watermark() - 1);
+            self.end_pending(view, SeqRange { first: seq, last }, Outcome::Expired);
+            self.timed_out = last + 1;
         }
         true
     }
@@ -186,13 +214,23 @@ impl Queue {
         }
         let leaving = self.settling.count() + self.unwanted_at_most(view);
         let waiting = view.pending(self.id).saturating_sub(leaving + self.in_flight());
-        let excess = waiting.saturating_sub(service.max_events);
+        let mut excess = waiting.saturating_sub(service.max_events);
+        let mut end = self.watermark();
+        let channel = self.definition.channel;
+        if excess > 0
+            && discard::needs_records(service.discard)
+            && let Some(sealed) = first_sealed(view, (channel, self.id), |_| true)
+        {
+            self.pages.ask_for(sealed);
+            end = end.min(sealed);
+            excess = excess.saturating_sub(view.next_seq(channel).unwrap_or(sealed) - sealed);
+        }
         // Events that do not fit into `settling` are chosen again once it has room.
         let room = limits::SETTLING_RANGES_MAX.saturating_sub(self.settling.range_count());
         if excess == 0 || room == 0 {
             return false;
         }
-        let candidates = ProxyBacklog { view, queue: self };
+        let candidates = ProxyBacklog { view, queue: self, end };
         let chosen = discard::choose(&candidates, index, service.discard, excess);
         chosen.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
         !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
@@ -203,15 +241,17 @@ impl Queue {
 struct ProxyBacklog<'a, F> {
     view: &'a F,
     queue: &'a Queue,
+    /// Events from this sequence on are not evaluated or not in memory yet.
+    end: Seq,
 }
 
 impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
-        self.view.next_unsettled(self.queue.id, seq).filter(|seq| *seq < self.queue.watermark())
+        self.view.next_unsettled(self.queue.id, seq).filter(|seq| *seq < self.end)
     }
 
     fn last_upto(&self, seq: Seq) -> Option<Seq> {
-        self.view.last_unsettled(self.queue.id, seq.min(self.queue.watermark().checked_sub(1)?))
+        self.view.last_unsettled(self.queue.id, seq.min(self.end.checked_sub(1)?))
     }
 
     fn slot(&self, seq: Seq) -> Option<SlotView> {

@@ -8,10 +8,10 @@
 //! something else to settle or the channel is near its limit.
 
 use super::pending::PendingSettlements;
-use crate::dispatch::StateView;
 use crate::dispatch::channel::index::EventIndex;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
+use crate::dispatch::{PageView, StateView};
 use crate::types::{Outcome, Seq, SeqRange, SeqRanges, limits};
 
 /// The progress of a proxy's filter through the channel.
@@ -40,6 +40,10 @@ impl TypeFilter {
     /// Whether `filtered` settlements must be proposed even with nothing else to settle.
     pub fn is_due(&self, unproposed: &PendingSettlements) -> bool {
         self.flush_requested || unproposed.filtered_ranges() >= limits::FILTER_RANGES_MAX
+    }
+
+    pub fn has_scanned(&self, seq: Seq) -> bool {
+        seq < self.scanned
     }
 
     /// Rewinds the filter to `from`.
@@ -123,7 +127,24 @@ impl Queue {
                 self.type_filter.scanned = end;
                 break;
             };
-            let run = SeqRange { last: run.last.min(end - 1), ..run };
+            let mut run = SeqRange { last: run.last.min(end - 1), ..run };
+            match view.sealed_from(channel, run.first) {
+                Some(page) if page.range.first <= run.first => {
+                    let rest = SeqRange { last: page.range.last.min(end - 1), ..run };
+                    self.type_filter.scanned = run.first;
+                    if budget == 0
+                        || self.is_settling_much()
+                        || !self.scan_page(view, index, &page, rest)
+                    {
+                        return budget == 0;
+                    }
+                    budget -= 1;
+                    self.type_filter.scanned = rest.last + 1;
+                    continue;
+                }
+                Some(page) => run.last = run.last.min(page.range.first - 1),
+                None => {}
+            }
             for (stretch, kind) in view.types_in(channel, run) {
                 if budget == 0 || self.is_settling_much() {
                     self.type_filter.scanned = stretch.first;
@@ -137,6 +158,26 @@ impl Queue {
             self.type_filter.scanned = run.last + 1;
         }
         false
+    }
+
+    /// Settles the `rest` of a sealed page if the proxy wants none of its types. Returns false, and asks for
+    /// the page, if it wants some and not others.
+    fn scan_page(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        page: &PageView,
+        rest: SeqRange,
+    ) -> bool {
+        let wants = |(kind, _): &&(_, _)| index.interests.wants(Owner::Proxy(self.id), *kind);
+        let wanted = page.types.iter().filter(wants).count();
+        if wanted == 0 {
+            self.end_pending(view, rest, Outcome::Filtered);
+        } else if wanted < page.types.len() && !index.pages.unreadable.contains(rest.first) {
+            self.pages.ask_for(rest.first);
+            return false;
+        }
+        true
     }
 
     /// Whether so many settlements are outstanding that the scan must wait.

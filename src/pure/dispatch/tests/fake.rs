@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::dispatch::{Action, FilterView, KeyQos, ProxyView, Settlement, SlotView, StateView};
-use crate::leases::LeaseTable;
+use crate::dispatch::{
+    Action, FilterView, KeyQos, PageView, ProxyView, Settlement, SlotView, StateView,
+};
+use crate::leases::{JobRecords, LeaseTable};
+use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     Outcome, PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp,
@@ -271,9 +274,9 @@ impl StateView for FakeFacts {
         Some(SlotView { key, waiting, ..event })
     }
 
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)> {
         let seq = from.max(self.first_retained);
-        Some((seq, self.slot(channel, seq)?))
+        Some((seq, Some(self.slot(channel, seq)?)))
     }
 
     fn types(&self, _: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)> {
@@ -370,5 +373,61 @@ impl StateView for FakeFacts {
 
     fn was_moved(&self, _proxy: ProxyId) -> bool {
         false
+    }
+
+    fn is_of_paused_bridge(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
+    fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
+        ProxyTiming::default()
+    }
+
+    fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {
+        None
+    }
+
+    fn job_records(&self, _proxy: ProxyId) -> Option<&JobRecords> {
+        None
+    }
+
+    fn early_starts(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    fn keeps_first(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    fn keeps_latest(&self, _channel: ChannelId) -> bool {
+        false
+    }
+
+    fn skipping_proxies(&self, _channel: ChannelId) -> Vec<ProxyId> {
+        Vec::new()
+    }
+
+    fn obsolete(&self, _proxy: ProxyId) -> Option<&SeqRanges> {
+        None
+    }
+
+    fn superseded_by(&self, _proxy: ProxyId, _newer: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
+
+    fn superseding(&self, _proxy: ProxyId, _older: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::empty()
+    }
+
+    fn sealed_from(&self, _channel: ChannelId, _from: Seq) -> Option<PageView<'_>> {
+        None
+    }
+
+    fn page_changes(&self, _channel: ChannelId) -> u64 {
+        0
+    }
+
+    fn changed_pages(&self, _channel: ChannelId, _known: u64) -> Option<Vec<SeqRange>> {
+        None
     }
 }

@@ -124,13 +124,8 @@ impl Machine {
                 proxy.settled.settle(SeqRange { first, ..run }, Outcome::Skipped);
             }
         }
-        for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
-            if self.level >= ProtocolLevel::V15 {
-                host.slots.replay(range);
-            } else {
-                host.slots.wait(range);
-            }
-        }
+        let unsettled = proxy.settled.unsettled(start_seq, host.next_seq() - 1);
+        host.slots.wait(unsettled, self.level >= ProtocolLevel::V15);
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
         self.touched.insert(channel);

@@ -18,6 +18,7 @@ mod lanes;
 mod loops;
 mod member_clusters;
 mod moves;
+mod pages;
 mod protection;
 mod publish;
 mod qos;
@@ -60,7 +61,7 @@ impl Machine {
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            let answer = self.run(place, command);
+            let answer = self.check_pages(command).and_then(|()| self.run(place, command));
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
             for publish in command.publishes() {
@@ -220,6 +221,12 @@ impl Machine {
             | Command::BeginProtocol15
             | Command::BeginProtocol16
             | Command::BeginProtocol17 => Ok(Reply::Done),
+            Command::SealPage { channel, range, keep, records } => {
+                self.seal_page(place.payload_key(), (*channel, *range), keep, records.as_deref())
+            }
+            Command::LoadPage { channel, first, records } => {
+                self.load_page(*channel, *first, records)
+            }
             Command::Redefine(parts) => self.redefine(place, &parts.0),
             Command::SetDeadLetterChannel { proxy, channel, settings } => {
                 self.set_dead_letter_channel(*proxy, channel, settings)

@@ -14,8 +14,8 @@ use crate::machine::state_hash::{self, HashKind};
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX;
 use crate::types::{
-    ChannelId, Code, MoveSpec, MoveState, MoveTask, Name, Provenance, QueueName, Rejection, Seq,
-    SeqRanges, Timestamp,
+    ChannelId, Code, MoveSpec, MoveState, MoveTask, Name, Provenance, ProxyId, QueueName,
+    Rejection, Seq, SeqRanges, Timestamp,
 };
 
 /// Move tasks that a cluster remembers. Beyond that it forgets the oldest that has ended.
@@ -23,7 +23,7 @@ const MOVE_TASKS_MAX: usize = 1000;
 /// Hours after which a move task fails.
 const MOVE_TASK_HOURS_MAX: u64 = 36;
 /// The most events that a step looks at: more than an SQS queue can have in flight.
-const VISITS_MAX: usize = 70_000;
+pub(super) const VISITS_MAX: usize = 70_000;
 
 fn is_running(task: &MoveTask) -> bool {
     task.state == MoveState::Running
@@ -40,6 +40,12 @@ impl Machine {
     pub fn due_move_tasks(&self, now: Timestamp) -> Vec<MoveTask> {
         let due = self.move_tasks.iter().filter(|task| is_running(task) && task.due <= now);
         due.cloned().collect()
+    }
+
+    /// The source and the end of each task that runs.
+    pub(super) fn running_moves(&self) -> impl Iterator<Item = (ProxyId, Seq)> {
+        let running = self.move_tasks.iter().filter(|task| is_running(task));
+        running.filter_map(|task| Some((self.queue(&task.spec.source)?.1.id(), task.end)))
     }
 
     /// Their part of the state hash; 0 while there are none.
@@ -175,7 +181,7 @@ impl Machine {
 }
 
 /// The events of a task's next step, oldest first. One that is leased or has not started is left for a
-/// later step, and in an ordered proxy so are the later events of its key.
+/// later step, and in an ordered proxy so are the later events of its key. The step ends before a sealed event.
 fn movable(task: &MoveTask, channel: &Channel, proxy: &Proxy, now: Timestamp) -> Vec<Seq> {
     let mut waiting_keys = BTreeSet::new();
     let is_free = |seq: &Seq| {
@@ -191,5 +197,6 @@ fn movable(task: &MoveTask, channel: &Channel, proxy: &Proxy, now: Timestamp) ->
     let count = task.spec.rate.unwrap_or(u64::MAX).clamp(1, DEAD_LETTERS_PER_COMMAND_MAX);
     let ranges = proxy.settled.unsettled(proxy.start_seq(), task.end.saturating_sub(1));
     let pending = ranges.flat_map(|range| range.first..=range.last);
-    pending.take(VISITS_MAX).filter(is_free).take(count as usize).collect()
+    let in_memory = pending.take(VISITS_MAX).take_while(|seq| !channel.is_sealed(*seq));
+    in_memory.filter(is_free).take(count as usize).collect()
 }

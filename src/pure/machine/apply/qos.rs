@@ -13,7 +13,8 @@ use crate::types::{
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
-const OF_SUPPLIERS: [QosKey; 23] = [
+const OF_SUPPLIERS: [QosKey; 24] = [
+    QosKey::RETENTION,
     QosKey::ON_SAME_SUBJECT,
     QosKey::KEEP_LAST,
     QosKey::KEEP_LAST_AGE,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::column::Column;
 use super::live::LiveRun;
 use super::runs::{Run, Runs};
-use super::slot::{DeliveryAttributes, Slot};
+use super::slot::{DeliveryAttributes, Slot, Tally};
 use crate::machine::state_hash::HashSum;
 use crate::types::{OrderKey, PayloadKey, Timestamp, TypeId};
 
@@ -251,6 +251,24 @@ impl Chunk {
         self.awaited = self.awaited.saturating_sub((unawaited.len() - before) as u32);
         if self.thin.is_some() {
             unawaited[before..].iter_mut().for_each(|row| *row = self.place_of(*row));
+        }
+    }
+
+    /// The number and the size of all events, or only of the awaited ones.
+    pub fn tally(&self, counts_all: bool) -> Tally {
+        let mut tally = Tally::default();
+        let rows = (0..self.rows()).filter(|row| counts_all || self.waiting.get(*row) > 0);
+        rows.for_each(|row| tally.add(self.sizes.get(row)));
+        tally
+    }
+
+    /// Gives each slot the waiting count of its place.
+    pub fn set_waiting(&mut self, count: &dyn Fn(usize) -> u32) {
+        self.forget_waiting();
+        for row in 0..self.rows() {
+            let waiting = count(self.place_of(row));
+            self.waiting.push(row, waiting);
+            self.awaited += u32::from(waiting > 0);
         }
     }
 

@@ -41,7 +41,8 @@ impl<T: Copy + Default + PartialEq> Column<T> {
         }
     }
 
-    fn spread(&mut self, len: usize) -> &mut Vec<T> {
+    /// Stores each of the `len` values by itself.
+    pub fn spread(&mut self, len: usize) -> &mut Vec<T> {
         if self.each.is_empty() {
             self.each = vec![std::mem::take(&mut self.same); len];
         }

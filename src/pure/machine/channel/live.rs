@@ -20,7 +20,8 @@ impl LiveRun {
 }
 
 impl Machine {
-    /// The payloads of all retained events, unordered; a shared payload appears once per event.
+    /// The payloads of all retained events outside [`Machine::pages`], unordered; a shared payload appears
+    /// once per event.
     /// Every snapshot calls this, so a wholly unsettled backlog costs time per log entry, not per
     /// event.
     pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {

@@ -23,16 +23,32 @@ pub struct Loss {
 impl Machine {
     /// Writes off the events whose payloads are `lost`. They are settled as `discarded` for the
     /// proxies that wait for them, so every ledger still adds up, and their channel's history
-    /// restarts after the last of them.
+    /// restarts after the last of them. A sealed page whose records are lost goes whole; others must have
+    /// been ended by [`Machine::end_page`] if they have lost an event.
     pub fn give_up(&mut self, lost: &BTreeSet<PayloadKey>) -> Vec<Loss> {
         let channels: Vec<ChannelId> = self.channels.keys().copied().collect();
         channels.into_iter().filter_map(|channel| self.give_up_in(channel, lost)).collect()
     }
 
+    /// Makes the events of a page ordinary ones, so that each can be kept or given up by itself. A sealed
+    /// page stays unless these are its `records`.
+    pub fn end_page(&mut self, id: ChannelId, first: Seq, records: Option<&[u8]>) {
+        let Some(channel) = self.channels.get_mut(&id).map(Arc::make_mut) else { return };
+        if let Some(records) = records {
+            channel.slots.load(first, records);
+        }
+        channel.slots.pages.end_loaded(first);
+        self.count_bytes(id);
+    }
+
     fn give_up_in(&mut self, id: ChannelId, lost: &BTreeSet<PayloadKey>) -> Option<Loss> {
         let channel = self.channel(id)?;
         let gone = channel.slots.iter_from(0).filter(|(_, slot)| lost.contains(&slot.key()));
-        let sequences: SeqRanges = gone.map(|(seq, _)| seq).collect();
+        let mut sequences: SeqRanges = gone.map(|(seq, _)| seq).collect();
+        for sealed in channel.sealed_from(0).filter(|sealed| lost.contains(&sealed.page.id)) {
+            let runs = sealed.retained_runs(0, channel.history_start());
+            runs.for_each(|run| sequences.insert_range(run));
+        }
         let last = sequences.iter().last()?.last;
         let name = channel.name().clone();
         let proxies: Vec<(Name, ProxyId)> =

@@ -9,12 +9,17 @@ pub mod extras;
 pub mod live;
 pub mod loss;
 pub mod offered;
+pub mod page;
+pub mod pages;
+mod paging;
 pub mod provenance;
 mod redefined;
 mod runs;
+pub mod sealed;
 pub mod slot;
 pub mod slots;
 pub mod subjects;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -183,7 +188,7 @@ impl Channel {
     }
 
     /// The earliest retained sequence, or the next one. Later events may be gone all the same: see
-    /// [`Channel::slot`].
+    /// [`Channel::retains`].
     pub fn first_retained(&self) -> Seq {
         self.slots.first_retained()
     }
@@ -235,7 +240,13 @@ impl Channel {
         }
     }
 
-    /// The slot of an event while it is retained.
+    /// Whether an event is retained.
+    pub fn retains(&self, seq: Seq) -> bool {
+        self.slots.retains(seq)
+    }
+
+    /// The slot of a retained event, if it is in memory. Most events of a sealed page have none, so `None`
+    /// does not mean that the event is gone: ask [`Channel::retains`] for that.
     pub fn slot(&self, seq: Seq) -> Option<Slot> {
         self.slots.get(seq)
     }
@@ -253,7 +264,7 @@ impl Channel {
 
     /// The first event retained at or after `from`.
     pub fn next_retained(&self, from: Seq) -> Option<Seq> {
-        self.slots.iter_from(from).next().map(|(seq, _)| seq)
+        self.slots.next_retained(from)
     }
 
     /// The metadata of a kept dead letter.
@@ -276,7 +287,7 @@ impl Channel {
         &self.letters.counts
     }
 
-    /// The retained events at or after `from` that have a delivery attribute.
+    /// Those of [`Channel::slots_from`] that have a delivery attribute.
     pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         self.slots.marked_from(from)
     }
@@ -290,7 +301,7 @@ impl Channel {
         self.slots.active_from(from, time)
     }
 
-    /// The retained events at or after `from`.
+    /// The retained events at or after `from` outside the sealed pages.
     pub fn slots_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         self.slots.iter_from(from)
     }
@@ -300,12 +311,15 @@ impl Channel {
         self.slots.first_since(accepted)
     }
 
-    /// The first retained event from `start` on, or the next event to come.
+    /// The first retained event from `start` on, or the next event to come. A time needs the records of
+    /// [`Channel::page_of_start`], or it gives the beginning of that page.
     pub fn start_seq(&self, start: Start) -> Seq {
         let retained = match start {
             Start::New => None,
             Start::All => Some(self.first_retained()),
-            Start::Seq(seq) => self.next_retained(seq),
+            Start::Seq(seq) => {
+                self.next_retained(start.seq_of_last(self.next_seq()).unwrap_or(seq))
+            }
             Start::Time(ms) => self.retained_since(Timestamp(0).plus_millis(ms)),
         };
         retained.unwrap_or(self.next_seq())
@@ -352,7 +366,7 @@ impl Channel {
         self.slots.offered.name(id)
     }
 
-    /// The types of the retained events in a range, in stretches of one type.
+    /// The types of the retained events in a range outside the sealed pages, in stretches of one type.
     pub fn types_in(&self, range: SeqRange) -> impl Iterator<Item = (SeqRange, TypeId)> {
         self.slots.kinds(range)
     }

@@ -77,16 +77,26 @@ impl Offered {
 
     /// Counts one more retained event of a type; returns the type's hash.
     pub fn retain(&mut self, id: TypeId) -> Option<u64> {
+        self.retain_many(id, 1)
+    }
+
+    /// Like [`Offered::retain`], for several events.
+    pub fn retain_many(&mut self, id: TypeId, events: u64) -> Option<u64> {
         let offer = self.by_id.get_mut(&id)?;
-        offer.retained += 1;
+        offer.retained += events;
         Some(offer.hash)
     }
 
     /// Counts one retained event less, and forgets a type that has none left; returns the type's
     /// hash.
     pub fn release(&mut self, id: TypeId) -> Option<u64> {
+        self.release_many(id, 1)
+    }
+
+    /// Like [`Offered::release`], for several events.
+    pub fn release_many(&mut self, id: TypeId, events: u64) -> Option<u64> {
         let offer = self.by_id.get_mut(&id)?;
-        offer.retained = offer.retained.saturating_sub(1);
+        offer.retained = offer.retained.saturating_sub(events);
         let hash = offer.hash;
         if offer.retained == 0 {
             self.forget(id);

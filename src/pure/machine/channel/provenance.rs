@@ -55,6 +55,16 @@ impl Channel {
         self.slots.provenances.chunks.get(&place(seq).0)?.get(&seq)
     }
 
+    /// The pasts of all events that came from other channels, and of some that are no longer retained.
+    pub fn provenances(&self) -> impl Iterator<Item = (Seq, &Provenance)> {
+        self.slots
+            .provenances
+            .chunks
+            .values()
+            .flat_map(|chunk| chunk.iter())
+            .map(|(seq, past)| (*seq, past))
+    }
+
     /// Records the past of an event that was just appended.
     pub(in crate::machine) fn record_provenance(&mut self, seq: Seq, past: Provenance) {
         let table = &mut self.slots.provenances;

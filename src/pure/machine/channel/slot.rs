@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, TypeRef};
 
 /// What the machine knows of one retained event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
     pub index: u64,
     pub position: u32,
@@ -125,6 +125,16 @@ pub struct Tally {
 }
 
 impl Tally {
+    pub(crate) fn plus(self, other: Tally) -> Tally {
+        let events = self.events.saturating_add(other.events);
+        Tally { events, bytes: self.bytes.saturating_add(other.bytes) }
+    }
+
+    pub(crate) fn minus(self, other: Tally) -> Tally {
+        let events = self.events.saturating_sub(other.events);
+        Tally { events, bytes: self.bytes.saturating_sub(other.bytes) }
+    }
+
     pub fn add(&mut self, size: u32) {
         self.events += 1;
         self.bytes += u64::from(size);

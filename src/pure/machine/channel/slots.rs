@@ -6,6 +6,13 @@
 //!
 //! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. One with few
 //! retained events is thinned to these. Clones share chunks, which are copied on write.
+//!
+//! The chunks of a sealed page are not in memory. Whatever returns a [`Slot`] leaves their events out, and
+//! whatever counts, trims or names retained events includes them.
+
+mod history;
+mod sealed_pages;
+mod sealing;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,17 +20,20 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::sealed_pages::Part;
 use super::allowance::Allowance;
 use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
+use super::pages::{PageParts, Pages};
 use super::provenance::ProvenanceTable;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use super::subjects::table::SubjectTable;
 use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
-use crate::types::{ChannelId, History, PayloadKey, Seq, SeqRange, Timestamp, TypeId};
+use crate::planted::{Bug, planted};
+use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, Timestamp, TypeId};
 
 /// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
 #[cfg(not(test))]
@@ -56,6 +66,9 @@ pub(crate) struct Slots {
     /// Serialized in a separate snapshot section.
     #[serde(skip)]
     pub subjects: SubjectTable,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub pages: Pages,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
@@ -115,6 +128,21 @@ fn slot_term(channel: ChannelId, seq: Seq, slot: &Slot) -> u64 {
     slot_term.wrapping_add(state_hash::of_words(HashKind::Mark, words))
 }
 
+/// Computes the hash sum and the latest start time of a decoded chunk.
+fn chunk_sum(channel: ChannelId, offered: &Offered, number: u64, chunk: &mut Chunk) {
+    let mut last_start = Timestamp(0);
+    let mut sum = HashSum::default();
+    sum.add(chunk.thin.as_ref().map_or(0, |thin| thin.dropped));
+    for (place, slot) in chunk.iter(0) {
+        let seq = first_of(number) + place as u64;
+        last_start = last_start.max(slot.mark.start);
+        sum.add(slot_term(channel, seq, &slot));
+        sum.add(type_term(channel, seq, offered.hash(slot.kind)));
+    }
+    chunk.sum = sum;
+    chunk.last_start = last_start;
+}
+
 impl Slots {
     pub fn new(channel: ChannelId) -> Slots {
         Slots {
@@ -126,6 +154,7 @@ impl Slots {
             provenances: ProvenanceTable::default(),
             allowance: Allowance::default(),
             subjects: SubjectTable::default(),
+            pages: Pages::default(),
             kept: SeqSet::default(),
             only_kept_bytes: 0,
             first_retained: 1,
@@ -186,15 +215,18 @@ impl Slots {
         self.get(seq).filter(|slot| slot.waiting == 0).map_or(0, |slot| u64::from(slot.size))
     }
 
-    /// Sum of the hash terms of all slots.
+    /// Sum of the hash terms of all slots and pages.
     pub fn hash(&self) -> u64 {
-        self.sum.value()
+        self.sum.value().wrapping_add(self.pages.hash())
     }
 
-    /// The slot of a retained event.
+    /// The slot of a retained event, if it is in memory.
     pub fn get(&self, seq: Seq) -> Option<Slot> {
         let (chunk, offset) = place(seq);
-        let slot = self.chunks.get(&chunk)?.get(offset)?;
+        let slot = match self.chunks.get(&chunk) {
+            Some(chunk) => chunk.get(offset)?,
+            None => self.pages.sealed_at(seq)?.copy(seq)?,
+        };
         (seq > 0 && (slot.waiting > 0 || self.stays(seq))).then_some(slot)
     }
 
@@ -203,7 +235,7 @@ impl Slots {
         seq >= self.history_start || self.kept.contains(seq)
     }
 
-    /// The retained events at or after `from`, ascending.
+    /// The retained events at or after `from` outside the sealed pages, ascending.
     pub fn iter_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         let (start, offset) = place(from);
         self.chunks.range(start..).flat_map(move |(number, chunk)| {
@@ -215,9 +247,12 @@ impl Slots {
         })
     }
 
-    /// The payloads of the retained events. Only partly retained chunks are walked slot by slot.
+    /// The payloads of the retained events outside the pages. Only partly retained chunks are walked slot by
+    /// slot.
     pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
-        self.chunks.iter().flat_map(move |(number, chunk)| {
+        let is_outside =
+            |(number, _): &(&u64, _)| self.pages.loaded_at(first_of(**number)).is_none();
+        self.chunks.iter().filter(is_outside).flat_map(move |(number, chunk)| {
             let first = first_of(*number);
             let is_whole = chunk.is_all_awaited() || first >= self.history_start;
             let slots = chunk.iter(if is_whole { chunk.len() } else { 0 });
@@ -228,12 +263,17 @@ impl Slots {
         })
     }
 
-    /// The first retained event accepted then or later. Events are accepted in the order of time.
+    /// The first retained event accepted then or later. Events are accepted in the order of time. For a time
+    /// within a sealed page, it is the first retained event of that page.
     pub fn first_since(&self, accepted: Timestamp) -> Option<Seq> {
         let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(|last| last >= accepted);
-        let (number, _) = self.chunks.iter().find(|(_, chunk)| late(chunk))?;
-        let mut slots = self.iter_from(first_of(*number));
-        slots.find(|(_, slot)| slot.accepted >= accepted).map(|(seq, _)| seq)
+        let in_memory =
+            self.chunks.iter().find(|(_, chunk)| late(chunk)).and_then(|(number, _)| {
+                self.iter_from(first_of(*number)).find(|(_, slot)| slot.accepted >= accepted)
+            });
+        let sealed = self.sealed_since(accepted);
+        let sealed = sealed.and_then(|sealed| self.next_retained(sealed.page.range.first));
+        in_memory.map(|(seq, _)| seq).into_iter().chain(sealed).min()
     }
 
     /// The retained events at or after `from` that have a delivery attribute, ascending. Chunks
@@ -337,100 +377,6 @@ impl Slots {
         (self.next_seq - start, exceeded)
     }
 
-    /// Moves the start of the history forward until it is within the channel's limits.
-    pub fn trim(&mut self, history: &History, now: Timestamp) {
-        let (next, young) = (self.next_seq, self.first_young(history, now));
-        self.trim_while(|start, bytes| {
-            next - start > history.events || bytes > history.bytes || start < young
-        });
-    }
-
-    /// Whether a part of the history is too old.
-    pub fn has_old(&self, history: &History, now: Timestamp) -> bool {
-        history.age_ms > 0 && self.first_young(history, now) > self.history_start
-    }
-
-    /// The first event of the history that is not too old. Events are accepted in the order of time.
-    fn first_young(&self, history: &History, now: Timestamp) -> Seq {
-        if history.age_ms == 0 {
-            return self.history_start;
-        }
-        let young = |accepted: Timestamp| accepted.plus_millis(history.age_ms) > now;
-        let (number, offset) = place(self.history_start);
-        let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(young);
-        let mut chunks = self.chunks.range(number..);
-        let Some((found, chunk)) = chunks.find(|(_, chunk)| late(chunk)) else {
-            return self.next_seq;
-        };
-        let from = if *found == number { offset } else { 0 };
-        let first = chunk.iter(from).find(|(_, slot)| young(slot.accepted));
-        first.map_or(self.next_seq, |(place, _)| first_of(*found) + place as u64)
-    }
-
-    /// Trims the history until a type is no longer retained. Returns false, and trims nothing, if
-    /// that is impossible.
-    pub fn free_a_type(&mut self) -> bool {
-        let Some(last) = self.last_to_free_a_type() else { return false };
-        self.begin_history_after(last);
-        true
-    }
-
-    /// The earliest event up to which trimming would free a type.
-    fn last_to_free_a_type(&self) -> Option<Seq> {
-        let mut going = BTreeMap::<TypeId, u64>::new();
-        self.iter_from(self.history_start).find_map(|(seq, slot)| {
-            if slot.waiting > 0 || self.kept.contains(seq) {
-                return None;
-            }
-            let count = going.entry(slot.kind).or_default();
-            *count += 1;
-            (Some(*count) == self.offered.retained(slot.kind)).then_some(seq)
-        })
-    }
-
-    /// Trims the history until `bytes` are freed. Returns false, and trims nothing, if that is impossible.
-    pub fn free_history(&mut self, bytes: u64) -> bool {
-        let mut freed = 0;
-        let last = self.iter_from(self.history_start).find(|(seq, slot)| {
-            if slot.waiting == 0 && !self.kept.contains(*seq) {
-                freed += u64::from(slot.size);
-            }
-            freed >= bytes
-        });
-        let Some((last, _)) = last else { return false };
-        self.begin_history_after(last);
-        true
-    }
-
-    /// Moves the start of the history forward over `last`.
-    pub fn begin_history_after(&mut self, last: Seq) {
-        self.trim_while(|start, _| start <= last);
-    }
-
-    /// Advances the start of the history while `more(start, bytes)` holds.
-    fn trim_while(&mut self, more: impl Fn(Seq, u64) -> bool) {
-        while more(self.history_start, self.history_bytes) {
-            let (number, offset) = place(self.history_start);
-            let Some(chunk) = self.chunks.get(&number) else { break };
-            let mut gone = Vec::new();
-            for (place, slot) in chunk.iter(offset) {
-                if !more(self.history_start, self.history_bytes) {
-                    break;
-                }
-                self.history_start += 1;
-                self.history_bytes -= u64::from(slot.size);
-                if slot.waiting == 0 && !self.kept.contains(self.history_start - 1) {
-                    self.subjects.drop_event(self.history_start - 1);
-                    self.retained.remove(slot.size);
-                    gone.extend((slot.kind != TypeId::default()).then_some(place));
-                }
-            }
-            self.forget_kinds(number, &gone);
-            self.shrink(number);
-        }
-        self.advance_first();
-    }
-
     /// Moves the start time of a retained event to `now`, if it is later.
     pub fn start_early(&mut self, seq: Seq, now: Timestamp) {
         let Some(old) = self.get(seq).filter(|slot| slot.mark.start > now) else { return };
@@ -484,12 +430,15 @@ impl Slots {
                 (number, place(from).1..place(to).1 + 1)
             })
         };
-        let mut parts = ranges.flat_map(cut).peekable();
+        let mut sealed = PageParts::new(&self.pages);
+        let mut parts = ranges.inspect(|range| sealed.add(*range)).flat_map(cut).peekable();
         while let Some((number, _)) = parts.peek().cloned() {
             let within = std::iter::from_fn(|| parts.next_if(|(of, _)| *of == number));
             self.release_in(number, within.map(|(_, places)| places));
             self.shrink(number);
         }
+        drop(parts);
+        self.release_in_pages(sealed.finish());
         self.advance_first();
     }
 
@@ -510,6 +459,7 @@ impl Slots {
             } else if seq < self.history_start {
                 self.retained.remove(size);
                 self.subjects.drop_event(seq);
+                self.pages.end_loaded(seq);
                 gone.extend((chunk.kind(place) != TypeId::default()).then_some(place));
             }
         }
@@ -530,14 +480,15 @@ impl Slots {
         }
     }
 
-    /// One more proxy waits for these events.
-    pub fn wait(&mut self, range: SeqRange) {
-        self.add_waiting(range, false);
-    }
-
-    /// Like [`Slots::wait`], and the events that become pending join the allowance.
-    pub fn replay(&mut self, range: SeqRange) {
-        self.add_waiting(range, true);
+    /// One more proxy waits for these events. With `is_replay`, those that become pending join the
+    /// allowance.
+    pub fn wait(&mut self, ranges: impl Iterator<Item = SeqRange>, is_replay: bool) {
+        let mut sealed = PageParts::new(&self.pages);
+        for range in ranges {
+            sealed.add(range);
+            self.add_waiting(range, is_replay);
+        }
+        self.wait_in_pages(sealed.finish(), is_replay);
     }
 
     /// Visits only present chunks, because a damaged snapshot may name any range.
@@ -558,7 +509,16 @@ impl Slots {
         let Some(chunk) = self.chunks.get_mut(&number) else { return };
         let first = first_of(number);
         // If other proxies already wait for the whole chunk, no tally changes.
-        let count_new = if chunk.is_all_awaited() { 0 } else { count };
+        let mut count_new = if chunk.is_all_awaited() { 0 } else { count };
+        // A replay of the history mostly meets whole chunks for which nobody waits.
+        let is_idle = first >= self.history_start && !chunk.is_awaited() && self.kept.is_empty();
+        if is_replay && is_idle && count == chunk.len() {
+            let all = chunk.tally(true);
+            self.pending = self.pending.plus(all);
+            self.allowance.tally = self.allowance.tally.plus(all);
+            self.allowance.sequences.insert(SeqRange { first, last: first + all.events - 1 });
+            count_new = 0;
+        }
         let new = chunk.iter(offset).take_while(|(place, _)| *place < offset + count_new);
         let new = new.filter(|(_, slot)| slot.waiting == 0);
         for (place, slot) in new {
@@ -586,7 +546,18 @@ impl Slots {
             expected = last + 1;
         };
         let (start, offset) = place(from);
-        for (&number, chunk) in self.chunks.range(start..) {
+        for part in self.parts_from(from) {
+            let (number, chunk) = match part {
+                Part::Chunk(number, chunk) => (number, chunk),
+                Part::Sealed(sealed) => {
+                    if planted(Bug::SealedIsGone) {
+                        continue;
+                    }
+                    let runs = sealed.retained_runs(from, self.history_start);
+                    runs.for_each(|run| retained(run.first, run.last));
+                    continue;
+                }
+            };
             let (first, offset) = (first_of(number), if number == start { offset } else { 0 });
             let whole = chunk.is_all_awaited() || first >= self.history_start;
             if whole && offset < chunk.len() {
@@ -668,7 +639,7 @@ impl Slots {
 
     /// Moves the cursor of the earliest retained event forward over those that are not.
     fn advance_first(&mut self) {
-        while self.first_retained < self.history_start && self.get(self.first_retained).is_none() {
+        while self.first_retained < self.history_start && !self.retains(self.first_retained) {
             let (number, _) = place(self.first_retained);
             self.first_retained = match self.chunks.get(&number) {
                 Some(_) if self.kept_in(number) > 0 => self.first_retained + 1,
@@ -677,10 +648,10 @@ impl Slots {
                     self.history_start.min(first_of(number) + next as u64)
                 }
                 Some(_) => self.history_start.min(first_of(number + 1)),
-                None => match self.chunks.range(number..).next() {
-                    Some((next, _)) => first_of(*next).min(self.history_start),
-                    None => self.history_start,
-                },
+                None => {
+                    let next = self.next_retained(self.first_retained);
+                    next.map_or(self.history_start, |next| next.min(self.history_start))
+                }
             };
         }
     }
@@ -700,7 +671,10 @@ impl Slots {
         let numbered = 0 < self.history_start
             && self.history_start <= self.next_seq
             && self.next_seq < u64::MAX - CHUNK_SLOTS;
-        self.channel == channel && numbered && self.chunks.iter().all(chunk_fits)
+        self.channel == channel
+            && numbered
+            && self.chunks.iter().all(chunk_fits)
+            && self.are_pages_sound()
     }
 
     /// Recomputes the derived fields, as after decoding. Waiting counts are zero until `wait` is
@@ -719,14 +693,10 @@ impl Slots {
         for (number, chunk) in &mut self.chunks {
             let chunk = Arc::make_mut(chunk);
             chunk.forget_waiting();
-            let mut last_start = Timestamp(0);
-            let mut sum = HashSum::default();
-            sum.add(chunk.thin.as_ref().map_or(0, |thin| thin.dropped));
+            chunk_sum(channel, &self.offered, *number, chunk);
+            self.sum.add(chunk.sum.value());
             for (place, slot) in chunk.iter(0) {
                 let seq = first_of(*number) + place as u64;
-                last_start = last_start.max(slot.mark.start);
-                sum.add(slot_term(channel, seq, &slot));
-                sum.add(type_term(channel, seq, self.offered.hash(slot.kind)));
                 if seq >= history_start {
                     self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));
                 }
@@ -739,16 +709,13 @@ impl Slots {
                     self.offered.retain(slot.kind);
                 }
             }
-            chunk.sum = sum;
-            chunk.last_start = last_start;
-            self.sum.add(sum.value());
         }
+        self.resum_pages();
     }
 
     /// Finds the earliest retained event once all waits are known, as after decoding.
     pub fn refind_first(&mut self) {
-        let first = self.iter_from(0).next().map(|(seq, _)| seq);
-        self.first_retained = first.unwrap_or(self.next_seq);
+        self.first_retained = self.next_retained(0).unwrap_or(self.next_seq);
     }
 }
 
@@ -774,7 +741,7 @@ mod tests {
     #[test]
     fn waiting_for_a_huge_range_visits_only_present_chunks() {
         let mut slots = settled_history();
-        slots.wait(SeqRange { first: 71, last: u64::MAX / 2 });
+        slots.wait([SeqRange { first: 71, last: u64::MAX / 2 }].into_iter(), false);
         assert_eq!(slots.pending().events, 10);
     }
 
@@ -784,7 +751,7 @@ mod tests {
         let mut decoded: Slots = postcard::from_bytes(&bytes).unwrap();
         decoded.resum(std::iter::empty());
         for mut slots in [settled_history(), decoded] {
-            slots.wait(SeqRange::one(20));
+            slots.wait([SeqRange::one(20)].into_iter(), false);
             let found: Vec<Seq> = slots.active_from(0, Timestamp(78)).map(|(seq, _)| seq).collect();
             assert_eq!(found, [20, 79, 80]);
         }

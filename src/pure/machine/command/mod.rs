@@ -22,8 +22,8 @@ use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
     LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxySet,
-    ProxyUpdate, Qos, QosChange, QosSetting, QuotaSpec, Rights, Seq, SeqRanges, Side, Start,
-    Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
+    ProxyUpdate, Qos, QosChange, QosSetting, QuotaSpec, Rights, Seq, SeqRange, SeqRanges, Side,
+    Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -569,6 +569,21 @@ pub enum Command {
         proxies: Option<ProxySet>,
         read: ChannelSet,
     },
+    /// Drops the slots of a range from memory, except for copies of those in `keep`. A new page brings its
+    /// `records` as one payload, and a loaded one needs none. Refused with `fenced` if the events have changed.
+    SealPage {
+        channel: ChannelId,
+        range: SeqRange,
+        keep: SeqRanges,
+        records: Option<Box<Publish>>,
+    },
+    /// Brings back the slots of the page that begins at `first`, if it is sealed. The command carries them,
+    /// so that no replica reads its disk.
+    LoadPage {
+        channel: ChannelId,
+        first: Seq,
+        records: bytes::Bytes,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -580,18 +595,20 @@ impl Command {
         matches!(self, Command::RecordLeases { .. } | Command::RecordJobs { .. })
     }
 
-    /// The first block of events that it carries. Only a transaction has several.
+    /// The first block of events that it carries. Only a transaction has several, and the records of a page
+    /// are no events.
     pub fn events(&self) -> Option<&Publish> {
-        self.publishes().next()
+        self.publishes().next().filter(|_| !matches!(self, Command::SealPage { .. }))
     }
 
-    /// The events that it carries. They have payload positions in the entry, accepted or not.
+    /// The events or records that it carries. They have payload positions in the entry, accepted or not.
     pub fn publishes(&self) -> slice::Iter<'_, Publish> {
         match self {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
             Command::RunSchedule { publish, .. } => slice::from_ref(&**publish),
             Command::Transact(transact) => transact.publishes.as_slice(),
+            Command::SealPage { records: Some(records), .. } => slice::from_ref(&**records),
             _ => &[],
         }
         .iter()
@@ -604,6 +621,7 @@ impl Command {
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
             Command::RunSchedule { publish, .. } => slice::from_mut(&mut **publish),
             Command::Transact(transact) => &mut transact.publishes,
+            Command::SealPage { records: Some(records), .. } => slice::from_mut(&mut **records),
             _ => &mut [],
         }
     }

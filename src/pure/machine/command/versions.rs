@@ -7,6 +7,13 @@ impl Command {
     /// wildcard arm, so that a new command cannot count as an old one.
     pub fn since(&self) -> u16 {
         match self {
+            Command::CreateProxy { start, .. }
+            | Command::CreateWebhookProxy { start, .. }
+            | Command::Seek { start, .. }
+                if start.last_count().is_some() =>
+            {
+                17
+            }
             Command::CreateChannel { qos, .. } => qos.since(),
             Command::CreateProxy { qos, types, .. } | Command::CreateAdmin { qos, types, .. } => {
                 qos.since().max(types.since())
@@ -85,6 +92,8 @@ impl Command {
             | Command::RunSchedule { .. } => 16,
             Command::SetTimeBack { .. }
             | Command::BeginProtocol17
+            | Command::SealPage { .. }
+            | Command::LoadPage { .. }
             | Command::ChangeUserWithRead { .. } => 17,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }

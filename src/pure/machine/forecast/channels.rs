@@ -93,14 +93,20 @@ impl Comparison<'_> {
     /// An event that leaves the history while it is pending counts too: it goes when it is settled.
     fn history(&mut self, old: &Channel, new: &Channel, step: usize) {
         let trimmed = history_length(old).saturating_sub(history_length(new));
-        self.add(LossKind::History, old, (trimmed, history_length(old)), true, step);
+        let (was, is) = (old.admission().history, new.admission().history);
+        let is_lowered =
+            is.events < was.events || is.bytes < was.bytes || is_stricter(was.age_ms, is.age_ms);
+        // How much of a sealed page is due is known only once it is loaded.
+        let overdue = new.overdue_page(self.after.stamp).filter(|_| is_lowered);
+        let most = trimmed + overdue.map_or(0, |page| page.events);
+        self.add(LossKind::History, old, (most, history_length(old)), overdue.is_none(), step);
         if trimmed > 0 {
             self.count_dropped(
                 step,
                 old.retained().events.saturating_sub(new.retained().events).min(trimmed),
             );
         }
-        if is_stricter(old.admission().history.age_ms, new.admission().history.age_ms) {
+        if is_stricter(was.age_ms, is.age_ms) {
             self.add_later(LossKind::History, old, history_length(new), AT_NEW_AGE, step);
         }
     }

@@ -231,8 +231,9 @@ impl Machine {
         let channel = self.channel(id)?;
         let start = self.calendar().log_start(start);
         let found = channel.start_seq(start);
-        let is_gone = |seq| seq >= channel.first_seq() && channel.slot(seq).is_none();
+        let is_gone = |seq| seq >= channel.first_seq() && !channel.retains(seq);
         match start {
+            Start::Seq(_) if start.last_count().is_some() => None,
             Start::Seq(seq) if seq.max(channel.first_seq()) < found => Some(format!(
                 "The channel no longer retains event {}, so {reader} continues at event {found}.",
                 seq.max(1)

@@ -105,10 +105,9 @@ impl Comparison<'_> {
     fn warn_of_expiry(&mut self, is: Consumer, step: usize) {
         let now = is.machine.stamp;
         let service = is.proxy.service();
-        let first =
-            is.machine.next_unsettled(is.proxy.id(), 0).and_then(|seq| is.channel.slot(seq));
-        let is_old = first.is_some_and(|slot| {
-            service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now
+        let first = is.machine.next_unsettled(is.proxy.id(), 0);
+        let is_old = first.and_then(|seq| is.channel.accepted_since(seq)).is_some_and(|accepted| {
+            service.timeout_ms > 0 && accepted.plus_millis(service.timeout_ms) <= now
         });
         if is_old || (service.stop_time_supported && is.has_stop_until(now)) {
             self.warn(is, "those beyond their timeout or stop time expire", step);
@@ -151,7 +150,9 @@ impl Consumer<'_> {
     /// Whether an event from the proxy's position on has a stop time that is not after `time`.
     fn has_stop_until(self, time: Timestamp) -> bool {
         let mut marked = self.channel.marked_from(self.proxy.floor());
+        let mut pages = self.channel.sealed_from(self.proxy.floor());
         marked.any(|(_, slot)| slot.mark.stop > Timestamp(0) && slot.mark.stop <= time)
+            || pages.any(|sealed| sealed.page.first_stop.is_some_and(|stop| stop <= time))
     }
 
     /// The time without a client after which the proxy is deleted, or 0.

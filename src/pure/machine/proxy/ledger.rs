@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::machine::{Channel, Machine, Proxy, Tally};
-use crate::types::{Seq, TypeId};
+use crate::types::{Seq, SeqRange, TypeId};
 
 impl Machine {
     /// Checks that each proxy's offered events equal its outcomes plus its pending events, that
     /// each channel's tallies match its slots and proxies, and that every dead letter is accounted
-    /// for. Walks every retained event. The error names the first difference.
+    /// for. Walks every slot in memory, and every sealed page. The error names the first difference.
     pub fn check_ledger(&self) -> Result<(), String> {
         self.channels().try_for_each(|channel| self.check_channel(channel))?;
         self.check_quota_sums()?;
@@ -28,28 +28,27 @@ impl Machine {
         check_dead_letters(channel)?;
         check_types(channel)?;
         channel.check_subjects()?;
+        let last = channel.next_seq().saturating_sub(1);
+        let unsettled =
+            self.proxies(channel.id()).map(|of| of.settled.unsettled(of.start_seq(), last));
+        if !channel.slots.has_sealed_waits(unsettled) {
+            return Err(format!("channel {name}: a sealed page miscounts the proxies that wait"));
+        }
+        let unsealed = channel.slots.pages.unsealed(SeqRange { first: 1, last });
         let mut waits = Waits::default();
         for proxy in self.proxies(channel.id()) {
-            self.check_proxy(channel, proxy, &mut waits)?;
+            self.check_proxy(channel, proxy)?;
+            unsealed.iter().for_each(|range| waits.add(proxy, *range));
             check_filter(channel, proxy)?;
             self.check_obsolete(channel, proxy)?;
         }
         check_slots(channel, waits)
     }
 
-    fn check_proxy(
-        &self,
-        channel: &Channel,
-        proxy: &Proxy,
-        waits: &mut Waits,
-    ) -> Result<(), String> {
-        let mut pending = 0;
+    fn check_proxy(&self, channel: &Channel, proxy: &Proxy) -> Result<(), String> {
         let last = channel.next_seq().saturating_sub(1);
-        for range in proxy.settled.unsettled(proxy.start_seq(), last) {
-            pending += range.len();
-            *waits.0.entry(range.first).or_default() += 1;
-            *waits.0.entry(range.last.saturating_add(1)).or_default() -= 1;
-        }
+        let pending: u64 =
+            proxy.settled.unsettled(proxy.start_seq(), last).map(|of| of.len()).sum();
         let (offered, ended) = (self.offered(proxy), proxy.counts().total());
         if offered == ended.saturating_add(pending) {
             return Ok(());
@@ -102,6 +101,10 @@ fn check_types(channel: &Channel) -> Result<(), String> {
     typed.filter(|kind| *kind != TypeId::default()).for_each(|kind| {
         *found.entry(kind).or_default() += 1;
     });
+    let sealed = channel.sealed_from(0).flat_map(|sealed| &sealed.page.types);
+    for (kind, events) in sealed.filter(|(kind, _)| *kind != TypeId::default()) {
+        *found.entry(*kind).or_default() += u64::from(*events);
+    }
     let kept: BTreeMap<TypeId, u64> =
         channel.offered_types().map(|(id, _, count)| (id, count)).collect();
     if kept == found {
@@ -114,6 +117,16 @@ fn check_types(channel: &Channel) -> Result<(), String> {
 /// How many proxies wait for an event: changes at sequences, to be summed up in ascending order.
 #[derive(Default)]
 struct Waits(BTreeMap<Seq, i64>);
+
+impl Waits {
+    /// Adds the unsettled events of a proxy within a range.
+    fn add(&mut self, proxy: &Proxy, within: SeqRange) {
+        for range in proxy.settled.unsettled(proxy.start_seq().max(within.first), within.last) {
+            *self.0.entry(range.first).or_default() += 1;
+            *self.0.entry(range.last.saturating_add(1)).or_default() -= 1;
+        }
+    }
+}
 
 fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
     let name = channel.name();
@@ -147,6 +160,14 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
         let found = pending.events;
         return Err(format!("channel {name}: {covered} waited for, but {found} are retained"));
     }
+    if channel.records_in_memory() != retained.events {
+        return Err(format!("channel {name}: its records in memory are miscounted"));
+    }
+    for sealed in channel.sealed_from(0) {
+        pending = pending.plus(sealed.pending());
+        retained = retained.plus(sealed.retained(channel.history_start()));
+        held = held.saturating_add(sealed.pending().bytes);
+    }
     for (what, kept, found) in
         [("pending", channel.pending(), pending), ("retained", channel.retained(), retained)]
     {
@@ -161,7 +182,7 @@ fn check_slots(channel: &Channel, waits: Waits) -> Result<(), String> {
     if channel.slots.allowance.sequences.len() != channel.allowance().events {
         return Err(format!("channel {name}: its allowance has events that are not pending"));
     }
-    let first = channel.slots.iter_from(0).next().map_or(channel.next_seq(), |(seq, _)| seq);
+    let first = channel.next_retained(0).unwrap_or(channel.next_seq());
     if channel.first_retained() != first {
         let kept = channel.first_retained();
         return Err(format!("channel {name}: first retained is kept as {kept}, but is {first}"));

@@ -14,6 +14,7 @@
 mod allowances;
 mod extension;
 mod moves;
+mod pages;
 mod rates;
 mod sections;
 mod subjects;
@@ -157,9 +158,7 @@ impl Machine {
             let channel = Arc::make_mut(channel);
             channel.proxies.insert(proxy.name().clone(), proxy.id());
             let last = channel.next_seq().saturating_sub(1);
-            for range in proxy.settled.unsettled(proxy.start_seq(), last) {
-                channel.slots.wait(range);
-            }
+            channel.slots.wait(proxy.settled.unsettled(proxy.start_seq(), last), false);
         }
         for lane in self.lanes.values() {
             self.lane_counts.add(lane);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::allowances::AllowanceSection;
 use super::extension::Extension;
 use super::moves::MoveSection;
+use super::pages::PageSection;
 use super::sections::{
     BridgeSection, DatedSection, JobSection, LabelSection, LearnedSection, LeaseSection,
     PredecessorSection, RetrySection, ThinSection, UpdateSection, WebhookSection,
@@ -225,7 +226,8 @@ pub(super) const SECTIONS: &[Section] = &[
             take(rest).map(|read: Option<_>| machine.earlier_offsets = read.map(Arc::new))
         },
     },
-    // The level is 17. From here on, users may have the right `read`, and channels `loss_protection`.
+    // The level is 17. From here on, users may have the right `read`, and channels `loss_protection`
+    // and `retention`.
     Section {
         version: 33,
         is_needed: |machine| machine.level >= ProtocolLevel::V17,
@@ -237,5 +239,12 @@ pub(super) const SECTIONS: &[Section] = &[
             }
             Ok(())
         },
+    },
+    // Sealed and loaded pages.
+    Section {
+        version: 34,
+        is_needed: |machine| machine.pages().next().is_some(),
+        write: |machine, out| put(out, &PageSection::of(machine)),
+        read: |machine, rest| take::<PageSection>(rest)?.restore(machine),
     },
 ];

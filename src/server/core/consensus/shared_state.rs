@@ -236,6 +236,11 @@ impl SharedState {
         !self.is_snapshot_postponed() && enough
     }
 
+    /// The bytes of entries after which the next snapshot is due.
+    pub fn snapshot_interval(&self) -> u64 {
+        self.interval.load(Ordering::Relaxed)
+    }
+
     /// Bytes of the entries applied since this process began.
     pub fn applied_bytes(&self) -> u64 {
         self.applied_bytes.load(Ordering::Relaxed)

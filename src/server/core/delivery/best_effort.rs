@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 
+use futures::future::BoxFuture;
+
 use super::MachinePair;
 use super::cluster::{Changes, Cluster, Done};
 use super::transient::Transient;
@@ -11,7 +13,7 @@ use crate::core::consensus::Prepare;
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply};
 use crate::types::{
-    ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp,
+    ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Seq, Tenure, Timestamp,
 };
 
 /// A cluster whose leader keeps the events of best-effort channels in its memory.
@@ -166,6 +168,14 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 
     fn may_record_jobs(&self) -> bool {
         self.cluster.may_record_jobs()
+    }
+
+    fn records_max(&self) -> Option<u64> {
+        self.cluster.records_max()
+    }
+
+    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
+        self.cluster.load_page(channel, seq)
     }
 
     fn before_handover(&self, prepare: Prepare) {

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 
+use futures::future::BoxFuture;
+
 use super::MachinePair;
 use crate::core::consensus::{Prepare, needs_version};
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
-use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
+use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp};
 use crate::wire::RECORDED_LEASES_SINCE;
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
@@ -54,6 +56,17 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether all members are known to read job records.
     fn may_record_jobs(&self) -> bool {
         self.common_version() >= ProtocolLevel::V16.version()
+    }
+
+    /// The records of events that may stay in memory; `None` while no page may be sealed.
+    fn records_max(&self) -> Option<u64> {
+        None
+    }
+
+    /// Loads the page that has this event, if it is sealed. The code `storage_failed` says that its records
+    /// cannot be read.
+    fn load_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Registers the step that precedes every planned change of leader.

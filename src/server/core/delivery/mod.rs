@@ -44,6 +44,7 @@ mod filter_job;
 mod handle;
 mod jobs;
 mod outbox;
+mod pages;
 mod quotas;
 mod replicated;
 mod request;

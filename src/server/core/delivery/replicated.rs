@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 
+use futures::future::BoxFuture;
+
 use super::cluster::{Changes, Cluster, Done};
 use crate::core::consensus::{self, Prepare, ProposeError, RaftRuntime, Replica};
 use crate::core::machine::{Command, Machine, ProtocolLevel};
 use crate::types::{
-    ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits,
+    ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
 
 impl<E: RaftRuntime> Cluster for Replica<E> {
@@ -36,6 +38,14 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
 
     fn may_record_jobs(&self) -> bool {
         self.may_log(ProtocolLevel::V16)
+    }
+
+    fn records_max(&self) -> Option<u64> {
+        Replica::records_max(self)
+    }
+
+    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
+        Replica::load_page(self, channel, seq)
     }
 
     fn before_handover(&self, prepare: Prepare) {

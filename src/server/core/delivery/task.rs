@@ -13,10 +13,11 @@ use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
 use super::request::{LeaseRequest, Request, SessionId, SessionKind};
 use super::sweep::Sweep;
-use super::{cron, filter_job};
+use super::{cron, filter_job, pages};
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply, Transact};
+use crate::core::pager::{PagePlace, Pager, TaskEnd};
 use crate::support::env::Runtime;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
@@ -61,6 +62,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         overtaken: false,
         next_token: 1,
         sweep: Sweep::new(Timestamp(0)),
+        pager: Pager::new(Timestamp(0)),
         has_schedule_timer: false,
         has_awaited_settlement: false,
     };
@@ -72,6 +74,7 @@ enum Completion {
     /// The outcome of the proposal with this token.
     Proposal(u64, Result<Reply, Rejection>),
     FilterJob(Tenure, FilterJobResult),
+    Page(Tenure, PagePlace, TaskEnd),
     Transaction {
         session: SessionId,
         request: u64,
@@ -109,6 +112,7 @@ struct Task<C: Cluster, E> {
     overtaken: bool,
     next_token: u64,
     sweep: Sweep,
+    pager: Pager,
     /// Whether this tenure's timer for schedules runs. The first schedule starts it.
     has_schedule_timer: bool,
     /// Whether a settlement of this round came with a pull, so that a worker is idle until its commit.
@@ -170,8 +174,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     /// The time until the next timer, or `None` if only an input can cause work.
     fn wait(&self) -> Option<Duration> {
         let driver = self.driver.as_ref().filter(|_| !self.overtaken)?;
-        let sweep = self.sweep.due();
-        let due = driver.next_wakeup().map_or(sweep, |due| due.min(sweep));
+        let others = driver.next_wakeup().into_iter().chain(self.pager.next_due());
+        let due = others.fold(self.sweep.due(), Timestamp::min);
         if due == Timestamp(0) {
             return Some(Duration::ZERO);
         }
@@ -216,6 +220,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.read_pair(|_| ());
         self.sweep = Sweep::new(self.cluster.now());
+        self.pager = Pager::new(self.cluster.now());
         self.has_schedule_timer = false;
         self.shared.set_subscribers(BTreeMap::new());
     }
@@ -290,7 +295,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             Completion::FilterJob(tenure, result) if tenure == driver.tenure() => {
                 self.cluster.read_pair(|machines| driver.evaluated(&machines, result, now));
             }
-            Completion::FilterJob(..) => {}
+            Completion::Page(tenure, place, end) if tenure == driver.tenure() => {
+                let dispatcher = driver.dispatcher_mut();
+                self.cluster
+                    .read(|machine| self.pager.ended(machine, dispatcher, (place, end), now));
+            }
+            Completion::FilterJob(..) | Completion::Page(..) => {}
             Completion::Transaction { session, request, acks, channels, outcome } => {
                 let result = driver.end_transaction(&acks, &channels, outcome, now);
                 if let Some(outbox) = self.outboxes.get(&session) {
@@ -546,6 +556,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         } else {
             carry_out();
         }
+        self.seal_and_load(now);
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
             let mut commands =
@@ -560,6 +571,26 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             for command in commands {
                 self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
             }
+        }
+    }
+
+    fn seal_and_load(&mut self, now: Timestamp) {
+        let Some(driver) = &mut self.driver else { return };
+        let tenure = driver.tenure();
+        let dispatcher = driver.dispatcher_mut();
+        if !self.pager.is_due(dispatcher, now) {
+            return;
+        }
+        let records_max = self.cluster.records_max();
+        let tasks = self
+            .cluster
+            .read_pair(|machines| self.pager.plan(&machines, dispatcher, records_max, now));
+        for task in tasks {
+            let completions = self.completions_in.clone();
+            // The task may have ended meanwhile.
+            let ended =
+                move |place, end| drop(completions.send(Completion::Page(tenure, place, end)));
+            pages::begin(&self.cluster, &self.env, task, ended);
         }
     }
 

@@ -51,12 +51,14 @@ impl Session {
                     }
                     (None, Start::New) => next,
                     (None, Start::All) => view.retained_from(channel.id, 1),
-                    (None, Start::Seq(seq)) => view.retained_from(channel.id, seq),
+                    (None, Start::Seq(seq)) => {
+                        view.retained_from(channel.id, start.seq_of_last(next).unwrap_or(seq))
+                    }
                     (None, Start::Time(ms)) => view.retained_since(channel.id, ms),
                 };
                 let first = match start {
                     Start::New | Start::All => 1,
-                    Start::Seq(seq) => seq,
+                    Start::Seq(seq) => start.seq_of_last(next).unwrap_or(seq),
                     Start::Time(ms) => view.retained_since(channel.id, ms),
                 };
                 let resumes = resume_after.map(|_| first);

@@ -20,8 +20,8 @@ use crate::core::intake::SourceId;
 use crate::core::machine::Reply;
 use crate::support::env::{Runtime, Watch};
 use crate::transport::{Frame, FrameError, FrameReader};
-use crate::types::{Code, Rejection, Tenure, limits};
-use crate::wire::{ClientMessage, Pong, Transact};
+use crate::types::{ChannelId, Code, Rejection, Seq, Tenure, limits};
+use crate::wire::{AttachTarget, ClientMessage, Pong, Transact};
 
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
@@ -38,6 +38,8 @@ pub(super) struct ReadLoop<R, C, E> {
     /// Bounded by what the session has in flight.
     replies: mpsc::UnboundedReceiver<Answer>,
     liveness: Liveness,
+    /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
+    awaiting_page: Option<(ClientMessage, ChannelId, Seq)>,
 }
 
 type Answer = (Pending, Result<Reply, Rejection>);
@@ -53,7 +55,18 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     ) -> Self {
         let (replies_in, replies) = mpsc::unbounded_channel();
         let liveness = Liveness::new(session.params.version);
-        ReadLoop { session, reader, outbox, cluster, delivery, env, replies_in, replies, liveness }
+        ReadLoop {
+            session,
+            reader,
+            outbox,
+            cluster,
+            delivery,
+            env,
+            replies_in,
+            replies,
+            liveness,
+            awaiting_page: None,
+        }
     }
 
     /// Whether the client itself is known to have ended the connection, and not its relay.
@@ -86,6 +99,13 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             if let Some(end) = self.carry_out().await {
                 self.tell_members(true);
                 return end;
+            }
+            if let Some((message, channel, seq)) = self.awaiting_page.take() {
+                // Without the records, the subscriber begins at the page, and is told that it has missed it.
+                let _ = cluster.load_page(channel, seq).await;
+                let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+                self.session.on_message(message, &view);
+                continue;
             }
             let may_read = self.may_read();
             if !may_read {
@@ -199,7 +219,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
         self.handle_frame(first);
         for _ in 1..BURST_FRAMES {
-            if !self.may_read() || self.session.ends_burst() {
+            if !self.may_read() || self.session.ends_burst() || self.awaiting_page.is_some() {
                 return;
             }
             match self.reader.buffered() {
@@ -213,9 +233,24 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     fn handle_frame(&mut self, frame: Frame) {
         let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         match ClientMessage::decode(frame.kind, frame.body) {
-            Ok(message) => self.session.on_message(message, &view),
+            Ok(message) => match self.page_of_start(&message) {
+                Some((channel, seq)) => self.awaiting_page = Some((message, channel, seq)),
+                None => self.session.on_message(message, &view),
+            },
             Err(error) => self.session.close(error.into()),
         }
+    }
+
+    /// The sealed page within which a new plain subscriber's start time lies.
+    fn page_of_start(&self, message: &ClientMessage) -> Option<(ChannelId, Seq)> {
+        let ClientMessage::Attach(attach) = message else { return None };
+        let AttachTarget::Volatile { start, resume_after: None, .. } = attach.target else {
+            return None;
+        };
+        self.cluster.read(|machine| {
+            let channel = machine.channel_by_name(&attach.channel)?;
+            Some((channel.id(), channel.page_of_start(machine.calendar().log_start(start))?))
+        })
     }
 
     /// Answers a transaction, or passes it to delivery. The session reads nothing while a supplier filter

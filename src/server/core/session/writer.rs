@@ -237,7 +237,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     ) -> Result<(), End> {
         for (delivery, error) in &missing {
             let retained = |machine: &Machine| {
-                machine.channel(heads.channel).is_some_and(|c| c.slot(delivery.seq).is_some())
+                machine.channel(heads.channel).is_some_and(|c| c.retains(delivery.seq))
             };
             if !self.cluster.read(retained) {
                 // The event was settled and freed after it was queued, which is no error.

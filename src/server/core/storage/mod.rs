@@ -47,6 +47,7 @@ pub use ballast::{BALLAST, Ballast};
 pub use clearing::{clear, finish_clearing};
 pub use error::StorageError;
 pub(crate) use events::BackupFiles;
+pub(crate) use events::PageFile;
 pub use events::{
     CorruptFile, CorruptSegment, Damage, EventStore, FileInfo, Keys, Pinned, Received, Salvaged,
     SegmentSummary, SnapshotInfo, SnapshotWriter, SpillSegments, Staging,

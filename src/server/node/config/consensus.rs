@@ -42,6 +42,8 @@ pub struct ConsensusSettings {
     /// The time within which removed and expired events leave the node's files. Zero means no limit.
     #[serde(with = "duration")]
     pub erase_within: Duration,
+    /// The records of retained events that stay in memory. Beyond them, the leader moves the oldest to disk.
+    pub event_records_max: u64,
 }
 
 impl Default for ConsensusSettings {
@@ -52,6 +54,7 @@ impl Default for ConsensusSettings {
             scrub_bytes_per_s: ByteSize(limits::SCRUB_BYTES_PER_S),
             audit_interval: Duration::from_secs(300),
             erase_within: Duration::from_secs(24 * 3600),
+            event_records_max: limits::EVENT_RECORDS_MAX,
         }
     }
 }

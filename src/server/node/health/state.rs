@@ -8,6 +8,7 @@ use super::proxies::{Backlogs, Selection};
 use super::{bridges, capacity, filters, quotas};
 use crate::adapters::webhook;
 use crate::core::access::Principal;
+use crate::core::consensus::PageCounts;
 use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Proxy};
 use crate::node::config::SeriesLimit;
@@ -15,7 +16,7 @@ use crate::node::router::Services;
 use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
-use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId};
+use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId, Timestamp};
 use crate::wire::admin::{
     BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
 };
@@ -35,6 +36,8 @@ pub(super) struct State {
     /// Of all proxies, on the leader.
     activities: BTreeMap<ProxyId, ProxyActivity>,
     clients: Clients,
+    pages: PageCounts,
+    now: Timestamp,
 }
 
 impl State {
@@ -53,6 +56,8 @@ impl State {
         let subscribers = delivery.stats(Vec::new()).await.subscribers;
         State {
             activities,
+            pages: admin.replica().page_counts(),
+            now: admin.replica().now(),
             clients: Clients { subscribers, suppliers: services.sessions.suppliers.by_channel() },
             copy,
             backlogs,
@@ -77,7 +82,8 @@ impl State {
         filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);
         let proxies = Selection::new(machines.replicated(), self.backlogs.as_ref(), limit, sample);
         proxies.webhook_metrics(&self.webhooks, sample);
-        channel_metrics(&machines, &proxies, sample);
+        channel_metrics(&machines, &proxies, self.now, sample);
+        page_metrics(&self.pages, sample);
         proxies.activity_metrics(&self.activities, sample);
         for channel in machines.all_channels().filter(|of| !of.is_system() && !of.is_dead_letters())
         {
@@ -92,7 +98,12 @@ fn behind(machines: &MachinePair) -> Vec<ProxyId> {
     channels.flat_map(|channel| channel.proxies().map(|(_, id)| id)).collect()
 }
 
-fn channel_metrics(machines: &MachinePair, proxies: &Selection, sample: &mut Sample) {
+fn channel_metrics(
+    machines: &MachinePair,
+    proxies: &Selection,
+    now: Timestamp,
+    sample: &mut Sample,
+) {
     let lanes = machines.replicated().lanes().count() as f64;
     sample.gauge("lanes", "Lanes remembered.", lanes);
     // Best-effort channels exist only in the leader's memory, so followers omit them.
@@ -101,13 +112,22 @@ fn channel_metrics(machines: &MachinePair, proxies: &Selection, sample: &mut Sam
     for channel in machines.all_channels().filter(is_known) {
         match channel.is_system() {
             true => system::channel_metrics(channel, sample),
-            false => channel_counters(channel, sample),
+            false => channel_counters(channel, now, sample),
         }
         proxies.channel_metrics(machines.of(channel.id()), channel, sample);
     }
 }
 
-fn channel_counters(channel: &Channel, sample: &mut Sample) {
+fn page_metrics(counts: &PageCounts, sample: &mut Sample) {
+    let help = "Pages of event records that this node, as leader, has brought back into memory.";
+    sample.counter("pages_loaded", help, counts.loaded as f64);
+    let help = "Attempts of this node, as leader, to read a page of event records that failed.";
+    sample.counter("pages_unreadable", help, counts.unreadable as f64);
+    let help = "Attempts of this node, as leader, to move event records to disk that were refused.";
+    sample.counter("page_seals_refused", help, counts.seals_refused as f64);
+}
+
+fn channel_counters(channel: &Channel, now: Timestamp, sample: &mut Sample) {
     let labels = [("channel", channel.name().as_str())];
     let accepted = channel.accepted() as f64;
     sample.counter_of("accepted", "Events accepted.", &labels, accepted);
@@ -118,6 +138,13 @@ fn channel_counters(channel: &Channel, sample: &mut Sample) {
     sample.counter_of("proxies_expired", help, &labels, channel.expired_proxies() as f64);
     let retained = channel.retained().bytes as f64;
     sample.gauge_of("retained_bytes", "Bytes of events retained.", &labels, retained);
+    let help =
+        "Retained events whose records are in memory. The records of the others are on disk.";
+    sample.gauge_of("event_records", help, &labels, channel.records_in_memory() as f64);
+    let oldest = channel.accepted_since(channel.history_start());
+    let age = oldest.map_or(0, |accepted| now.millis_since(accepted)) as f64 / 1000.0;
+    let help = "Age of the oldest event in the history.";
+    sample.gauge_of("history_age_seconds", help, &labels, age);
     let pending = channel.pending().bytes as f64;
     let help = "Bytes of events that some durable consumer has not settled.";
     sample.gauge_of("pending_bytes", help, &labels, pending);

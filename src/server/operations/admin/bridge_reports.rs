@@ -190,11 +190,11 @@ fn export_ledger(
         let proxy = machine.proxy(id)?;
         let oldest = machine
             .next_unsettled(id, 0)
-            .and_then(|seq| machine.channel(proxy.channel())?.slot(seq));
+            .and_then(|seq| machine.channel(proxy.channel())?.accepted_since(seq));
         Some(LegLedger {
             pending: machine.pending(proxy),
             due: machine.pending(proxy),
-            oldest_ms: oldest.map_or(0, |slot| now.millis_since(slot.accepted)),
+            oldest_ms: oldest.map_or(0, |accepted| now.millis_since(accepted)),
             discarded: proxy.counts().get(Outcome::Discarded),
             expired: proxy.counts().get(Outcome::Expired),
             spared_bytes: machine.spared_bytes(id),

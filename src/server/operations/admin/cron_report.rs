@@ -98,7 +98,7 @@ impl Observed {
         now: Timestamp,
     ) -> Observed {
         let overlap = machine.overlap(channel, schedule).and_then(|(seq, proxy)| {
-            let date = machine.calendar().date(channel.slot(seq)?.accepted);
+            let date = machine.calendar().date(channel.accepted_since(seq)?);
             Some((seq, date, proxy.name().clone()))
         });
         Observed {

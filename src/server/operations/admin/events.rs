@@ -10,6 +10,9 @@ use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, Seq, Start, limits};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
+/// How often one request loads records, which other readers may displace before it has read them.
+const LOADS_MAX: usize = 4;
+
 impl<N: Net> AdminContext<N> {
     /// Returns one page of the retained events that `query` selects.
     pub(crate) async fn events(
@@ -17,8 +20,26 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         query: &EventQuery,
     ) -> Result<EventPage, Rejection> {
+        for _ in 0..LOADS_MAX {
+            if let Start::Time(_) = query.from {
+                self.load_start(name, query.from).await?;
+            }
+            if let Some(page) = self.events_in_memory(name, query).await? {
+                return Ok(page);
+            }
+        }
+        let message = format!("too many readers need old events of channel '{name}' at once");
+        Err(Rejection::new(Code::Overloaded, message).hint("try again"))
+    }
+
+    /// `None` if the records of the first events had to be loaded.
+    async fn events_in_memory(
+        &self,
+        name: &Name,
+        query: &EventQuery,
+    ) -> Result<Option<EventPage>, Rejection> {
         let mut criteria = criteria(query)?;
-        let (page, candidates) = self.read_state(|machines| {
+        let found = self.read_state(|machines| {
             let machine = machines.of(find_channel(machines.replicated(), name)?.id());
             let channel = find_channel(machine, name)?;
             let proxy = query.proxy.as_ref().map(|proxy| find_proxy(machine, channel, proxy));
@@ -27,11 +48,17 @@ impl<N: Net> AdminContext<N> {
             let mut page = self.empty_page(channel);
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
             let start = machine.calendar().log_start(query.from);
+            if channel.page_of_start(start).is_some() {
+                return Ok(None);
+            }
             let range = channel.start_seq(start)..page.end;
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
-            Ok::<_, Rejection>((page, candidates))
+            Ok::<_, Rejection>(Some((page, candidates)))
         })?;
-        Ok(self.scan(candidates, criteria).await?.fill(page))
+        let Some((page, candidates)) = found else { return Ok(None) };
+        let only_loads = candidates.awaits_records();
+        let selected = self.scan(candidates, criteria).await?;
+        Ok((!only_loads || !selected.unreadable.is_empty()).then(|| selected.fill(page)))
     }
 
     /// A last page of a channel, without events.

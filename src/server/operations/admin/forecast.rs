@@ -34,6 +34,12 @@ impl<N: Net> AdminContext<N> {
                 steps.push((index, Step::Read(channel, query.from)));
                 continue;
             }
+            // Without its records, a time in a sealed page counts as that page's beginning.
+            if let Request::Seek { channel, start: start @ Start::Time(_), .. } = &request
+                && let Err(rejection) = self.load_start(channel, *start).await
+            {
+                return refused(index, rejection);
+            }
             match self.draft(caller, request) {
                 Ok(draft) => steps.extend(draft.map(|draft| (index, Step::Change(draft)))),
                 Err(rejection) => return refused(index, rejection),

@@ -113,8 +113,8 @@ fn scope(
     let destinations: BTreeSet<&QueueName> = match &spec.destination {
         Some(destination) => [destination].into(),
         None => {
-            let pending = channel.slots_from(0).filter(|(seq, _)| machine.is_pending(proxy, *seq));
-            pending.filter_map(|(seq, _)| channel.provenance(seq)?.failed_in.as_ref()).collect()
+            let pending = channel.provenances().filter(|(seq, _)| machine.is_pending(proxy, *seq));
+            pending.filter_map(|(_, past)| past.failed_in.as_ref()).collect()
         }
     };
     let names = destinations.into_iter().map(|queue| queue.channel.clone());

@@ -10,8 +10,8 @@ use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
 use crate::core::machine::{Channel, Machine, Proxy, Slot};
 use crate::transport::Net;
 use crate::types::{
-    ChannelId, Code, EventType, FilterError, FilterErrors, OnFilterError, Payload, Rejection, Seq,
-    Subscription, limits,
+    ChannelId, Code, EventType, FilterError, FilterErrors, Name, OnFilterError, Payload, Rejection,
+    Seq, SeqRange, Start, Subscription, limits,
 };
 use crate::wire::DeadLetter;
 use crate::wire::admin::{EventPage, RetainedEvent, UnreadableEvent};
@@ -81,6 +81,8 @@ pub(super) struct Candidates {
     events: Vec<Candidate>,
     /// Where the next page begins if all of them are considered.
     next: Seq,
+    /// The range of the sealed page at which they have ended, if they have.
+    sealed: Option<SeqRange>,
 }
 
 struct Candidate {
@@ -119,7 +121,12 @@ impl Candidates {
     ) -> Candidates {
         let (mut events, mut bytes) = (Vec::new(), 0);
         let mut next = after(range.start).unwrap_or(range.end);
+        let mut sealed = None;
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
+            if channel.is_sealed(next) {
+                sealed = channel.sealed_at(next).map(|sealed| sealed.page.range);
+                break;
+            }
             if let Some(mut slot) = channel.slot(next) {
                 slot.accepted = machine.calendar().date(slot.accepted);
                 let event_type = channel.event_type(slot.kind).cloned();
@@ -130,7 +137,12 @@ impl Candidates {
             }
             next = after(next + 1).unwrap_or(range.end);
         }
-        Candidates { channel: channel.id(), origin, events, next: next.min(range.end) }
+        Candidates { channel: channel.id(), origin, events, next: next.min(range.end), sealed }
+    }
+
+    /// Whether the first of them is sealed. A scan then only loads its records, for the next scan.
+    pub fn awaits_records(&self) -> bool {
+        self.sealed.is_some() && self.events.is_empty()
     }
 
     /// Drops the events that need not be read: those of other types, and those beyond `max`.
@@ -183,12 +195,37 @@ impl Selected {
 }
 
 impl<N: Net> AdminContext<N> {
+    /// Loads the sealed page that a start lies in, if there is one.
+    pub(super) async fn load_start(&self, name: &Name, start: Start) -> Result<(), Rejection> {
+        let page = self.replica().read(|machine| {
+            let channel = machine.channel_by_name(name)?;
+            let seq = match start {
+                Start::Seq(seq) => Some(seq).filter(|seq| channel.is_sealed(*seq)),
+                _ => channel.page_of_start(machine.calendar().log_start(start)),
+            };
+            Some((channel.id(), seq?))
+        });
+        let Some((channel, seq)) = page else { return Ok(()) };
+        self.replica().load_page(channel, seq).await
+    }
+
     /// Reads the candidates, and selects those that match.
     pub(super) async fn scan(
         &self,
         mut candidates: Candidates,
         criteria: Criteria,
     ) -> Result<Selected, Rejection> {
+        if let Some(sealed) = candidates.sealed.filter(|_| candidates.awaits_records()) {
+            let Candidates { channel, next, .. } = candidates;
+            return match self.replica().load_page(channel, next).await {
+                Ok(()) => Ok(Selected { next, ..Selected::default() }),
+                Err(why) if why.code == Code::StorageFailed => {
+                    let unreadable = vec![UnreadableEvent::new(next, why.message)];
+                    Ok(Selected { unreadable, next: sealed.last + 1, ..Selected::default() })
+                }
+                Err(why) => Err(why),
+            };
+        }
         let (candidates, criteria) = off_runtime(move || {
             candidates.narrow(&criteria);
             (candidates, criteria)
@@ -200,7 +237,7 @@ impl<N: Net> AdminContext<N> {
         // An event that was dropped while the page was read is not damaged.
         self.read_state(|machines| {
             let channel = machines.of(channel).channel(channel);
-            selected.unreadable.retain(|event| channel.and_then(|c| c.slot(event.seq)).is_some());
+            selected.unreadable.retain(|event| channel.is_some_and(|of| of.retains(event.seq)));
         });
         Ok(selected)
     }

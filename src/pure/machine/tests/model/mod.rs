@@ -539,6 +539,9 @@ impl Model {
             | Command::BeginProtocol17 => {
                 unreachable!("`redefine.rs` tests it")
             }
+            Command::SealPage { .. } | Command::LoadPage { .. } => {
+                unreachable!("`pages.rs` compares a machine that seals with one that does not")
+            }
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
             | Command::SilenceHosts { .. }

@@ -280,6 +280,9 @@ fn hide_details(command: &mut Command, bodies: bool) {
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     hide_details(&mut command, bodies);
+    if let Command::LoadPage { records, .. } = &mut command {
+        records.clear();
+    }
     let Command::Publish(publish) = command else {
         if !bodies {
             command.publishes_mut().iter_mut().for_each(|publish| publish.events.clear());
@@ -406,6 +409,7 @@ pub(super) fn show_store(inspector: &Inspector) -> Result<DumpedStore, OfflineEr
     };
     let segments = salvaged.segments();
     findings.extend(segments.iter().filter_map(|summary| damage(&salvaged, summary)));
+    findings.extend(salvaged.damaged_pages());
     let segments = segments.into_iter().map(segment).collect();
     Ok(DumpedStore { registers: DumpedRegisters::of(inspector), snapshots, segments, findings })
 }
@@ -459,7 +463,8 @@ fn state(
         voters: membership.voter_ids().collect(),
         last_node: header.last_node,
         lanes: machine.lanes().count(),
-        live_events: live_keys(machine).count(),
+        live_events: live_keys(machine).count()
+            + machine.pages().map(|(_, page)| page.events).sum::<u64>(),
         channels: machine.channels().filter(|of| !of.is_system()).map(channel).collect(),
     }
 }

@@ -20,6 +20,7 @@ use super::reinit::{FirstMember, NewCluster};
 use super::replay::{ReplayedState, replay_state};
 use crate::core::consensus::raft::config::RaftVote;
 use crate::core::consensus::raft::entry::entry_id;
+use crate::core::consensus::snapshot::build::live_keys;
 
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,11 +170,18 @@ pub(super) fn recover_on(
         FirstMember::after(&replayed.header, term, cluster, own_member(&replayed, identity));
     let fresh = disk.map(NewDataDir::begin).transpose()?;
     let mut writer = fresh.as_ref().map(|fresh| fresh.events.writer());
-    let lost = replayed.payloads(inspector, &salvaged, &mut |key, payload| match &mut writer {
-        Some(writer) => writer.relocate(key, payload.clone()),
-        None => Ok(()),
-    })?;
+    let lost_pages = replayed.pages(inspector, &salvaged, writer.as_mut())?;
+    let live = live_keys(&replayed.machine);
+    let mut lost =
+        replayed.payloads(&live, inspector, &salvaged, &mut |key, payload| match &mut writer {
+            Some(writer) => writer.relocate(key, payload.clone()),
+            None => Ok(()),
+        })?;
+    lost.extend(lost_pages);
+    let before = replayed.machine.clone();
     let losses = replayed.machine.give_up(&lost);
+    let cut = losses.iter().filter_map(|loss| cut_history(&before, &replayed.machine, loss));
+    replayed.findings.extend(cut.collect::<Vec<_>>());
     replayed.machine.check_ledger().map_err(OfflineError::Unsound)?;
     match identity {
         Some(identity) => replayed.machine.record_predecessor(identity.cluster),
@@ -189,6 +197,22 @@ pub(super) fn recover_on(
         first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
     Ok((recovery, outgoing, until))
+}
+
+/// Says how many intact events go because a history begins after its last lost event.
+fn cut_history(before: &Machine, after: &Machine, loss: &Loss) -> Option<String> {
+    let after = after.channel(loss.channel)?;
+    let gone =
+        before.channel(loss.channel)?.retained().events.saturating_sub(after.retained().events);
+    let intact = gone.saturating_sub(loss.sequences.count());
+    (intact > 0).then(|| {
+        format!(
+            "the history of channel '{}' begins after its last lost event, at {}, so {intact} older \
+             events go too; another node or a backup may have them all",
+            loss.name,
+            after.history_start()
+        )
+    })
 }
 
 fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::machine::Machine;
-use crate::core::storage::{Identity, NewDataDir, Owner, SnapshotWriter};
-use crate::types::{ClusterId, EntryId, NodeId};
+use crate::core::storage::{Identity, Keys, NewDataDir, Owner, SnapshotWriter};
+use crate::types::{ClusterId, EntryId, NodeId, PayloadKey};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -59,7 +59,7 @@ impl FirstMember {
     pub fn write(
         &self,
         fresh: NewDataDir,
-        writer: SnapshotWriter,
+        mut writer: SnapshotWriter,
         mut machine: Machine,
         mut header: SnapshotHeader,
     ) -> Result<Identity, OfflineError> {
@@ -67,8 +67,11 @@ impl FirstMember {
             machine.make_copy(self.cluster).map_err(|why| OfflineError::Unsound(why.message))?;
         }
         let last = self.enter(&mut machine, &mut header);
-        let live = live_keys(&machine);
-        if let Some(key) = live.iter().find(|key| !writer.holds(*key)) {
+        // A restored snapshot keeps its page files, and the payloads of its pages that have none.
+        writer.keep_all_pages();
+        let live = Keys::union([&live_keys(&machine), &writer.held_now()]);
+        let is_missing = |key: &PayloadKey| !writer.holds(*key) && !writer.may_hold_in_page(*key);
+        if let Some(key) = live.iter().find(is_missing) {
             return Err(OfflineError::Unsound(format!("the payload of event {key} is missing")));
         }
         // Do not write a state that the next start could not decode.

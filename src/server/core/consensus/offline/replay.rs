@@ -3,11 +3,13 @@
 //! Entries that may never have been committed are applied too: with the other nodes lost, one of
 //! them may hold the only copy of an acknowledged event.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use crate::core::machine::{Batch, BatchError, Machine, SnapshotError};
-use crate::core::storage::{Entry, Inspector, LogPiece, Salvaged, SnapshotInfo, StorageError};
+use crate::core::storage::{
+    Entry, Inspector, Keys, LogPiece, Salvaged, SnapshotInfo, SnapshotWriter, StorageError,
+};
 use crate::support::planted::{Bug, planted};
 use crate::types::{EntryId, Payload, PayloadKey};
 
@@ -15,10 +17,13 @@ use super::OfflineError;
 use crate::core::consensus::payload::cache::EntryEvents;
 use crate::core::consensus::raft::config::{Proposal, RaftPayload};
 use crate::core::consensus::raft::entry::{EntryError, entry_id, log_id, unpack};
-use crate::core::consensus::snapshot::build::{SnapshotHeader, live_keys};
+use crate::core::consensus::snapshot::build::SnapshotHeader;
+use crate::core::consensus::snapshot::pages::page_keys;
 
 /// Findings beyond this number are only counted.
 const FINDINGS_MAX: usize = 50;
+/// The keys whose payloads are checked together.
+const READ_KEYS: u32 = 256;
 
 /// The state rebuilt from a snapshot and the log.
 pub(super) struct ReplayedState {
@@ -211,16 +216,59 @@ impl Replay {
 }
 
 impl ReplayedState {
-    /// Passes every payload that the machine needs to `keep`, and returns the keys not found.
+    /// Copies the pages whose payloads are all in the event store. The others end, so that each of their events
+    /// is looked for by itself. Returns the sealed pages whose records are lost.
+    pub fn pages(
+        &mut self,
+        inspector: &Inspector,
+        salvaged: &Salvaged,
+        mut writer: Option<&mut SnapshotWriter>,
+    ) -> Result<BTreeSet<PayloadKey>, OfflineError> {
+        let covered = self.snapshot.map_or(0, |last| last.index + 1);
+        let read = |keys: &[PayloadKey]| salvaged.read_all(keys);
+        let mut ending = BTreeMap::new();
+        for (channel, page) in self.machine.pages() {
+            let records = read(&[page.id]).pop().flatten().filter(|_| page.id.index < covered);
+            let is_whole = match (records.as_ref().and_then(page_keys), &mut writer) {
+                (Some(keys), Some(writer)) => {
+                    writer.write_page(page.id, (&keys, page.bytes), &read)?
+                }
+                (Some(keys), None) => keys.portions(READ_KEYS).iter().all(|portion| {
+                    read(&Vec::from_iter(portion.iter())).iter().all(Option::is_some)
+                }),
+                (None, _) => false,
+            };
+            if !is_whole {
+                ending.insert(page.id, (channel, page.range.first));
+            }
+        }
+        let mut machine = self.machine.clone();
+        let ids = ending.keys().copied().collect();
+        let mut lost = self.payloads(&ids, inspector, salvaged, &mut |id, records| {
+            let (channel, first) = ending[&id];
+            machine.end_page(channel, first, Some(&records.event.body()));
+            Ok(())
+        })?;
+        lost.retain(|id| {
+            let (channel, first) = ending[id];
+            machine.end_page(channel, first, None);
+            machine.channel(channel).is_some_and(|of| of.sealed_at(first).is_some())
+        });
+        self.machine = machine;
+        Ok(lost)
+    }
+
+    /// Passes the payloads of these keys to `keep`, and returns the keys not found.
     pub fn payloads(
         &self,
+        keys: &Keys,
         inspector: &Inspector,
         salvaged: &Salvaged,
         keep: &mut dyn FnMut(PayloadKey, &Payload) -> Result<(), StorageError>,
     ) -> Result<BTreeSet<PayloadKey>, OfflineError> {
         let covered = self.snapshot.map_or(0, |last| last.index + 1);
         let mut missing = BTreeSet::new();
-        for key in live_keys(&self.machine).iter() {
+        for key in keys.iter() {
             if key.index >= covered {
                 missing.insert(key);
                 continue;

@@ -19,7 +19,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::core::storage::events::record;
-use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, StorageError};
+use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, PageFile, StorageError};
 use crate::support::log::{debug, error, warn};
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
@@ -32,6 +32,7 @@ use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::Raft;
 use crate::core::consensus::shared_state::SharedState;
+use crate::core::consensus::snapshot::pages::page_keys;
 
 /// Longest wait for a fetch. It allows for a busy disk, and for the slowest supported link being
 /// shared with the answers of other members.
@@ -75,7 +76,43 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
                 CorruptFile::Segment(segment) => self.repair_segment(segment).await?,
             }
         }
+        let store = self.store().clone();
+        for file in self.blocking(move || store.examine_pages()).await? {
+            self.repair_page(file).await?;
+        }
         Ok(())
+    }
+
+    /// The page's records tell which payloads the file has, even if nothing is left of it.
+    async fn repair_page(&self, file: PageFile) -> Result<(), StorageError> {
+        warn!(file = file.name(), "a page file is damaged");
+        let records = self.gather(vec![file.page]).await;
+        let events = records.get(&file.page).and_then(page_keys);
+        let mut keys = vec![file.page];
+        if let Some(events) = events {
+            keys = events.iter().chain([file.page]).filter(|key| file.may_hold(*key)).collect();
+        }
+        let found = self.gather(keys.clone()).await;
+        keys.retain(|key| !found.contains_key(key));
+        if let Some(key) = keys.first() {
+            let lost = keys.len();
+            error!(file = file.name(), lost, first = %key, "no member has an intact copy of damaged events");
+            self.store().page_lacks(&file, &keys);
+            // If the page has ended by now, the next snapshots do not need it.
+            self.shared.snapshot_due.notify_one();
+            return Ok(());
+        }
+        let store = self.store().clone();
+        self.blocking(move || store.heal_page(&file, &found)).await
+    }
+
+    /// The payloads of these ascending keys, from this node or else from another member.
+    async fn gather(&self, keys: Vec<PayloadKey>) -> BTreeMap<PayloadKey, Payload> {
+        let payloads = self.shared.payloads.clone();
+        let asked = keys.clone();
+        let here = self.env.blocking(move || payloads.read(&asked)).await.unwrap_or_default();
+        let here = keys.iter().zip(here).filter_map(|(key, read)| Some((*key, read.ok()?)));
+        self.complete(here.collect(), &keys, &|(key, _)| keys.binary_search(key).is_ok()).await
     }
 
     async fn repair_segment(&self, segment: CorruptSegment) -> Result<(), StorageError> {
@@ -93,8 +130,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         Ok(())
     }
 
-    /// Collects intact copies of the corrupt events. All members are asked concurrently, because
-    /// deliveries are waiting and one member may be down.
+    /// Collects intact copies of the corrupt events.
     async fn find(&self, segment: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
         let lost: BTreeMap<_, _> = segment.lost.iter().map(|lost| (lost.key, *lost)).collect();
         let fits = |(key, payload): &(PayloadKey, Payload)| {
@@ -106,11 +142,22 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         let payloads = self.shared.payloads.clone();
         let keys: Vec<_> = lost.keys().copied().collect();
         let here = self.env.blocking(move || payloads.read_elsewhere(&keys)).await;
-        let mut found: BTreeMap<_, _> = here.into_iter().flatten().filter(fits).collect();
-        let wanted: Vec<_> = lost.keys().copied().filter(|key| !found.contains_key(key)).collect();
+        let found = here.into_iter().flatten().filter(fits).collect();
+        self.complete(found, &Vec::from_iter(lost.keys().copied()), &fits).await
+    }
+
+    /// Fetches those of `keys` that are not `found` yet. All members are asked concurrently, because
+    /// deliveries are waiting and one member may be down.
+    async fn complete(
+        &self,
+        mut found: BTreeMap<PayloadKey, Payload>,
+        keys: &[PayloadKey],
+        fits: &(dyn Fn(&(PayloadKey, Payload)) -> bool + Sync),
+    ) -> BTreeMap<PayloadKey, Payload> {
+        let wanted: Vec<_> = keys.iter().copied().filter(|key| !found.contains_key(key)).collect();
         let fetch = |member| self.fetch(member, &wanted);
         let mut answers: FuturesUnordered<_> = self.others().into_iter().map(fetch).collect();
-        while found.len() < lost.len()
+        while found.len() < keys.len()
             && let Some(fetched) = answers.next().await
         {
             found.extend(fetched.into_iter().filter(fits));

@@ -66,5 +66,6 @@ pub(crate) fn channels_to_spill(
 /// so a few old ones that nobody settles do not decide.
 fn reaches_back(channel: &Channel, index: u64) -> bool {
     let first = channel.next_seq().saturating_sub(channel.retained().events);
-    channel.slots_from(first).next().is_some_and(|(_, slot)| slot.key().index <= index)
+    channel.sealed_from(first).next().is_some()
+        || channel.slots_from(first).next().is_some_and(|(_, slot)| slot.key().index <= index)
 }

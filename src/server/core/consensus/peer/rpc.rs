@@ -39,6 +39,8 @@ const KEY_ENTRIES_SINCE: u16 = 15;
 const CANDIDATE_SINCE: u16 = 16;
 /// The protocol version that introduced [`Request::Memory`].
 const MEMORY_SINCE: u16 = 17;
+/// The protocol version that introduced [`Request::Pages`].
+const PAGES_SINCE: u16 = 17;
 
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
@@ -111,6 +113,8 @@ pub(crate) enum Request {
     },
     /// Asks whether the peer is short of memory. Answered by [`Response::Memory`].
     Memory,
+    /// Asks which page files of the offered snapshot are to be sent next. Answered by [`Response::Wanted`].
+    Pages,
 }
 
 impl Request {
@@ -124,6 +128,7 @@ impl Request {
             Request::KeyEntries { .. } => KEY_ENTRIES_SINCE,
             Request::Candidate { .. } => CANDIDATE_SINCE,
             Request::Memory => MEMORY_SINCE,
+            Request::Pages => PAGES_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }

@@ -213,6 +213,7 @@ async fn answer<E: RaftRuntime>(
             receiver.piece(file, offset, crc, bulk).await.unwrap_or_else(failed)
         }
         Request::Events => receiver.events(bulk).await.unwrap_or_else(failed),
+        Request::Pages => receiver.pages().await.unwrap_or_else(failed),
         Request::Install => receiver.install().await.unwrap_or_else(failed),
     };
     (response, Bytes::new())

@@ -108,6 +108,7 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::PauseSchedule { .. }
             | Command::RemoveSchedule { .. }
             | Command::ConfirmImportUpdate { .. }
+            | Command::LoadPage { .. }
             // Before the first one, which creates `@system`, the leader asks every member.
             | Command::Announce(_)
     )
@@ -116,6 +117,13 @@ fn serves_existing_state(command: &Command) -> bool {
 /// What a refusal calls the command.
 fn feature(command: &Command) -> &'static str {
     match command {
+        Command::CreateProxy { start, .. }
+        | Command::CreateWebhookProxy { start, .. }
+        | Command::Seek { start, .. }
+            if start.last_count().is_some() =>
+        {
+            "a start at `last:N`"
+        }
         Command::SetFilter { .. } => "filters",
         Command::Seek { .. } => "seeks",
         Command::Redefine(_) => "several changes in one step",

@@ -512,6 +512,7 @@ fn command_bytes(command: &Command) -> usize {
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),
         Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
+        Command::LoadPage { records, .. } => records.len(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
         _ => command.publishes().map(|publish| publish.events.len()).sum(),
     }

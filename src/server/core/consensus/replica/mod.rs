@@ -1,6 +1,7 @@
 //! [`Replica`], the handle to this node's Raft replica.
 
 mod options;
+mod pages;
 mod start;
 mod tasks;
 
@@ -54,6 +55,7 @@ use super::snapshot::receive::Inbox;
 use super::timings::TimingsRecorder;
 
 pub use options::Options;
+pub(crate) use pages::PageCounts;
 pub use start::start;
 
 /// This node's Raft replica: proposes commands, reads the machine and changes the membership. Cheap
@@ -78,6 +80,7 @@ struct Inner<E: RaftRuntime> {
     /// The reason why publishes are blocked for lack of disk space, if they are.
     write_block: Watch<Option<String>>,
     shortages: Shortages,
+    paging: pages::Paging,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
@@ -175,7 +178,10 @@ impl<E: RaftRuntime> Replica<E> {
         if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
-        if needs_space && let Some(rejection) = self.refuse_for_memory(&command) {
+        if needs_space
+            && command.events().is_some()
+            && let Some(rejection) = self.refuse_for_memory(&command)
+        {
             return done(Ok(Reply::Rejected(rejection)));
         }
         if command.changes_with_level()
@@ -185,7 +191,7 @@ impl<E: RaftRuntime> Replica<E> {
             // The commands of one source keep their order.
             self.0.proposer.submit(source, begin, Box::new(|_| ()));
         }
-        self.0.proposer.submit(source, command, done);
+        self.submit_with_pages(source, command, done);
     }
 
     /// Lets the commands that `enqueue` queues share the next entry. Only for the delivery task.

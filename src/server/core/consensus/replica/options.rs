@@ -29,6 +29,8 @@ pub struct Options {
     pub snapshot_bytes_per_s: u64,
     /// The time within which deleted events leave the files. Zero means that there is no limit.
     pub erase_within: Duration,
+    /// The records of events that stay in memory before the leader seals the oldest.
+    pub event_records_max: u64,
 }
 
 debug_without_token!(Options {
@@ -39,7 +41,8 @@ debug_without_token!(Options {
     scrub,
     space,
     snapshot_bytes_per_s,
-    erase_within
+    erase_within,
+    event_records_max
 });
 
 impl Options {
@@ -58,6 +61,7 @@ impl Options {
             space: SpaceOptions { floor: 0, ballast: 0, reserve: limits::ROOM_TO_OPEN_BYTES },
             snapshot_bytes_per_s: limits::SNAPSHOT_BYTES_PER_S,
             erase_within: Duration::ZERO,
+            event_records_max: limits::EVENT_RECORDS_MAX,
         }
     }
 }

@@ -97,6 +97,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         space,
         write_block,
         shortages: Default::default(),
+        paging: super::pages::Paging::new(options.event_records_max),
         stop,
         stopped,
         changing: Arc::default(),

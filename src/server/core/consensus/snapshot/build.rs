@@ -2,7 +2,7 @@
 //!
 //! Before a snapshot is written, every event that is live at its index is *relocated*: copied to
 //! the event store, unless it is there already. The log up to that index can then be purged. The
-//! build works on a clone of the machine, off the apply task.
+//! events of pages go into files of their own (`pages`). The build works on a clone of the machine, off the apply task.
 
 use std::io;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use crate::core::storage::{
 use crate::support::planted::{Bug, planted};
 use crate::types::{PayloadKey, limits};
 
+use super::pages::add_pages;
 use crate::core::consensus::payload::lookup::PayloadError;
 use crate::core::consensus::raft::config::{
     RaftLeaderId, RaftLogId, RaftMembership, RaftRuntime, SnapshotMeta, StoredMembership, Types,
@@ -135,13 +136,16 @@ fn adopt(pinned: &Pinned, store: &EventStore) -> Result<SnapshotInfo, StorageErr
     if store.current().is_some_and(|current| current == pinned.snapshot) {
         return Ok(pinned.snapshot.clone());
     }
-    let mut staging = store.stage(pinned.files().to_vec())?;
-    let file = staging.image().clone();
-    let mut offset = staging.arrived(&file.name);
-    while offset < file.len {
-        let piece = pinned.read_chunk(&file.name, offset, limits::SNAPSHOT_PIECE_BYTES)?;
-        staging.write_chunk(&file.name, offset, &piece)?;
-        offset += piece.len() as u64;
+    let mut staging = store.stage(pinned.files_without_pages().to_vec())?;
+    let mut next = Some(staging.image().clone());
+    while let Some(file) = next {
+        let mut offset = staging.arrived(&file.name);
+        while offset < file.len {
+            let piece = pinned.read_chunk(&file.name, offset, limits::SNAPSHOT_PIECE_BYTES)?;
+            staging.write_chunk(&file.name, offset, &piece)?;
+            offset += piece.len() as u64;
+        }
+        next = staging.missing_pages().next().cloned();
     }
     while let Some(keys) = staging.wanted().cloned() {
         staging.put(pinned.records(&keys, limits::SNAPSHOT_PIECE_BYTES)?.into())?;
@@ -244,20 +248,9 @@ fn build(
     let store = &shared.payloads.store;
     let Some(last) = header.last else { return Ok(empty_snapshot()) };
     let mut writer = store.writer();
-    let live = live_keys(machine);
-    let spill = &shared.payloads.spill;
-    writer.take_over(spill, &live).map_err(io::Error::other)?;
-    let missing = writer.missing(&live);
-    let mut rest = missing.iter();
-    if planted(Bug::RelocationSkipsOne) {
-        rest.next();
-    }
-    loop {
-        let keys: Vec<PayloadKey> = rest.by_ref().take(RELOCATE_KEYS).collect();
-        if keys.is_empty() {
-            break;
-        }
-        if let Err(error) = relocate(&mut writer, shared, &keys) {
+    let (live, has_more_pages) = match add_payloads(machine, &mut writer, shared) {
+        Ok(added) => added,
+        Err(error) => {
             // A newer snapshot was installed meanwhile: what only this one needs may be gone.
             let newer = store.current().filter(|current| current.last.index >= last.index);
             return match held_snapshot(store)? {
@@ -265,29 +258,68 @@ fn build(
                 _ => Err(error),
             };
         }
-    }
+    };
     let meta = header.encode()?.into();
     writer
         .finish(meta, entry_id(&last), machine.encode().into(), &live)
         .map_err(io::Error::other)?;
-    spill.leave(last.index);
+    shared.payloads.spill.leave(last.index);
+    if has_more_pages {
+        shared.snapshot_due.notify_one();
+    }
     shared.payloads.cache.drop_scattered(last.index);
     let held = held_snapshot(store)?;
     held.ok_or_else(|| io::Error::other("the snapshot just written is not there"))
 }
 
-/// The payloads that a machine needs.
+/// The payloads that a machine needs outside its pages.
 pub(crate) fn live_keys(machine: &Machine) -> Keys {
     Keys::of_runs(machine.live_runs().map(|run| (run.first, run.count)))
 }
 
-fn relocate(
+/// Gives the writer every payload that the machine needs. Returns the keys that the snapshot needs from
+/// segments, and whether more pages wait for their files.
+fn add_payloads(
+    machine: &Machine,
     writer: &mut SnapshotWriter,
     shared: &SharedState,
-    keys: &[PayloadKey],
-) -> io::Result<()> {
-    for (key, payload) in keys.iter().zip(shared.payloads.read(keys)) {
-        writer.relocate(*key, payload.map_err(io::Error::other)?).map_err(io::Error::other)?;
+) -> io::Result<(Keys, bool)> {
+    let unfiled = add_pages(machine, writer, shared)?;
+    let mut live = live_keys(machine);
+    if !unfiled.keys.is_empty() {
+        live = Keys::union([&live, &unfiled.keys]);
     }
-    Ok(())
+    writer.take_over(&shared.payloads.spill, &live).map_err(io::Error::other)?;
+    let missing = writer.missing(&live);
+    let mut rest = missing.iter();
+    if planted(Bug::RelocationSkipsOne) {
+        rest.next();
+    }
+    // An event that the current snapshot covers and no segment has is in a page file: it has outlived its
+    // page, or shares a payload with it. That file stays if the event is damaged, or there is no room to copy it.
+    let covered = shared.payloads.store.current().map(|current| current.last.index);
+    let is_in_page = |key: &PayloadKey| Some(key.index) <= covered;
+    let is_short = shared.is_disk_short() || shared.snapshot_lacks_space();
+    let mut left_in_pages = Vec::new();
+    loop {
+        let mut keys: Vec<PayloadKey> = rest.by_ref().take(RELOCATE_KEYS).collect();
+        if keys.is_empty() {
+            break;
+        }
+        if planted(Bug::PageFileServesAll) {
+            keys.retain(|key| !is_in_page(key));
+        }
+        left_in_pages.extend(keys.extract_if(.., |key| is_short && is_in_page(key)));
+        for (key, payload) in keys.iter().zip(shared.payloads.read(&keys)) {
+            match payload {
+                Ok(payload) => writer.relocate(*key, payload).map_err(io::Error::other)?,
+                Err(PayloadError::Unreadable { .. }) if is_in_page(key) => left_in_pages.push(*key),
+                Err(error) => return Err(io::Error::other(error)),
+            }
+        }
+    }
+    if !left_in_pages.is_empty() {
+        writer.keep_pages_with(&left_in_pages.into_iter().collect());
+    }
+    Ok((live, unfiled.has_more))
 }

@@ -4,6 +4,7 @@ pub mod backup;
 pub mod build;
 pub mod erasure;
 pub mod marks;
+pub mod pages;
 pub mod policy;
 pub mod receive;
 pub mod send;

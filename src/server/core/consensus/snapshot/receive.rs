@@ -16,6 +16,8 @@ use crate::core::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use crate::core::consensus::replica::Replica;
 
 const NOT_RECEIVING: &str = "no snapshot is being received on this connection";
+/// The most page files that are asked for at once.
+const PAGE_FILES_ASKED: usize = 256;
 
 /// The one snapshot being received. A new offer replaces it.
 #[derive(Default)]
@@ -95,6 +97,15 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         self.work(move |staging| staging.write_chunk(&file, offset, &piece)).await?;
         self.transfers().received_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(Response::Stored)
+    }
+
+    /// Says which page files are to be sent next.
+    pub async fn pages(&self) -> Result<Response, String> {
+        let wanted = |staging: &mut Staging| {
+            let missing = staging.missing_pages().take(PAGE_FILES_ASKED);
+            Ok(missing.map(|file| FileRequest { name: file.name.clone(), arrived: 0 }).collect())
+        };
+        Ok(Response::Wanted { files: self.work(wanted).await? })
     }
 
     /// Stores events; says which are missing.

@@ -3,6 +3,8 @@
 //! ```text
 //! Offer  ─► Wanted         announces the snapshot; the receiver asks for its main file
 //! Piece… ─► Stored         the main file, piece by piece
+//! Pages  ─► Wanted         if it has pages: the receiver lists some of their files that it lacks,
+//! Piece… ─► Stored         which are sent whole; repeated until it lacks none
 //! Events ─► Missing        the receiver lists the events that it lacks
 //! Events ─► Missing …      repeated until it lacks none
 //! Install ─► Installed
@@ -112,7 +114,7 @@ struct Sending<'a, E> {
 
 impl<E: RaftRuntime> Sending<'_, E> {
     async fn run(&self, vote: RaftVote, meta: SnapshotMeta) -> Result<RaftVote, String> {
-        let files = self.pinned.files().to_vec();
+        let files = self.pinned.files_without_pages().to_vec();
         let wanted = match self.ask(&Request::Offer { vote, meta, files }, Vec::new()).await? {
             Response::Wanted { files } => files,
             // The receiver has a later vote.
@@ -121,6 +123,9 @@ impl<E: RaftRuntime> Sending<'_, E> {
         };
         for FileRequest { name, arrived } in wanted {
             self.file(name, arrived).await?;
+        }
+        if self.pinned.has_pages() {
+            self.pages().await?;
         }
         self.events().await?;
         match self.ask(&Request::Install, Vec::new()).await {
@@ -155,12 +160,27 @@ impl<E: RaftRuntime> Sending<'_, E> {
                 Ok(Response::Stored) => {}
                 Ok(other) => return Err(unexpected(&other)),
                 Err(reason) => {
-                    self.suspect_snapshot_file();
+                    // It is sent unverified. If it is intact, the check clears it at once.
+                    self.pinned.suspect(&file);
                     return Err(reason);
                 }
             }
             offset += len;
             self.throttle(len, began).await;
+        }
+    }
+
+    /// Sends the page files that the receiver asks for, until it has all.
+    async fn pages(&self) -> Result<(), String> {
+        loop {
+            let files = match self.ask(&Request::Pages, Vec::new()).await? {
+                Response::Wanted { files } if files.is_empty() => return Ok(()),
+                Response::Wanted { files } => files,
+                other => return Err(unexpected(&other)),
+            };
+            for FileRequest { name, arrived } in files {
+                self.file(name, arrived).await?;
+            }
         }
     }
 

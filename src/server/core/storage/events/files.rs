@@ -37,15 +37,17 @@ pub fn snapshot_name(node: NodeId, number: u64) -> String {
 
 /// The sequence number in a file name, unless it is so large that counting on could overflow.
 pub fn number(name: &str) -> Option<u64> {
-    name.rsplit_once('-')?.1.parse().ok().filter(|number| *number < u64::MAX / 2)
+    let number = name.rsplit_once('-')?.1.parse().ok().filter(|number| *number < u64::MAX / 2);
+    number.filter(|_| !name.starts_with("page-"))
 }
 
-/// Whether a name from a peer has the form of a segment or snapshot name.
+/// Whether a name from a peer has the form of a segment, page file or snapshot name.
 pub fn is_name(name: &str) -> bool {
     let rest = name.strip_prefix("seg-").or_else(|| name.strip_prefix("snap-"));
-    rest.is_some_and(|rest| {
-        rest.len() <= 64 && rest.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
-    })
+    super::pages::page_of(name).is_some()
+        || rest.is_some_and(|rest| {
+            rest.len() <= 64 && rest.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+        })
 }
 
 /// Whether the name is that of a snapshot.

@@ -66,6 +66,11 @@ impl Keys {
         self.0.get(self.0.partition_point(beyond)).is_some_and(|run| run.start() <= key)
     }
 
+    /// Whether the set has a key from `first` to `last`.
+    pub(super) fn has_any_in(&self, first: PayloadKey, last: PayloadKey) -> bool {
+        self.from(Some(first)).first().is_some_and(|run| run.start() <= last)
+    }
+
     /// The number of keys before each run, for [`Keys::place`].
     pub fn before_runs(&self) -> Vec<u32> {
         let add =

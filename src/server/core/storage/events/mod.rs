@@ -4,10 +4,11 @@
 //! events/MANIFEST                     lists the live files; replaced by one rename
 //! events/snap-<node>-<number>         a snapshot: meta, machine, keys it needs from segments
 //! events/seg-<node>-<number>          a segment: immutable, events found by payload key
+//! events/page-<key>-<part>-<crc>      a segment with the events of one page; a snapshot lists it
 //! ```
 //!
-//! * A file is *live* if the manifest lists it. Files are synced before they are listed, and
-//!   unlisted files are deleted at open. So a snapshot and its segments become current atomically.
+//! * A file is *live* if the manifest or one of its snapshots lists it. Files are synced before they are
+//!   listed, and unlisted files are deleted at open. So a snapshot and its segments become current atomically.
 //! * A payload is deleted only when neither of the two retained snapshots needs it.
 //! * File names are unique in the cluster, and an event has the same key on every node. So a
 //!   snapshot transfer sends only the events that the receiver lacks.
@@ -29,6 +30,7 @@ mod keys;
 mod layout;
 mod manifest;
 mod orphans;
+mod pages;
 mod pinned;
 mod reader;
 pub mod record;
@@ -49,6 +51,7 @@ pub(crate) use backup::BackupFiles;
 pub use damage::Damage;
 pub use files::FileInfo;
 pub use keys::Keys;
+pub(crate) use pages::PageFile;
 pub use pinned::Pinned;
 pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
 pub use salvage::{Salvaged, SegmentSummary, salvage};

@@ -49,6 +49,11 @@ impl OrphanFiles {
         self.store.sweep(|name| names.iter().skip(kept).any(|orphan| orphan == name))
     }
 
+    /// Stops tracking the files, which have other names by now.
+    pub fn forget_all(&self) {
+        self.names().clear();
+    }
+
     fn note(&self, name: String) -> String {
         self.names().push(name.clone());
         name

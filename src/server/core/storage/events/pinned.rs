@@ -35,9 +35,19 @@ impl EventStore {
 }
 
 impl Pinned {
-    /// The snapshot file first, then the segments it needs.
+    /// The snapshot file first, then the segments and the page files it needs.
     pub fn files(&self) -> &[FileInfo] {
         &self.guard.files
+    }
+
+    /// The files without the page files, which the snapshot file lists itself.
+    pub(crate) fn files_without_pages(&self) -> &[FileInfo] {
+        &self.guard.files[..1 + self.segments.len()]
+    }
+
+    /// Whether the snapshot has page files.
+    pub(crate) fn has_pages(&self) -> bool {
+        self.files_without_pages().len() < self.guard.files.len()
     }
 
     /// Marks a pinned file as possibly damaged.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::segment::Segment;
-use super::store::EventStore;
+use super::store::{EventStore, State};
 use super::{files, record};
 use crate::core::storage::error::StorageError;
 use crate::support::env::disk::{Disk, OpenFile};
@@ -136,11 +136,16 @@ impl EventStore {
 
     /// Reads several payloads like [`EventStore::read`]. Fastest with ascending keys.
     pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Result<Option<Payload>, StorageError>> {
+        let read = |state: &State| {
+            let mut found = self.read_in(&state.segments, keys);
+            self.read_pages(state, keys, &mut found);
+            found
+        };
         let state = self.state();
-        let found = self.read_in(&state.segments, keys);
+        let found = read(&state);
         // A concurrent compaction may have moved them: retry once.
         if found.iter().any(Result::is_err) && !Arc::ptr_eq(&state, &self.state()) {
-            return self.read_in(&self.state().segments, keys);
+            return read(&self.state());
         }
         found
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::files::{self, FileInfo};
 use super::orphans::OrphanFiles;
+use super::pages::page_of;
 use super::reader::Reader;
 use super::segment::{self, IndexEntry, Segment};
 use super::store::{EventStore, State};
@@ -39,6 +40,11 @@ pub struct CorruptEvent {
 }
 
 impl CorruptEvent {
+    /// An event of which no index entry is known.
+    pub(super) fn unknown(key: PayloadKey) -> CorruptEvent {
+        CorruptEvent { key, known: None }
+    }
+
     /// Whether `payload` matches the segment's index entry for this event. True if the index is
     /// damaged too.
     pub fn is(&self, payload: &Payload) -> bool {
@@ -68,11 +74,11 @@ impl EventStore {
         });
     }
 
-    /// Verifies all suspect files, and returns the damaged ones. Clears those that are intact or no
+    /// Verifies all suspect files but page files, and returns the damaged ones. Clears those that are intact or no
     /// longer live.
     pub fn examine(&self) -> Result<Vec<CorruptFile>, StorageError> {
         let mut corrupt_files = Vec::new();
-        for name in self.damage().peek().suspects.into_keys() {
+        for name in self.damage().peek().suspects.into_keys().filter(|of| page_of(of).is_none()) {
             match self.examine_file(&name)? {
                 Some(corrupt_file) => corrupt_files.push(corrupt_file),
                 None => self.clear(&name),
@@ -104,7 +110,7 @@ impl EventStore {
     }
 
     /// Records that a file is damaged, and which events are affected.
-    fn diagnosed(&self, name: &str, lost: &[CorruptEvent]) {
+    pub(super) fn diagnosed(&self, name: &str, lost: &[CorruptEvent]) {
         self.set_damage(|damage| {
             let Some(suspect) = damage.suspects.get_mut(name) else { return };
             suspect.lost = lost.len() as u64;
@@ -115,7 +121,7 @@ impl EventStore {
         });
     }
 
-    fn is_damaged(&self, file: &FileInfo) -> Result<bool, StorageError> {
+    pub(super) fn is_damaged(&self, file: &FileInfo) -> Result<bool, StorageError> {
         match files::verify(self.disk(), &files::path(&file.name), file) {
             Ok(()) => Ok(false),
             Err(StorageError::Corrupt { .. }) => Ok(true),
@@ -192,9 +198,7 @@ impl EventStore {
             next.previous = None;
             let still: Vec<_> = missing.into_iter().filter(|key| next.needs(*key)).collect();
             if !still.is_empty() {
-                self.set_damage(|damage| {
-                    damage.suspects.entry(name).and_modify(|suspect| suspect.repair_failed = true);
-                });
+                self.repair_failed(&name);
                 return Ok(still);
             }
             warn!(
@@ -220,7 +224,14 @@ impl EventStore {
         Ok(Vec::new())
     }
 
-    fn clear(&self, name: &str) {
+    /// Records that a repair lacks copies, so that no reader waits for it.
+    pub(super) fn repair_failed(&self, name: &str) {
+        self.set_damage(|damage| {
+            damage.suspects.entry(name.into()).and_modify(|suspect| suspect.repair_failed = true);
+        });
+    }
+
+    pub(super) fn clear(&self, name: &str) {
         self.set_damage(|damage| {
             let found = damage.suspects.remove(name).map_or(0, |suspect| suspect.found);
             damage.repaired += found;

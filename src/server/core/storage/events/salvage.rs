@@ -64,7 +64,9 @@ pub fn salvage(disk: Arc<dyn Disk>) -> Result<Salvaged, StorageError> {
     }
     snapshots.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.info.last.index));
     let infos = snapshots.iter().map(|snapshot| snapshot.info.clone()).collect();
-    let store = EventStore::read_only(disk, State { segments, ..State::default() });
+    let mut snapshots = snapshots.into_iter().map(Arc::new);
+    let state = State { current: snapshots.next(), previous: snapshots.next(), segments };
+    let store = EventStore::read_only(disk, state);
     Ok(Salvaged { store, snapshots: infos, findings })
 }
 
@@ -77,6 +79,20 @@ impl Salvaged {
     /// A payload, verified; `None` if it is not here.
     pub fn read(&self, key: PayloadKey) -> Result<Option<Payload>, StorageError> {
         self.store.read(key)
+    }
+
+    /// Like [`Salvaged::read`] for several payloads; `None` also for a damaged one.
+    pub(crate) fn read_all(&self, keys: &[PayloadKey]) -> Vec<Option<Payload>> {
+        self.store.read_all(keys).into_iter().map(|found| found.ok().flatten()).collect()
+    }
+
+    /// Verifies the page files, and describes the damaged ones.
+    pub(crate) fn damaged_pages(&self) -> Vec<String> {
+        let verify =
+            |file: &FileInfo| files::verify(self.store.disk(), &files::path(&file.name), file);
+        let state = self.store.state();
+        let errors = state.page_files().filter_map(|file| verify(&file.info.file).err());
+        errors.map(|error| error.to_string()).collect()
     }
 
     /// The segments and what they hold.

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! 0   4   magic "AQSN"
-//! 4   u16 version (1), u16 zero
+//! 4   u16 version (1; 2 if it lists page files), u16 zero
 //! 8   u32 length and u32 crc32 of the head
 //! 16  u64 length and u32 crc32 of the machine
 //! 28  u32 crc32 of bytes 0..28
-//! 32  ..  head: postcard of [`Head`]
+//! 32  ..  head: postcard of [`Head`]; in version 2 followed by that of [`PageFiles`]
 //!     ..  machine: opaque
 //! ```
 
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{self, FileInfo};
 use super::keys::Keys;
+use super::pages::PageFiles;
 use crate::core::storage::error::StorageError;
 use crate::core::storage::format::FormatError;
 use crate::support::env::disk::Disk;
@@ -22,7 +23,8 @@ use crate::support::planted::{Bug, planted};
 use crate::types::EntryId;
 
 const MAGIC: &[u8; 4] = b"AQSN";
-const VERSION: u16 = 1;
+const PLAIN: u16 = 1;
+const WITH_PAGES: u16 = 2;
 const FIXED_BYTES: usize = 32;
 
 /// The description of a stored snapshot.
@@ -45,6 +47,7 @@ pub struct Snapshot {
     pub info: SnapshotInfo,
     /// The keys that it needs from segments.
     pub held: Keys,
+    pub(super) pages: PageFiles,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,17 +55,19 @@ struct Head {
     last: EntryId,
     meta: Bytes,
     held: Keys,
+    #[serde(skip)]
+    pages: PageFiles,
 }
 
 impl Snapshot {
     /// Writes a snapshot; its content is durable on return.
-    pub fn write(
+    pub(super) fn write(
         disk: &dyn Disk,
         name: String,
-        (last, meta, held): (EntryId, Bytes, Keys),
+        (last, meta, held, pages): (EntryId, Bytes, Keys, PageFiles),
         machine: &[u8],
     ) -> Result<Snapshot, StorageError> {
-        let head = Head { last, meta, held };
+        let head = Head { last, meta, held, pages };
         let (beginning, rest) = encode(&head, machine)?;
         let mut file = files::write(disk, name, &beginning)?;
         files::write_at(disk, &file.name, file.len, rest)?;
@@ -101,7 +106,7 @@ impl Snapshot {
             meta: head.meta,
             machine_bytes,
         };
-        Snapshot { file, info, held: head.held }
+        Snapshot { file, info, held: head.held, pages: head.pages }
     }
 }
 
@@ -125,13 +130,17 @@ fn parse(name: &str, bytes: Vec<u8>) -> Result<(Head, Bytes), StorageError> {
 
 /// The beginning of the file, and the rest of the machine, which may be too large to copy.
 fn encode<'a>(head: &Head, machine: &'a [u8]) -> Result<(Vec<u8>, &'a [u8]), StorageError> {
-    let head = postcard::to_stdvec(head)
-        .map_err(|error| StorageError::corrupt("a snapshot head", error.to_string()))?;
+    let (version, head) = if head.pages.all().is_empty() {
+        (PLAIN, postcard::to_stdvec(head))
+    } else {
+        (WITH_PAGES, postcard::to_stdvec(&(head, &head.pages)))
+    };
+    let head = head.map_err(|error| StorageError::corrupt("a snapshot head", error.to_string()))?;
     let room = (files::PIECE_BYTES as usize).saturating_sub(FIXED_BYTES + head.len());
     let (first, rest) = machine.split_at(room.min(machine.len()));
     let mut bytes = Vec::with_capacity(FIXED_BYTES + head.len() + first.len());
     bytes.put_slice(MAGIC);
-    bytes.put_u16_le(VERSION);
+    bytes.put_u16_le(version);
     bytes.put_u16_le(0);
     bytes.put_u32_le(head.len() as u32);
     bytes.put_u32_le(crc32fast::hash(&head));
@@ -156,7 +165,7 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     if crc != fixed.get_u32_le() {
         return Err("wrong checksum of the fixed part".into());
     }
-    FormatError::check_version(version, VERSION)?;
+    FormatError::check_version(version.max(WITH_PAGES), WITH_PAGES)?;
     if (FIXED_BYTES as u64 + head_len as u64).checked_add(machine_len) != Some(bytes.len() as u64) {
         return Err(format!("its length of {} bytes does not match its header", bytes.len()).into());
     }
@@ -170,7 +179,14 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     if !is_intact {
         return Err("wrong checksum".into());
     }
-    let head = postcard::from_bytes(&head).map_err(|error| error.to_string())?;
+    let (mut head, rest): (Head, _) =
+        postcard::take_from_bytes(&head).map_err(|error| error.to_string())?;
+    if version != PLAIN {
+        head.pages = postcard::from_bytes(rest).map_err(|error| error.to_string())?;
+    }
+    if !head.pages.is_sound() {
+        return Err("its list of page files is malformed".into());
+    }
     Ok((head, machine))
 }
 
@@ -184,7 +200,7 @@ mod tests {
         let disk = crate::support::env::disk::MemDisk::new();
         let at = |index| EntryId { term: 1, node: NodeId(1), index };
         let write = |name: &str, index, machine| {
-            let head = (at(index), Bytes::new(), Keys::default());
+            let head = (at(index), Bytes::new(), Keys::default(), PageFiles::default());
             Snapshot::write(&disk, name.into(), head, machine).unwrap()
         };
         let (old, new) = (write("old", 5, b"state"), write("new", 9, b"STATE"));
@@ -198,7 +214,12 @@ mod tests {
     fn a_machine_of_several_pieces_is_read_whole() {
         let disk = crate::support::env::disk::MemDisk::new();
         let machine: Vec<u8> = (0..2 * files::PIECE_BYTES + 7).map(|n| (n % 251) as u8).collect();
-        let head = (EntryId { term: 1, node: NodeId(1), index: 5 }, Bytes::new(), Keys::default());
+        let head = (
+            EntryId { term: 1, node: NodeId(1), index: 5 },
+            Bytes::new(),
+            Keys::default(),
+            PageFiles::default(),
+        );
         let written = Snapshot::write(&disk, "large".into(), head, &machine).unwrap();
         assert_eq!(Snapshot::open(&disk, written.file).unwrap().info, written.info);
         assert!(read_machine(&disk, "large").unwrap() == machine);
@@ -208,7 +229,7 @@ mod tests {
     fn golden_bytes() {
         let held = [PayloadKey { index: 3, position: 1 }].into_iter().collect();
         let last = EntryId { term: 2, node: NodeId(1), index: 9 };
-        let head = Head { last, meta: Bytes::from_static(b"m"), held };
+        let head = Head { last, meta: Bytes::from_static(b"m"), held, pages: PageFiles::default() };
         let (bytes, _) = encode(&head, b"state").unwrap();
         let golden = b"AQSN\x01\0\0\0\
             \x09\0\0\0\xd7\xc1\xd5\xef\x05\0\0\0\0\0\0\0\xfb\xd2\x93\xa3\xeb*\xc8\xc8\

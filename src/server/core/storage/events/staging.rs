@@ -4,6 +4,7 @@
 //! the snapshot's file   ─► a `.part` file, verified when complete; it lists the needed events
 //! events, by their keys ─► new local segments, added to the manifest as they are completed
 //! whole segment files   ─► a `.part` file, verified, then added to the manifest
+//! page files            ─► a `.part` file, verified, then renamed; the snapshot lists it
 //! ```
 //!
 //! An event is identical on every node, so received events stay useful when the sender changes: the
@@ -11,13 +12,14 @@
 //! segments that lie beyond the newest snapshot. The snapshot file differs between senders, so a
 //! partial one is resumed only if the same file is offered again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::files::{self, DIR, FileInfo};
 use super::keys::Keys;
+use super::manifest::SegmentInfo;
 use super::orphans::OrphanFiles;
 use super::record;
 use super::segment::Segment;
@@ -42,6 +44,12 @@ pub struct Staging {
     /// Whether the unneeded segments of earlier transfers have been deleted.
     released: bool,
     writer: SegmentWriter,
+    /// The snapshot's page files that are missing, by name.
+    missing_pages: BTreeMap<String, SegmentInfo>,
+    /// The payloads in all its page files, and in the missing ones.
+    page_events: (u64, u64),
+    /// Keeps those that are here.
+    page_pins: Option<FileGuard>,
 }
 
 impl EventStore {
@@ -65,7 +73,19 @@ impl Staging {
         let opened = store.state().current.clone().filter(|current| current.file == image);
         let writer = SegmentWriter::new(OrphanFiles::of(&store));
         let (wanted, left, released) = (None, 0, opened.is_some());
-        let mut staging = Staging { store, files, image, opened, wanted, left, released, writer };
+        let mut staging = Staging {
+            store,
+            files,
+            image,
+            opened,
+            wanted,
+            left,
+            released,
+            writer,
+            missing_pages: BTreeMap::new(),
+            page_events: (0, 0),
+            page_pins: None,
+        };
         staging.resume()?;
         Ok(staging)
     }
@@ -100,6 +120,25 @@ impl Staging {
         self.files.iter().filter(|file| !self.has(file)).cloned().collect()
     }
 
+    /// The page files that are still to be sent. They are known once the snapshot file has arrived.
+    pub(crate) fn missing_pages(&self) -> impl Iterator<Item = &FileInfo> {
+        self.missing_pages.values().map(|info| &info.file)
+    }
+
+    /// Pins the snapshot's page files, and finds the missing ones.
+    fn find_pages(&mut self, snapshot: &Snapshot) {
+        let pages = || snapshot.pages.all().iter().map(|page| &page.info);
+        self.page_pins =
+            Some(self.store.pin_files(pages().map(|info| info.file.clone()).collect()));
+        let is_here = |file: &FileInfo| {
+            self.store.disk().len(&files::path(&file.name)).ok() == Some(file.len)
+        };
+        let missing = pages().filter(|info| !is_here(&info.file));
+        self.missing_pages = missing.map(|info| (info.file.name.clone(), info.clone())).collect();
+        let missing_events = self.missing_pages.values().map(|info| info.events).sum();
+        self.page_events = (pages().map(|info| info.events).sum(), missing_events);
+    }
+
     /// Bytes of a missing file that have arrived.
     pub fn arrived(&self, name: &str) -> u64 {
         self.store.disk().len(&files::part(name)).unwrap_or(0)
@@ -113,7 +152,8 @@ impl Staging {
         offset: u64,
         bytes: &[u8],
     ) -> Result<(), StorageError> {
-        let file = files::find(&self.files, name)?.clone();
+        let page = self.missing_pages.get(name).map(|info| &info.file);
+        let file = page.map_or_else(|| files::find(&self.files, name), Ok)?.clone();
         let end = offset.checked_add(bytes.len() as u64).filter(|end| *end <= file.len);
         let Some(end) = end else {
             let detail = format!("{} bytes at {offset} reach beyond its end", bytes.len());
@@ -145,7 +185,8 @@ impl Staging {
     /// arrived, and all events count as missing until [`Staging::wanted`] is called.
     pub fn events(&self) -> (u64, u64) {
         let needed = self.opened.as_ref().map_or(0, |opened| opened.held.count());
-        (needed, if self.wanted.is_some() { self.left } else { needed })
+        let missing = if self.wanted.is_some() { self.left } else { needed };
+        (needed + self.page_events.0, missing + self.page_events.1)
     }
 
     /// Stores records of requested events, and returns their number. They are written as they
@@ -196,6 +237,9 @@ impl Staging {
         let what = || format!("snapshot {}", self.image.name);
         let absent = || StorageError::corrupt(what(), "its file has not arrived");
         let snapshot = self.opened.clone().ok_or_else(absent)?;
+        if let Some(name) = self.missing_pages.keys().next() {
+            return Err(StorageError::corrupt(what(), format!("its file {name} has not arrived")));
+        }
         let _commit = self.store.lock_commit();
         let needed = |segment: &Arc<Segment>| !segment.keys.both(&snapshot.held).is_empty();
         let mut segments = self.store.state().segments.clone();
@@ -211,7 +255,8 @@ impl Staging {
             return Err(StorageError::corrupt(what(), detail));
         }
         let guard = self.store.pin_files(segments.iter().map(|s| s.info.file.clone()).collect());
-        Ok(Received { store: self.store.clone(), snapshot, segments, _guard: guard })
+        let guards = [Some(guard), self.page_pins.take()];
+        Ok(Received { store: self.store.clone(), snapshot, segments, _guards: guards })
     }
 
     /// Whether the store already has this exact file.
@@ -239,10 +284,17 @@ impl Staging {
             return Err(failed()(error));
         }
         if *file == self.image {
-            self.opened = Some(Arc::new(Snapshot::open_at(disk, &part, file.clone())?));
+            let snapshot = Snapshot::open_at(disk, &part, file.clone())?;
+            self.find_pages(&snapshot);
+            self.opened = Some(Arc::new(snapshot));
             return self.release();
         }
         disk.rename(&part, &files::path(&file.name)).map_err(failed())?;
+        if let Some(info) = self.missing_pages.remove(&file.name) {
+            disk.evict(&files::path(&file.name));
+            self.page_events.1 -= info.events;
+            return Ok(());
+        }
         let segment = Segment::adopt(disk, file.clone())?;
         self.store.add_segments(vec![Arc::new(segment)])
     }
@@ -265,7 +317,7 @@ pub struct Received {
     store: EventStore,
     snapshot: Arc<Snapshot>,
     segments: Vec<Arc<Segment>>,
-    _guard: FileGuard,
+    _guards: [Option<FileGuard>; 2],
 }
 
 impl Received {

@@ -11,6 +11,7 @@ use super::damage::Damage;
 use super::files::{self, DIR, FileInfo};
 use super::keys::Keys;
 use super::manifest::{self, Manifest};
+use super::pages::{PageIndexes, page_of};
 use super::segment::Segment;
 use super::snapshot::{self, Snapshot, SnapshotInfo};
 use crate::core::storage::error::StorageError;
@@ -43,6 +44,7 @@ struct Inner {
     damage_seen: Watch<Damage>,
     /// A read buffer, kept for the next reader.
     buffer: Mutex<Vec<u8>>,
+    page_indexes: PageIndexes,
     /// Keeps the directory locked until the last handle is dropped. Background work may outlive its
     /// node, and must not touch the files of the next one.
     directory: OnceLock<Arc<DirLock>>,
@@ -59,7 +61,7 @@ pub(super) struct State {
 impl State {
     /// Whether the named file is live.
     pub(super) fn names(&self, name: &str) -> bool {
-        self.files().any(|file| file.name == name)
+        self.page_file(name).is_some() || self.listed().any(|file| file.name == name)
     }
 
     /// The names of the live files, for many lookups.
@@ -68,6 +70,11 @@ impl State {
     }
 
     fn files(&self) -> impl Iterator<Item = &FileInfo> {
+        self.listed().chain(self.page_files().map(|file| &file.info.file))
+    }
+
+    /// The files that the manifest lists itself.
+    fn listed(&self) -> impl Iterator<Item = &FileInfo> {
         let snapshots = self.current.iter().chain(&self.previous).map(|snapshot| &snapshot.file);
         snapshots.chain(self.segments.iter().map(|segment| &segment.info.file))
     }
@@ -139,6 +146,7 @@ impl EventStore {
             damage,
             damage_seen,
             buffer: Mutex::default(),
+            page_indexes: PageIndexes::default(),
             directory: OnceLock::new(),
         }))
     }
@@ -150,7 +158,7 @@ impl EventStore {
         if found != Some(state.manifest(found.as_ref().map_or(0, |manifest| manifest.next))) {
             state.manifest(self.0.next.load(Ordering::Relaxed)).write(self.disk())?;
         }
-        self.sweep(|_| true)
+        self.sweep(|name| !state.awaits(name))
     }
 
     /// Keeps the directory locked as long as a handle exists.
@@ -174,12 +182,12 @@ impl EventStore {
         snapshot::read_machine(self.disk(), &snapshot.name)
     }
 
-    /// Whether the store holds the payload. Never touches the disk.
+    /// Whether a segment holds the payload. Never touches the disk.
     pub fn holds(&self, key: PayloadKey) -> bool {
         self.state().segments.iter().any(|segment| segment.keys.contains(key))
     }
 
-    /// Returns the keys whose payloads the store lacks.
+    /// Returns the keys whose payloads the segments lack.
     pub fn missing(&self, keys: &Keys) -> Keys {
         keys.minus(&Keys::union(self.state().segments.iter().map(|segment| &segment.keys)))
     }
@@ -204,7 +212,7 @@ impl EventStore {
         self.0.building.clone()
     }
 
-    /// Pins the current snapshot and the segments it needs; `None` if there is no snapshot.
+    /// Pins the current snapshot and the files it needs; `None` if there is no snapshot.
     pub(super) fn pin_current(&self) -> Option<(Arc<Snapshot>, Vec<Arc<Segment>>, FileGuard)> {
         // Lock the pins first, so that a concurrent commit cannot delete these files.
         let mut pins = self.0.pins.lock();
@@ -213,12 +221,13 @@ impl EventStore {
         let needed = |segment: &&Arc<Segment>| !segment.keys.both(&snapshot.held).is_empty();
         let segments: Vec<_> = state.segments.iter().filter(needed).cloned().collect();
         let names = segments.iter().map(|segment| segment.info.file.clone());
-        let files = std::iter::once(snapshot.file.clone()).chain(names).collect();
+        let pages = snapshot.pages.all().iter().map(|page| page.info.file.clone());
+        let files = std::iter::once(snapshot.file.clone()).chain(names).chain(pages).collect();
         let guard = self.pin_with(&mut pins, files);
         Some((snapshot.clone(), segments, guard))
     }
 
-    /// Pins live files. The caller holds the commit lock.
+    /// Pins files. For live ones, the caller holds the commit lock.
     pub(super) fn pin_files(&self, files: Vec<FileInfo>) -> FileGuard {
         self.pin_with(&mut self.0.pins.lock(), files)
     }
@@ -281,6 +290,8 @@ impl EventStore {
         if segments.len() < old.segments.len() {
             self.commit(State { current, previous, segments })?;
         }
+        // The incoming snapshot has pinned its own.
+        self.sweep(|name| page_of(name).is_some())?;
         Ok(true)
     }
 
@@ -329,6 +340,10 @@ impl EventStore {
         self.0.damage.modify(change);
     }
 
+    pub(super) fn page_indexes(&self) -> &PageIndexes {
+        &self.0.page_indexes
+    }
+
     pub(super) fn disk(&self) -> &dyn Disk {
         &*self.0.disk
     }
@@ -367,7 +382,8 @@ impl EventStore {
             std::mem::replace(&mut *current, Arc::new(state))
         };
         let old = old.name_set();
-        self.sweep(|name| old.contains(name))
+        let new = self.state();
+        self.sweep(|name| old.contains(name) || (page_of(name).is_some() && !new.awaits(name)))
     }
 
     /// Releases pins. It deletes nothing, because it may run where blocking is not allowed.
@@ -380,8 +396,9 @@ impl EventStore {
         }
         pins.retain(|_, count| *count > 0);
         let state = self.state();
-        let live = state.name_set();
-        let gone = |name: &&String| !pins.contains_key(*name) && !live.contains(name.as_str());
+        let listed: BTreeSet<&str> = state.listed().map(|file| file.name.as_str()).collect();
+        let is_live = |name: &str| listed.contains(name) || state.page_file(name).is_some();
+        let gone = |name: &&String| !pins.contains_key(*name) && !is_live(name);
         let names = pinned.iter().map(|file| &file.name).filter(gone);
         self.0.leftovers.modify(|leftovers| leftovers.extend(names.cloned()));
     }
@@ -396,7 +413,8 @@ impl EventStore {
     pub fn clear_leftovers(&self) -> Result<(), StorageError> {
         let mut names = BTreeSet::new();
         self.0.leftovers.modify(|leftovers| names = std::mem::take(leftovers));
-        self.sweep(|name| names.contains(name))
+        let state = self.state();
+        self.sweep(|name| names.contains(name) && !state.awaits(name))
     }
 
     /// Deletes the files that `which` selects, unless they are live or pinned.

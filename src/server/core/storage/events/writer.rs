@@ -10,10 +10,11 @@ use super::compaction::Compaction;
 use super::files;
 use super::keys::Keys;
 use super::orphans::OrphanFiles;
+use super::pages::{PageFile, PageFiles};
 use super::segment::{Draft, Segment};
 use super::snapshot::{self, Snapshot, SnapshotInfo};
 use super::spill::{SpillSegment, SpillSegments};
-use super::store::{EventStore, State};
+use super::store::{EventStore, FileGuard, State};
 use crate::core::storage::error::StorageError;
 use crate::support::planted::{Bug, planted};
 use crate::types::limits::{SEGMENT_BYTES_TARGET, SEGMENTS_CACHED_BYTES};
@@ -21,7 +22,10 @@ use crate::types::{EntryId, Payload, PayloadKey};
 
 /// A snapshot under construction. If it is dropped unfinished, its files are deleted.
 pub struct SnapshotWriter {
-    store: EventStore,
+    pub(super) store: EventStore,
+    pub(super) pages: Vec<PageFile>,
+    /// Keep the new page files until the commit.
+    pub(super) page_pins: Vec<FileGuard>,
     segments: SegmentWriter,
     orphans: Arc<OrphanFiles>,
     /// Adopted spill segments. Holding them keeps their files until the commit.
@@ -33,7 +37,15 @@ impl SnapshotWriter {
     fn new(store: EventStore, building: Arc<()>) -> SnapshotWriter {
         let orphans = OrphanFiles::of(&store);
         let segments = SegmentWriter::new(orphans.clone());
-        SnapshotWriter { store, segments, orphans, taken: Vec::new(), _building: building }
+        SnapshotWriter {
+            store,
+            pages: Vec::new(),
+            page_pins: Vec::new(),
+            segments,
+            orphans,
+            taken: Vec::new(),
+            _building: building,
+        }
     }
 
     /// Copies a payload into the store. It should not be there yet: see [`EventStore::missing`].
@@ -60,12 +72,21 @@ impl SnapshotWriter {
         self.store.holds(key) || self.segments.holds(key)
     }
 
+    /// The keys that the current snapshot needs from segments.
+    pub(crate) fn held_now(&self) -> Keys {
+        self.store.state().current.as_ref().map(|current| current.held.clone()).unwrap_or_default()
+    }
+
+    /// Whether one of the page files that it has may hold the payload.
+    pub(crate) fn may_hold_in_page(&self, key: PayloadKey) -> bool {
+        self.pages.iter().any(|file| file.may_hold(key))
+    }
+
     /// Makes the snapshot current. `last` is the last entry it covers, `machine` the serialized
     /// state machine, and `live` the payloads that it still needs. Durable on return.
     ///
     /// If the store has a snapshot at least as new by now, returns that one instead. The exception
-    /// is an equally new one while a retained snapshot is suspect: then this snapshot replaces the
-    /// suspect.
+    /// is an equally new one while a retained snapshot is suspect, or if this one has new page files.
     pub fn finish(
         mut self,
         meta: Bytes,
@@ -81,7 +102,8 @@ impl SnapshotWriter {
         let retained = || old.current.iter().chain(&old.previous);
         if let Some(current) = &old.current {
             let newest = current.info.last.index;
-            if newest > last.index || newest == last.index && retained().all(|s| is_intact(&s)) {
+            let is_as_good = self.page_pins.is_empty() && retained().all(|of| is_intact(&of));
+            if newest > last.index || newest == last.index && is_as_good {
                 return Ok(current.info.clone());
             }
         }
@@ -100,7 +122,8 @@ impl SnapshotWriter {
         }
         let needed = Keys::union(before.into_iter().chain([&held]));
         let name = self.orphans.snapshot_name();
-        let snapshot = Snapshot::write(store.disk(), name, (last, meta, held), &machine)?;
+        let pages = PageFiles::new(std::mem::take(&mut self.pages));
+        let snapshot = Snapshot::write(store.disk(), name, (last, meta, held, pages), &machine)?;
         let info = snapshot.info.clone();
         let compaction =
             Compaction { orphans: &self.orphans, needed: &needed, last: last.index, forced: &[] };
@@ -124,7 +147,12 @@ impl EventStore {
         let old = self.state();
         let Some(current) = old.current.clone() else { return Ok(()) };
         let machine = snapshot::read_machine(self.disk(), &current.file.name)?;
-        let head = (current.info.last, current.info.meta.clone(), current.held.clone());
+        let head = (
+            current.info.last,
+            current.info.meta.clone(),
+            current.held.clone(),
+            current.pages.clone(),
+        );
         let copy = Snapshot::write(self.disk(), orphans.snapshot_name(), head, &machine)?;
         let (last, segments) = (current.info.last.index, old.segments.clone());
         let state =

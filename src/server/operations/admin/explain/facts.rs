@@ -115,7 +115,7 @@ impl ProxyFacts {
                 on_error: proxy.on_filter_error(),
                 service: *proxy.service(),
                 start_seq: proxy.start_seq(),
-                oldest: oldest.and_then(|seq| Some((seq, channel.slot(seq)?.accepted))),
+                oldest: oldest.and_then(|seq| Some((seq, channel.accepted_since(seq)?))),
                 filtered: (proxy.counts().get(Outcome::Filtered), machine.offered(proxy)),
                 filter_errors: proxy.filter_errors().count,
                 standing: standing(machine, channel, proxy, seq),

@@ -30,7 +30,7 @@ use crate::core::dispatch::Explanation;
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, Timestamp};
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, Start, Timestamp};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 impl<N: Net> AdminContext<N> {
@@ -64,6 +64,9 @@ impl<N: Net> AdminContext<N> {
         if seq == Some(0) {
             return Err(Rejection::new(Code::BadRequest, "there is no event 0")
                 .hint("sequences begin at 1; without one, the proxies themselves are explained"));
+        }
+        if let Some(seq) = seq {
+            self.load_start(name, Start::Seq(seq)).await?;
         }
         let ids = self.read_state(|machines| {
             let (_, _, proxies) = find(machines, name, only)?;

@@ -49,13 +49,8 @@ fn lacks_letter(proxy: &ProxyExplanation) -> bool {
 fn replays(machines: MachinePair, name: &Name, seq: Seq) -> Result<Vec<(Name, Seq)>, Rejection> {
     let (machine, channel, proxies) = find(machines, name, None)?;
     let first = channel.first_seq_of_replay(seq).unwrap_or(seq);
-    let all: Vec<Seq> = channel
-        .marked_from(seq.saturating_add(1))
-        .filter(|(later, slot)| {
-            slot.mark.again && channel.first_seq_of_replay(*later) == Some(first)
-        })
-        .map(|(later, _)| later)
-        .collect();
+    let mut all = channel.replays_from(seq.saturating_add(1));
+    all.retain(|later| channel.first_seq_of_replay(*later) == Some(first));
     // A proxy skips the replays for other proxies.
     let skipped = Standing::Settled(RecordedOutcome::Known(Outcome::Skipped));
     let latest = proxies.into_iter().filter_map(|proxy| {

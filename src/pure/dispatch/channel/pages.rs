@@ -1,0 +1,48 @@
+//! What a channel's index knows of its pages.
+
+use crate::dispatch::StateView;
+use crate::types::{ChannelId, SeqRange, SeqRanges};
+
+#[derive(Debug, Default)]
+pub(crate) struct KnownPages {
+    /// The channel's count of page changes when it was last read.
+    changes: Option<u64>,
+    /// Whether the channel has had a sealed page in this tenure. The others skip every check.
+    pub exist: bool,
+    /// Rises whenever a page is sealed, loaded or found unreadable.
+    pub revision: u64,
+    /// The sealed pages whose records cannot be read.
+    pub unreadable: SeqRanges,
+}
+
+impl KnownPages {
+    pub fn is_current(&self, view: &impl StateView, channel: ChannelId) -> bool {
+        self.changes == Some(view.page_changes(channel))
+    }
+
+    /// Reads the channel's changes. Returns the pages that were loaded since the last call, or `None` if
+    /// those are not known.
+    pub fn follow(&mut self, view: &impl StateView, channel: ChannelId) -> Option<Vec<SeqRange>> {
+        let changes = view.page_changes(channel);
+        let known = self.changes.replace(changes);
+        if known == Some(changes) {
+            return Some(Vec::new());
+        }
+        self.exist |= changes > 0 || view.sealed_from(channel, 0).is_some();
+        self.revision += 1;
+        let Some(mut changed) = known.and_then(|known| view.changed_pages(channel, known)) else {
+            self.unreadable = SeqRanges::new();
+            return None;
+        };
+        changed.iter().for_each(|range| self.unreadable.remove_range(*range));
+        changed.retain(|range| view.sealed_at(channel, range.first).is_none());
+        Some(changed)
+    }
+
+    pub fn set_unreadable(&mut self, range: SeqRange) {
+        if !self.unreadable.contains(range.first) {
+            self.unreadable.insert_range(range);
+            self.revision += 1;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! What a channel tells about its pages.
+
+use super::Channel;
+use super::page::Page;
+use super::sealed::SealedPage;
+use super::slot::Slot;
+use crate::types::{Seq, SeqRange, Start, Timestamp};
+
+impl Channel {
+    /// The sealed pages that end at or after `from`, ascending.
+    pub fn sealed_from(&self, from: Seq) -> impl Iterator<Item = &SealedPage> {
+        self.slots.pages.sealed_from(from)
+    }
+
+    /// The sealed page whose range has this sequence.
+    pub fn sealed_at(&self, seq: Seq) -> Option<&SealedPage> {
+        self.slots.pages.sealed_at(seq)
+    }
+
+    /// The pages whose records are in memory too, from the one that ends at or after `from` on.
+    pub fn loaded_from(&self, from: Seq) -> impl Iterator<Item = &Page> {
+        self.slots.pages.loaded_from(from)
+    }
+
+    /// Whether the event is retained, and its page must be loaded before [`Channel::slot`] has it.
+    pub fn is_sealed(&self, seq: Seq) -> bool {
+        self.sealed_at(seq).is_some() && self.retains(seq) && self.slot(seq).is_none()
+    }
+
+    /// The number of retained events whose records are in memory.
+    pub fn records_in_memory(&self) -> u64 {
+        self.retained().events.saturating_sub(self.slots.pages.sealed_events)
+    }
+
+    /// The number of sealed pages.
+    pub fn sealed_pages(&self) -> u64 {
+        self.slots.pages.sealed.len() as u64
+    }
+
+    /// When a retained event was accepted. For a sealed one, it is the time of its page's first event.
+    pub fn accepted_since(&self, seq: Seq) -> Option<Timestamp> {
+        let sealed = || self.sealed_at(seq).map(|sealed| sealed.page.first_accepted);
+        self.slot(seq).map(|slot| slot.accepted).or_else(sealed)
+    }
+
+    /// The retained replays of dead letters at or after `from`, ascending.
+    pub fn replays_from(&self, from: Seq) -> Vec<Seq> {
+        let copies = self.sealed_from(from).flat_map(|sealed| sealed.copies.iter().copied());
+        let is_replay =
+            |(seq, slot): &(Seq, Slot)| slot.mark.again && *seq >= from && self.retains(*seq);
+        let replays = self.marked_from(from).chain(copies).filter(is_replay);
+        let mut replays: Vec<Seq> = replays.map(|(seq, _)| seq).collect();
+        replays.sort_unstable();
+        replays
+    }
+
+    /// A sequence in the sealed page within which `start` lies, if that is a time of the log.
+    pub fn page_of_start(&self, start: Start) -> Option<Seq> {
+        let Start::Time(ms) = start else { return None };
+        let time = Timestamp(0).plus_millis(ms);
+        let page = &self.slots.sealed_since(time)?.page;
+        (page.first_accepted < time).then_some(page.range.first)
+    }
+
+    /// The sealed page before which the history's own limits have had to stop.
+    pub(crate) fn overdue_page(&self, now: Timestamp) -> Option<&Page> {
+        self.slots.overdue_page(&self.admission.history, now).map(|sealed| &sealed.page)
+    }
+
+    /// Whether it can get new pages. The others need the record of each event at any moment.
+    pub(crate) fn can_seal(&self) -> bool {
+        self.is_ordinary() && !self.tracks_subjects()
+    }
+
+    /// The ranges that would make new pages of about `events` events, the oldest first.
+    pub(crate) fn page_ranges(&self, events: u64) -> impl Iterator<Item = SeqRange> {
+        self.slots.page_ranges(events)
+    }
+
+    /// Whether a loaded page can be sealed again.
+    pub(crate) fn can_seal_again(&self, range: SeqRange) -> bool {
+        self.slots.loaded_page(range).is_some()
+    }
+
+    /// The latest start time in a range that is not sealed.
+    pub(crate) fn last_start_in(&self, range: SeqRange) -> Timestamp {
+        self.slots.last_start_in(range)
+    }
+
+    /// A number that rises whenever one of its pages is sealed or loaded.
+    pub(crate) fn page_changes(&self) -> u64 {
+        self.slots.pages.changes()
+    }
+
+    /// The pages that were sealed or loaded since that number was `known`, if they are all remembered.
+    pub(crate) fn changed_pages(&self, known: u64) -> Option<Vec<SeqRange>> {
+        self.slots.pages.changed_since(known)
+    }
+}

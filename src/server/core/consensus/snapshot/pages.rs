@@ -1,0 +1,73 @@
+//! Gives the pages of a new snapshot their files.
+//!
+//! A page without files is not lost: the snapshot then holds its payloads in segments, like those of any other
+//! event, and the next one tries again.
+
+use std::io;
+
+use crate::core::consensus::shared_state::SharedState;
+use crate::core::machine::{Machine, page_runs};
+use crate::core::storage::{Keys, SnapshotWriter};
+use crate::types::{Payload, PayloadKey};
+
+/// The bytes of new page files after which a snapshot leaves the rest to the next one, unless the log grows
+/// more between two. Meanwhile the log cannot be purged, and an upgraded cluster has all its history to copy.
+const WRITTEN_BYTES_TARGET: u64 = 1 << 30;
+
+/// The pages that have no files.
+#[derive(Default)]
+pub(super) struct Unfiled {
+    /// Their payloads, and the keys of their records.
+    pub keys: Keys,
+    /// Whether one of them was left only because enough had been written.
+    pub has_more: bool,
+}
+
+/// The keys of the events in a page's records.
+pub(crate) fn page_keys(records: &Payload) -> Option<Keys> {
+    let runs = page_runs(&records.event.body())?;
+    Some(Keys::of_runs(runs.into_iter().map(|run| (run.first, run.count))))
+}
+
+/// Adds the files of the machine's pages to a snapshot, and writes those that are new.
+pub(super) fn add_pages(
+    machine: &Machine,
+    writer: &mut SnapshotWriter,
+    shared: &SharedState,
+) -> io::Result<Unfiled> {
+    let payloads = &shared.payloads;
+    let read = |keys: &[PayloadKey]| payloads.read(keys).into_iter().map(Result::ok).collect();
+    let covered = payloads.store.current().map(|current| current.last.index);
+    let target = WRITTEN_BYTES_TARGET.max(shared.snapshot_interval().saturating_mul(2));
+    let mut unfiled = Vec::new();
+    let mut has_more = false;
+    let mut has_damaged = false;
+    let mut written = 0;
+    for (_, page) in machine.pages() {
+        if writer.keep_page(page.id) {
+            continue;
+        }
+        let records = match payloads.read(&[page.id]).remove(0) {
+            Ok(records) => records,
+            Err(_) if Some(page.id.index) <= covered => {
+                has_damaged = true;
+                continue;
+            }
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let malformed = || io::Error::other(format!("the records under {} do not parse", page.id));
+        let keys = page_keys(&records).ok_or_else(malformed)?;
+        has_more |= written >= target;
+        let may_write = written < target && !shared.is_disk_short();
+        if may_write
+            && writer.write_page(page.id, (&keys, page.bytes), &read).map_err(io::Error::other)?
+        {
+            written += page.bytes;
+        } else {
+            unfiled.extend([keys, Keys::from_iter([page.id])]);
+        }
+    }
+    // Only its records tell which payloads a page needs. The current snapshot holds them all.
+    unfiled.extend(has_damaged.then(|| writer.held_now()));
+    Ok(Unfiled { keys: Keys::union(&unfiled), has_more })
+}
