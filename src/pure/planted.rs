@@ -390,13 +390,13 @@ bugs! {
         "a proxy skips a job only for a newer one that it selects";
 
     // Pages.
-    SealedIsGone, "sealed-is-gone", Test("a_new_proxy_gets_the_sealed_history"),
+    SealedIsGone, "sealed-is-gone", Test("machine::tests::pages::a_new_proxy_gets_the_sealed_history"),
         "An event without a chunk in memory is no longer retained, so a new proxy skips it.",
         "a new proxy gets every retained event from its start on";
-    SealedLetterDropped, "sealed-letter-dropped", Test("a_dead_letter_waits_for_its_page"),
+    SealedLetterDropped, "sealed-letter-dropped", Test("machine::tests::pages::a_dead_letter_waits_for_its_page"),
         "An event without a slot is gone, so there is nothing to make a dead letter of.",
         "every dead letter is accounted for";
-    PageFileServesAll, "page-file-serves-all", Test("an_event_that_outlives_its_page_is_kept"),
+    PageFileServesAll, "page-file-serves-all", Test("consensus::tests::pages::an_event_that_outlives_its_page_is_kept"),
         "An event that a page's file has need not be copied into a segment.",
         "a snapshot holds every live event";
 }

@@ -60,7 +60,8 @@ impl Queue {
             let consumer = *keys.entry((by.identity, by.pulls)).or_insert(unused);
             // Nobody could renew a lease while there was no leader.
             let due = holder.until.max(self.claim_deadline(now));
-            let state = State::InFlight { consumer, since: now, due };
+            // Without a record of its start, a job has run at least since the end of its lease.
+            let state = State::InFlight { consumer, since: holder.until.min(now), due };
             for seq in range.first..=range.last {
                 let entry = self.entry_for(view, seq, record.lease, state);
                 let Some(mut entry) = entry else { continue };

@@ -15,7 +15,8 @@ use crate::types::{
 
 impl Channel {
     /// The command that seals a range: with its records, unless it is a loaded page.
-    pub(crate) fn seal_command(&self, range: SeqRange, keep: SeqRanges) -> Option<Command> {
+    #[doc(hidden)]
+    pub fn seal_command(&self, range: SeqRange, keep: SeqRanges) -> Option<Command> {
         let channel = self.id();
         if self.can_seal_again(range) {
             return Some(Command::SealPage { channel, range, keep, records: None });

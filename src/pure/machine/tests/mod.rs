@@ -13,6 +13,7 @@ mod lanes;
 mod model;
 mod moves;
 mod outcomes;
+pub mod pages;
 mod properties;
 mod protection;
 mod quotas;

@@ -21,17 +21,17 @@ use crate::types::{
 
 /// One entry of the log to come.
 #[derive(Debug, Clone)]
-struct Entry {
-    ops: Vec<Op>,
+pub struct Entry {
+    pub ops: Vec<Op>,
     /// Proposed in a tenure that has ended.
     late: bool,
     /// Minutes since the last entry.
-    minutes: u16,
+    pub minutes: u16,
     /// The machine goes through its snapshot first, as a node that restarts.
-    restart: bool,
+    pub restart: bool,
 }
 
-fn entry() -> impl Strategy<Value = Entry> {
+pub fn entry() -> impl Strategy<Value = Entry> {
     entry_of(op())
 }
 
@@ -43,7 +43,7 @@ fn entry_of(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Entry> {
 }
 
 /// A history in which subjects, transactions, schedules and move tasks often meet.
-fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
+pub fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
     let entry = entry_of(prop_oneof![3 => job_op().prop_map(Op::Job), 1 => op()]);
     let alone = |op| Entry { ops: vec![op], late: false, minutes: 1, restart: false };
     (0..1u64 << 32, prop::collection::vec(entry, 1..60)).prop_map(move |(seed, entries)| {
@@ -95,7 +95,7 @@ fn singly(run: DeadLetterRun) -> Vec<DeadLetterRun> {
 }
 
 /// Without words, and with per-sequence answers: what the model can be compared by.
-fn plain(reply: Reply) -> Reply {
+pub fn plain(reply: Reply) -> Reply {
     match reply {
         Reply::Rejected(rejection) => Reply::Rejected(wordless(rejection)),
         Reply::Published(mut published) => {
@@ -119,7 +119,7 @@ fn plain(reply: Reply) -> Reply {
     }
 }
 
-fn compare(machine: &Machine, model: &Model) {
+pub fn compare(machine: &Machine, model: &Model) {
     assert_eq!(machine.check_ledger(), Ok(()));
     assert_eq!(machine.hash(), machine.recompute_hash());
     assert_eq!((machine.stamp(), machine.tenure()), (model.stamp, model.tenure));
@@ -159,7 +159,14 @@ fn compare(machine: &Machine, model: &Model) {
     assert_eq!(webhooks, expected.collect::<Vec<_>>());
     let mut keys = BTreeMap::new();
     model.channels.values().for_each(|channel| keys.extend(channel.retained().into_values()));
-    assert_eq!(live_keys(machine), keys.into_keys().collect());
+    let mut held = live_keys(machine);
+    for (id, page) in machine.pages() {
+        let slots = machine.channel(id).unwrap().slots_from(page.range.first);
+        held.extend(
+            slots.take_while(|(seq, _)| *seq <= page.range.last).map(|(_, slot)| slot.key()),
+        );
+    }
+    assert_eq!(held, keys.into_keys().collect());
 }
 
 fn compare_users(machine: &Machine, model: &Model) {
@@ -288,7 +295,7 @@ fn compare_filters(machine: &Machine, proxy: &Proxy, expected: &ProxyModel) {
     }
 }
 
-fn form(entry: &Entry, model: &Model, minutes: u64) -> Batch {
+pub fn form(entry: &Entry, model: &Model, minutes: u64) -> Batch {
     let tenure = if entry.late { Tenure(model.tenure.0 + 1) } else { model.tenure };
     let commands = entry.ops.iter().map(|op| op.command(model)).collect();
     batch(tenure, Timestamp::default().plus_millis(minutes * 60_000), commands)

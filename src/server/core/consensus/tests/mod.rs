@@ -5,6 +5,7 @@ mod damage;
 mod divergence;
 mod elections;
 mod narrow;
+mod pages;
 mod reading;
 pub mod rig;
 mod slow_disks;
