@@ -57,3 +57,18 @@ def test_what_it_lacks_is_refused(call: Callable[[MemoryClient], object]) -> Non
     client.publish("default", 1)
     with pytest.raises(NotImplementedError, match="against a node"):
         call(client)
+
+
+def test_a_proxy_starts_at_a_time_or_with_the_last_events() -> None:
+    client = MemoryClient()
+    for data in "abc":
+        client.advance(3600)
+        client.publish("default", data)
+    for start, expected in [("-90m", "bc"), ("last:1", "c"), ("last:9", "abc"), ("last:0", "")]:
+        jobs: list[Delivery] = []
+        name = "p" + start.replace(":", "")
+        client.ensure_proxy("default", name, start=start)
+        client.work("default", name, jobs.append, until_empty=True)
+        assert "".join(job.data for job in jobs) == expected
+    first, second, _ = client.events("default")
+    assert 3599 < (second.accepted_at - first.accepted_at).total_seconds() < 3700

@@ -1,11 +1,44 @@
 """Streams."""
 
 import asyncio
+import copy
+import pickle
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+from datetime import datetime, timedelta, timezone
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import islice
+from urllib.parse import parse_qs
 
+import pytest
 from conftest import Cluster
 
-from aqueduct_client import AsyncClient, Client, Gap, NewEvent
+from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, Event, Gap, NewEvent
+
+
+@contextmanager
+def node_with(*answers: str) -> Iterator[tuple[Client, list[tuple[str, str]]]]:
+    """A client of a server that answers each stream with the next headers and body. The list
+    gets the `until` and the position of each request."""
+    asked: list[tuple[str, str]] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            answer = 'Content-Type: application/json\r\n\r\n{"id":1}'
+            if "/events?" in self.path:
+                answer = f"Content-Type: text/event-stream\r\n{answers[len(asked)]}"
+                asked.append((parse_qs(self.path)["until"][0], self.headers["Last-Event-ID"]))
+            self.wfile.write(f"HTTP/1.0 200 OK\r\n{answer}".encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            with Client(f"http://127.0.0.1:{server.server_port}") as client:
+                yield client, asked
+        finally:
+            server.shutdown()
 
 
 def test_a_stream_resumes_after_a_leader_kill(cluster: Cluster, channel: str) -> None:
@@ -43,3 +76,57 @@ def test_a_stream_reports_a_channel_that_was_made_anew(
         client.publish_batch(channel, map(NewEvent, "ab"))
         gap, *events = islice(stream, 3)
         assert (gap, [event.data for event in events]) == (Gap(channel_remade=True), ["a", "b"])
+
+
+def test_a_stream_reads_from_a_relative_start_to_its_end(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    async def read() -> list[Event | Gap]:
+        async with AsyncClient(cluster.urls, **cluster.access) as reader:
+            return [item async for item in reader.stream(channel, start="-2h", until="now")]
+
+    assert list(client.stream(channel, start="all", until="now")) == []
+    client.publish_batch(channel, map(NewEvent, "abc"))
+    assert [event.data for event in asyncio.run(read())] == ["a", "b", "c"]
+    last = client.stream(channel, start="last:2", until="now")
+    assert next(last).data == "b"
+    client.publish(channel, "d")
+    assert [event.data for event in last] == ["c"]
+
+
+def test_a_stream_keeps_its_start_and_its_end_when_it_reconnects() -> None:
+    with node_with(
+        "Aqueduct-Until: seq:8\r\n\r\n",
+        'Aqueduct-Until: seq:9\r\n\r\nevent: position\nid: 4\ndata: {"after":4}\n\n',
+        'Aqueduct-Until: seq:9\r\n\r\nevent: end\ndata: {"error":{"message":"stopping"}}\n\n',
+        "Aqueduct-Until: seq:9\r\n\r\nevent: end\ndata: {}\n\n",
+    ) as (client, asked):
+        assert list(client.stream("c", start="last:5", until="now")) == []
+    assert asked == [("now", ""), ("now", ""), ("seq:9", "4"), ("seq:9", "4")]
+
+
+def test_a_node_that_ignores_the_end_of_a_stream_is_an_error() -> None:
+    with node_with("\r\n") as (client, _), pytest.raises(AqueductError, match="`until`.*upgrade"):
+        next(client.stream("c", until="now"))
+
+
+def test_received_events_have_their_time(client: Client, channel: str) -> None:
+    client.ensure_channel(channel, qos={"keep_last": True}, update=True)
+    client.publish(channel, 1, subject="s")
+    streamed = next(client.stream(channel, start="all"))
+    assert abs(streamed.accepted_at - datetime.now(timezone.utc)) < timedelta(minutes=5)
+    others = [client.last(channel, "s"), *client.subjects(channel)]
+    client.work(channel, "p", others.append, until_empty=True)
+    others += [copy.copy(streamed), pickle.loads(pickle.dumps(others[-1]))]
+    assert [event.accepted_at for event in others] == [streamed.accepted_at] * 5
+    assert Event(**vars(streamed)) == Event(**asdict(streamed)) == streamed
+
+
+def test_a_subclass_may_have_its_own_field_for_the_time() -> None:
+    @dataclass(frozen=True)
+    class Timed(Event):
+        accepted_at: str
+        note: str
+
+    assert Timed(1, "i", "s", "t", None, None, 1, {}, "noon", "").accepted_at == "noon"
+    assert Delivery(data=1).accepted_at is None

@@ -19,6 +19,7 @@ export interface Encoded {
 /** An event in a node's answer. */
 export interface Listed {
   seq: number;
+  accepted_us?: number;
   event: { id: string; source: string; type: string; subject?: string; partitionkey?: string } & {
     data?: unknown;
     data_base64?: string;
@@ -131,11 +132,13 @@ function bytesOf(data: unknown): Buffer | undefined {
 }
 
 /** Reads an event of a stream or of a subject. */
-export function readEvent<T>({ seq, event }: Listed): Event<T> {
+export function readEvent<T>({ seq, event, accepted_us: acceptedUs }: Listed): Event<T> {
   const { data, data_base64: binary, ...attributes } = event;
   const { id, source, type, subject, partitionkey: key } = attributes;
   const value = binary === undefined ? data : Buffer.from(binary, "base64");
-  return { kind: "event", seq, id, source, type, subject, key, data: value as T, attributes };
+  const read: Event<T> = { kind: "event", seq, id, source, type, subject, key, data: value as T, attributes };
+  if (acceptedUs !== undefined) read.acceptedAt = new Date(Number(acceptedUs) / 1_000);
+  return read;
 }
 
 /** Reads an event of a pull. */
@@ -186,7 +189,7 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
  */
 export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Job<T> {
   const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
-    "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal",
+    "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal", "acceptedAt",
   ]);
   const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }, undefined, false).json);
   const delivery = { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };

@@ -42,6 +42,9 @@ export interface Accepted {
   duplicate: boolean;
 }
 
+/** A place in a channel: a sequence, a time such as `-2h` or `time:2027-01-31T12:00:00Z`, or the newest events, as in `last:100`. */
+export type Position = "new" | "all" | number | `-${string}` | `last:${number}` | `seq:${number}` | `time:${string}`;
+
 /** An event of a channel. `T` is what you expect as its data; nothing checks it. */
 export interface Event<T = unknown> {
   kind: "event";
@@ -55,6 +58,8 @@ export interface Event<T = unknown> {
   data: T;
   /** All of its CloudEvents attributes. */
   attributes: Record<string, string | number | boolean>;
+  /** When the cluster accepted it. An older node does not tell. */
+  acceptedAt?: Date;
 }
 
 /** An event that is leased to a handler. */
@@ -83,6 +88,6 @@ export interface Gap {
   kind: "gap";
   first?: number;
   last?: number;
-  /** The channel was removed and made again. The stream goes on at the start of the new one. */
+  /** The channel was removed and made again. A stream without `until` goes on at the start of the new one. */
   channelRemade: boolean;
 }

@@ -1,14 +1,16 @@
 // The channels and proxies of `MemoryClient`.
 
 import type { Pulled } from "./cloud-events.js";
-import { backOffMs, bodyOf, DEFAULTS, matchesType, refuse, type Properties, type Sent } from "./memory-rules.js";
+import { backOffMs, bodyOf, DEFAULTS, lack, matchesType, readTime, refuse, type Properties, type Sent } from "./memory-rules.js";
 import type { Backlog } from "./settings.js";
-import { wallClock } from "./timers.js";
+import { now, wallClock } from "./timers.js";
 
 /** An accepted event. Its times are on the client's clock. */
 export interface Stored {
   seq: number;
   event: Sent;
+  /** `acceptedAt` as a date, in the API's form. */
+  accepted_us: number;
   acceptedAt: number;
   dueAt: number;
   expiresAt: number;
@@ -49,12 +51,23 @@ export class MemoryChannel {
     const event = sent.aqtimeoutms ? { ...sent, aqtimeoutms: String(sent.aqtimeoutms) } : sent;
     // The start time is on the real clock, which `advance` does not move.
     const dueAt = time + Math.max(Number(event.aqstartms ?? 0) - wallClock(), 0);
-    const stored = { seq: this.events.length + 1, event, acceptedAt: time, dueAt, expiresAt: time + Number(event.aqtimeoutms ?? Infinity) };
+    const accepted_us = 1_000 * (wallClock() + Math.round(time - now()));
+    const stored = { seq: this.events.length + 1, event, accepted_us, acceptedAt: time, dueAt, expiresAt: time + Number(event.aqtimeoutms ?? Infinity) };
     this.events.push(stored);
     this.#byId.set(id, stored);
     if (event.subject && this.qos.keep_last) this.#bySubject.set(event.subject, stored);
     this.proxies.forEach((proxy) => proxy.offer(stored));
     return { seq: stored.seq, duplicate: false };
+  }
+
+  /** The events that a new proxy gets. */
+  eventsFrom(start: string): Stored[] {
+    if (start === "new" || start === "all") return start === "all" ? this.events : [];
+    if (/^\d+$/.test(start)) return this.events.filter(({ seq }) => seq >= Number(start));
+    if (/^last:\d+$/.test(start)) return this.events.filter(({ seq }) => seq > this.events.length - Number(start.slice("last:".length)));
+    const agoMs = /^-.*[a-z]$/.test(start) ? readTime(start.slice(1), Infinity) : undefined;
+    const since = this.clock() - (agoMs ?? lack(`the start '${start}'`));
+    return this.events.filter(({ acceptedAt }) => acceptedAt >= since);
   }
 
   /** A subject's last event, if its sequence is above `after`. */
@@ -133,8 +146,8 @@ export class MemoryProxy {
     return this.unblocked(time).filter(({ dueAt }) => dueAt <= time).slice(0, max).map((entry) => {
       entry.state = "in_flight";
       entry.deliveries++;
-      const { seq, event, deliveries: delivery } = entry;
-      return { seq, event, token: String(seq), delivery, maybe_redelivered: delivery > 1, body_base64: bodyOf(event).toString("base64") };
+      const { seq, event, accepted_us, deliveries: delivery } = entry;
+      return { seq, event, accepted_us, token: String(seq), delivery, maybe_redelivered: delivery > 1, body_base64: bodyOf(event).toString("base64") };
     });
   }
 

@@ -92,7 +92,7 @@ export class MemoryNodes extends Nodes {
         return this.#explain(this.channel(name), query);
       case "GET subjects *": {
         const stored = this.channel(name).last(item, Number(query.get("after")));
-        if (stored) return { seq: stored.seq, event: stored.event };
+        if (stored) return { seq: stored.seq, event: stored.event, accepted_us: stored.accepted_us };
         await wait();
         return refuse(404, "not_found", `the subject '${item}' has no event`);
       }
@@ -140,7 +140,7 @@ export class MemoryNodes extends Nodes {
     const { from = "new", types, filter } = settings;
     checkName(name);
     if (filter) lack("filters");
-    if (!/^(new|all|\d+)$/.test(String(from))) lack(`the start '${from}'`);
+    const events = channel.eventsFrom(String(from));
     const qos = readQos(settings.qos, "proxy");
     const found = channel.proxies.get(name);
     if (found) {
@@ -150,7 +150,7 @@ export class MemoryNodes extends Nodes {
     const proxy = Object.assign(new MemoryProxy(name, channel), { qos, types });
     channel.proxies.set(name, proxy);
     this.#proxies.set(proxyPath(channel.name, name), proxy);
-    if (from !== "new") channel.events.filter(({ seq }) => from === "all" || seq >= Number(from)).forEach((stored) => proxy.offer(stored));
+    events.forEach((stored) => proxy.offer(stored));
     return {};
   }
 

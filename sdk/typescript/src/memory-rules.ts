@@ -59,7 +59,8 @@ function readBoolean(text: string): boolean | undefined {
   return text === "true" || text === "false" ? text === "true" : undefined;
 }
 
-function readTime(text: string, maxMs: number): number | undefined {
+/** Reads a duration, or gives `undefined`. */
+export function readTime(text: string, maxMs: number): number | undefined {
   const [, count, unit = "ms"] = /^(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text) ?? [];
   const ms = Number(count) * UNITS_MS[unit];
   return ms <= maxMs ? ms : undefined;

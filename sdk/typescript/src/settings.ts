@@ -2,6 +2,7 @@
 
 import { checkType, given, givenEntries, typeList } from "./arguments.js";
 import { AqueductError } from "./errors.js";
+import type { Position } from "./events.js";
 import { stringify } from "./json.js";
 import type { Request, Send } from "./nodes.js";
 
@@ -17,8 +18,8 @@ export interface ChannelOptions {
 
 /** The settings of a durable consumer. */
 export interface ProxyOptions extends ChannelOptions {
-  /** Where a new proxy starts: by default `new`. A number is a sequence. */
-  start?: "new" | "all" | number;
+  /** Where a new proxy starts: by default `new`. */
+  start?: Position;
   /** By default all, as with an empty list. */
   types?: string | readonly string[];
   /** By default none, as with an empty text. */

@@ -6,7 +6,7 @@ import { ANSWER_BYTES_MAX } from "./answer-reader.js";
 import { call, repeat } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
-import type { Event, Gap } from "./events.js";
+import type { Event, Gap, Position } from "./events.js";
 import { EVENT_STREAM } from "./exchange.js";
 import { parse } from "./json.js";
 import type { Warning } from "./log.js";
@@ -16,8 +16,10 @@ import { Silence } from "./timers.js";
 
 /** Which events a stream reads. */
 export interface StreamOptions {
-  /** By default `new`. A number is a sequence. */
-  start?: "new" | "all" | number;
+  /** By default `new`. */
+  start?: Position;
+  /** Where the stream ends; with `now`, when it has caught up. By default it waits for new events. */
+  until?: Exclude<Position, "all"> | "now";
   types?: string | readonly string[];
   filter?: string;
   /** Ends the stream. */
@@ -29,14 +31,26 @@ const KEEP_ALIVE = `keep-alive=${KEEP_ALIVE_MS / 1_000}`;
 /** An older node sends a comment only every 30 seconds. */
 const OLDER_SILENCE_MS = 35_000;
 const RECONNECT_PAUSE_MS = 200;
+const UNTIL_IS_UNKNOWN = {
+  code: "version_mismatch",
+  message: "the node does not know `until`, so the stream would never end",
+  hint: "upgrade all nodes to 0.5.0 or later",
+};
+
+/** What a stream asks a node for. `until` is empty if it has no end. */
+interface Target {
+  path: string;
+  eventsPath: string;
+  until: string;
+}
 
 /** Checks the options, and returns the events of the channel at `path` and what is missing among them. */
 export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): AsyncGenerator<Event<T> | Gap> {
-  const { start = "new", types, filter = "", signal } = given(options, ["start", "types", "filter", "signal"]);
+  const { start = "new", until = "", types, filter = "", signal } = given(options, ["start", "until", "types", "filter", "signal"]);
   const query = new URLSearchParams({ from: String(start), filter });
   typeList(types).forEach((type) => query.append("type", type));
   const ended = new AbortController();
-  const items = read<T>(nodes, path, `${path}/events?${query}`, ended, signal);
+  const items = read<T>(nodes, { path, eventsPath: `${path}/events?${query}`, until: String(until) }, ended, signal);
   // A generator's own `return` and `throw` would wait for the next event of a quiet channel.
   const { return: end, throw: fail } = items;
   items.return = (value) => (ended.abort(), end.call(items, value));
@@ -46,24 +60,25 @@ export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): 
 
 async function* read<T>(
   nodes: Nodes,
-  path: string,
-  eventsPath: string,
+  target: Target,
   ended: AbortController,
   signal?: AbortSignal,
 ): AsyncGenerator<Event<T> | Gap> {
   const endListening = onAbort(signal, () => ended.abort());
   try {
-    yield* readUntil<T>(nodes, path, eventsPath, ended.signal);
+    yield* readUntil<T>(nodes, target, ended.signal);
   } finally {
     endListening();
   }
 }
 
-async function* readUntil<T>(nodes: Nodes, path: string, eventsPath: string, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
+async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until }: Target, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
   const patience = { signal, isEndless: true };
   const currentId = async () => (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
   let channelId: number | undefined;
   let position = "";
+  // What `until` came to at the node. Unlike `now`, it stays the same on the next connection.
+  let end = "";
   while (!signal.aborted) {
     let response: IncomingMessage | undefined;
     const endListening = onAbort(signal, () => response?.destroy());
@@ -75,16 +90,22 @@ async function* readUntil<T>(nodes: Nodes, path: string, eventsPath: string, sig
       if (isRemade) {
         position = "0";
         yield { kind: "gap", channelRemade: true };
+        if (until) return;
       }
       const headers = { accept: EVENT_STREAM, prefer: KEEP_ALIVE, "last-event-id": position };
+      // A node's first message has the position. Until then, start and end are both open.
+      const ending = until && `&${new URLSearchParams({ until: position ? end : until })}`;
       let address = nodes.current;
       response = await repeat<IncomingMessage>(nodes, (cancellation) => {
         address = nodes.current;
-        return nodes.attempt({ method: "GET", path: eventsPath, headers }, cancellation);
+        return nodes.attempt({ method: "GET", path: eventsPath + ending, headers }, cancellation);
       }, patience);
+      end = String(response.headers["aqueduct-until"] ?? "");
+      if (until && !end) throw new AqueductError(UNTIL_IS_UNKNOWN);
       if ((await currentId()) !== channelId) continue;
       const silenceMs = response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
       for await (const { event, id, data } of messages(response, silenceMs, () => nodes.noteSilence(address, nodes.limitMs()))) {
+        if (event === "end" && !("error" in parse<object>(data))) return;
         if (event === "end" || signal.aborted) break;
         position = id ?? position;
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
@@ -97,7 +118,7 @@ async function* readUntil<T>(nodes: Nodes, path: string, eventsPath: string, sig
     } catch (error) {
       if (signal.aborted) return;
       const wasRemoved = error instanceof AqueductError && error.code === "unknown_channel" && channelId !== undefined;
-      if (!wasRemoved) throw error;
+      if (!wasRemoved || until) throw error;
       nodes.log.warn({ message: error.message, hint: "the stream keeps trying" });
     } finally {
       response?.destroy();

@@ -22,8 +22,8 @@ export interface DeadLetter<T = unknown> {
 const URL = "http://memory.invalid";
 const TIMEOUT_MS = 60_000;
 
-function copyOf<T>({ seq, event }: Listed): Event<T> {
-  return readEvent<T>({ seq, event: parse(stringify(event)) });
+function copyOf<T>({ seq, event, accepted_us }: Listed): Event<T> {
+  return readEvent<T>({ seq, accepted_us, event: parse(stringify(event)) });
 }
 
 /**

@@ -67,3 +67,20 @@ test("wrong handlers, sources and middleware are refused at the call", async () 
   await assert.rejects(client.workMany(source), /each as \[channel, proxy, handler\]/);
   await assert.rejects(client.workMany([source, source]), /listed twice/);
 });
+
+test("a proxy starts at a time or with the last events", async () => {
+  const client = new MemoryClient();
+  for (const data of "abc") {
+    client.advance(HOUR_MS);
+    await client.publish("default", data);
+  }
+  for (const [start, expected] of [["-90m", "bc"], ["last:1", "c"], ["last:9", "abc"], ["last:0", ""]]) {
+    let got = "";
+    const name = "p" + start.replace(":", "");
+    await client.ensureProxy("default", name, { start });
+    await client.work("default", name, ({ data }) => void (got += data), { untilEmpty: true });
+    assert.equal(got, expected);
+  }
+  const [first, second] = client.events("default");
+  assert.equal(Math.round((second.acceptedAt - first.acceptedAt) / HOUR_MS), 1);
+});

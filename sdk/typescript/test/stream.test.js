@@ -1,6 +1,27 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { URLSearchParams } from "node:url";
+import { Client } from "aqueduct-client";
 import { api, events, order, setUp, take, until } from "./cluster.js";
+import { reply, serve } from "./servers.js";
+
+async function dataOf(stream) {
+  const all = [];
+  for await (const { data } of stream) all.push(data);
+  return all;
+}
+
+/** A client of a server that answers each stream with the next end and body. `asked` gets the `until` and the position of each request. */
+async function nodeWith(context, answers) {
+  const asked = [];
+  const { url } = await serve(context, (request, response) => {
+    if (!request.url.includes("/events?")) return reply(response, 200, { id: 1, answered_by: 1 });
+    const [end, body] = answers[asked.length];
+    asked.push([new URLSearchParams(request.url).get("until"), request.headers["last-event-id"]]);
+    response.writeHead(200, { "content-type": "text/event-stream", ...(end && { "aqueduct-until": end }) }).end(body);
+  });
+  return { client: new Client(url), asked };
+}
 
 test("a stream resumes after a leader kill, and ends at its signal", async () => {
   const { client, channel } = await setUp();
@@ -52,4 +73,44 @@ test("a stream of a quiet channel ends at its return", async () => {
   await stream.next();
   const waiting = stream.next();
   assert.deepEqual([(await stream.return()).done, (await waiting).done], [true, true]);
+});
+
+test("a stream reads from a relative start to its end", async () => {
+  const { client, channel } = await setUp();
+  assert.deepEqual(await dataOf(client.stream(channel, { start: "all", until: "now" })), []);
+  await client.publishBatch(channel, events("abc"));
+  assert.deepEqual(await dataOf(client.stream(channel, { start: "-2h", until: "now" })), ["a", "b", "c"]);
+  const last = client.stream(channel, { start: "last:2", until: "now" });
+  assert.equal((await last.next()).value.data, "b");
+  await client.publish(channel, "d");
+  assert.deepEqual(await dataOf(last), ["c"]);
+});
+
+test("a stream keeps its start and its end when it reconnects", async (context) => {
+  const { client, asked } = await nodeWith(context, [
+    ["seq:8", ""],
+    ["seq:9", 'event: position\nid: 4\ndata: {"after":4}\n\n'],
+    ["seq:9", 'event: end\ndata: {"error":{"message":"stopping"}}\n\n'],
+    ["seq:9", "event: end\ndata: {}\n\n"],
+  ]);
+  assert.deepEqual(await dataOf(client.stream("c", { start: "last:5", until: "now" })), []);
+  assert.deepEqual(asked, [["now", ""], ["now", ""], ["seq:9", "4"], ["seq:9", "4"]]);
+});
+
+test("a node that ignores the end of a stream is an error", async (context) => {
+  const { client } = await nodeWith(context, [[]]);
+  await assert.rejects(client.stream("c", { until: "now" }).next(), { code: "version_mismatch" });
+});
+
+test("received events have their time", async () => {
+  const { client, channel } = await setUp();
+  await client.ensureChannel(channel, { qos: { keep_last: true }, update: true });
+  await client.publish(channel, 1, { subject: "s" });
+  const stream = client.stream(channel, { start: "all" });
+  const [{ acceptedAt }] = await take(stream, 1);
+  await stream.return();
+  assert.ok(Math.abs(acceptedAt - Date.now()) < 300_000);
+  const others = [await client.last(channel, "s")];
+  await client.work(channel, "p", (job) => void others.push(job), { untilEmpty: true });
+  assert.deepEqual(others.map((event) => event.acceptedAt), [acceptedAt, acceptedAt]);
 });

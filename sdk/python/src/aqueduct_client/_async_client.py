@@ -88,7 +88,7 @@ class AsyncClient:
         """Creates a durable consumer unless it exists. Other settings are an error, or with
         `update` set.
 
-        A new one starts at `start`: "new", "all" or a sequence.
+        A new one starts at `start`: "new", "all", a sequence, a time such as "-2h", or "last:100".
         """
         settings = {"qos": qos, "from": start, "types": types, "filter": filter}
         path = proxy_route(channel, proxy)
@@ -275,16 +275,18 @@ class AsyncClient:
         channel: str,
         *,
         start: str | int | None = "new",
+        until: str | int | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> AsyncGenerator[Event | Gap, None]:
-        """Reads a channel without consuming it, from `start`: "new", "all" or a sequence.
+        """Reads a channel without consuming it, from a `start` like that of `ensure_proxy`.
 
+        It ends at the position `until`, if that is given; with "now", when it has caught up.
         It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed.
         """
-        with closing(Stream(route(channel), start, types, filter)) as stream:
-            while True:
-                yield await stream.next(self._session())
+        with closing(Stream(route(channel), start, until, types, filter)) as stream:
+            while item := await stream.next(self._session()):
+                yield item
 
     async def _run_worker(self, options: WorkOptions) -> None:
         loop = asyncio.get_running_loop()

@@ -229,13 +229,14 @@ class Client:
         channel: str,
         *,
         start: str | int | None = "new",
+        until: str | int | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> Generator[Event | Gap, None, None]:
         """Reads a channel without consuming it: see `AsyncClient.stream`."""
-        with closing(Stream(route(channel), start, types, filter)) as stream:
-            while True:
-                yield complete(stream.next(self._session()))
+        with closing(Stream(route(channel), start, until, types, filter)) as stream:
+            while item := complete(stream.next(self._session())):
+                yield item
 
     def _run_worker(self, options: WorkOptions) -> None:
         worker = self._worker_class(

@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import KW_ONLY, InitVar, dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from enum import Enum
 from numbers import Number
 from typing import Any, ClassVar, TypedDict
@@ -29,6 +29,7 @@ WORKERS: set[object] = set()
 """The workers that run in this process."""
 # A longer delay is a Unix time by mistake, and an earlier Unix time is long past.
 UNIX_TIME_MIN = 1e9
+EPOCH = datetime.fromtimestamp(0, timezone.utc)
 # The API's limits on a request.
 EVENTS_MAX = 1000
 REQUEST_BYTES_MAX = 16 << 20
@@ -142,9 +143,21 @@ def accepted_by(channel: str, id: str, seq: int | None, duplicate: bool) -> Acce
     return accepted
 
 
+class _AcceptedAt:
+    """Reads an event's time. Unlike a property, it lets a subclass have a field of that name."""
+
+    def __get__(self, event: object, _: object = None) -> datetime | None:
+        if event is None:  # `dataclass` would take an answer for the default of such a field
+            raise AttributeError("accepted_at")
+        return getattr(event, "_accepted_at", None)
+
+
 @dataclass(frozen=True)
 class Event:
     """An event of a channel."""
+
+    # The slot keeps the time out of the fields and of `vars`.
+    __slots__ = ("__dict__", "__weakref__", "_accepted_at")
 
     seq: int
     id: str
@@ -156,6 +169,16 @@ class Event:
     """A JSON value, text or bytes, as its content type says. `None` if the event has no body."""
     attributes: Mapping[str, Any]
     """All of its CloudEvents attributes."""
+
+    accepted_at = _AcceptedAt()
+    """When the cluster accepted it, in UTC. `None` from an older node, and after `replace`."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | {"_accepted_at": getattr(self, "_accepted_at", None)}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        for name, value in state.items():
+            object.__setattr__(self, name, value)
 
 
 class Outbox:
@@ -242,8 +265,10 @@ class Delivery(Event):
         maybe_redelivered: bool = False,
         fencing: int | None = None,
         *,
+        accepted_at: datetime | None = None,
         _outbox: Outbox | None = None,
     ) -> None:
+        object.__setattr__(self, "_accepted_at", accepted_at)
         vars(self).update(
             seq=seq,
             id=str(uuid.uuid4()) if id is None else id,
@@ -300,7 +325,7 @@ class Gap:
     first: int | None = None
     last: int | None = None
     channel_remade: bool = False
-    """The channel was removed and made again. The stream goes on at the start of the new one."""
+    """The channel was removed and made again. A stream without `until` goes on in the new one."""
 
 
 def encode(event: NewEvent, json_default: _json.Default | None, *, is_traced: bool = True) -> bytes:
@@ -395,7 +420,9 @@ def _times(event: NewEvent) -> dict[str, str | int]:
 
 def read_event(listed: dict[str, Any]) -> Event:
     """An event of a stream or of a subject."""
-    return Event(**_fields(listed))
+    event = Event(**_fields(listed))
+    object.__setattr__(event, "_accepted_at", _accepted_at(listed))
+    return event
 
 
 def read_delivery(pulled: dict[str, Any], outbox: Outbox) -> Delivery:
@@ -416,8 +443,14 @@ def read_delivery(pulled: dict[str, Any], outbox: Outbox) -> Delivery:
         delivery=pulled["delivery"],
         maybe_redelivered=pulled["maybe_redelivered"],
         fencing=pulled.get("fencing"),
+        accepted_at=_accepted_at(pulled),
         _outbox=outbox,
     )
+
+
+def _accepted_at(entry: dict[str, Any]) -> datetime | None:
+    microseconds = entry.get("accepted_us")
+    return None if microseconds is None else EPOCH + timedelta(0, 0, microseconds)
 
 
 def _fields(entry: dict[str, Any]) -> dict[str, Any]:

@@ -155,10 +155,9 @@ class Memory:
             if not qos.items() <= proxy.qos.items() or (types and set(types) != set(proxy.types)):
                 raise refusal(409, "proxy_exists", f"proxy {name!r} exists with other settings")
             return
-        start = body["from"] or "new"
-        first = {"new": len(channel.events) + 1, "all": 1}.get(start) or int(start)
+        events = channel.events_from(str(body["from"] or "new"), self._now())
         channel.proxies[name] = Proxy(channel.qos.new_child(qos), types)
-        for stored in channel.events[first - 1 :]:
+        for stored in events:
             channel.proxies[name].offer(stored)
 
     def _commit(self, events: list[Any], acks: list[Any]) -> Any:

@@ -9,7 +9,7 @@ from typing import Any
 
 from . import _json
 from ._events import JSON_TYPES
-from ._memory_qos import DEFAULTS, backoff_ms, lacking, refusal
+from ._memory_qos import DEFAULTS, backoff_ms, lacking, milliseconds, refusal
 
 EVENT_BYTES_MAX = 1 << 20
 
@@ -53,7 +53,8 @@ class Stored:
 
     def listed(self) -> dict[str, Any]:
         """A copy, as the API lists it."""
-        return {"seq": self.seq, "event": _json.loads(self._text)}
+        accepted_us = round(1000 * self.accepted)
+        return {"seq": self.seq, "event": _json.loads(self._text), "accepted_us": accepted_us}
 
 
 @dataclass
@@ -170,6 +171,20 @@ class Channel:
         for proxy in self.proxies.values():
             proxy.offer(stored)
         return {"seq": stored.seq, "duplicate": False}
+
+    def events_from(self, start: str, now: float) -> list[Stored]:
+        if start in ("new", "all"):
+            return self.events if start == "all" else []
+        if start.isdecimal():
+            return [stored for stored in self.events if stored.seq >= int(start)]
+        if last := re.fullmatch(r"last:(\d+)", start):
+            return [
+                stored for stored in self.events if stored.seq > len(self.events) - int(last[1])
+            ]
+        if ago := re.fullmatch("-(.*[a-z])", start):
+            since = now - milliseconds(ago[1])
+            return [stored for stored in self.events if stored.accepted >= since]
+        raise lacking(f"the start {start!r}")
 
     def last(self, subject: str, after: int, now: float) -> dict[str, Any]:
         if not self.qos["keep_last"]:

@@ -47,13 +47,14 @@ def _value(name: str, text: str) -> object:
         case "max_deliveries" if text.isdecimal():
             return int(text)
         case "redelivery_delay":
-            return "/".join(str(_milliseconds(step)) for step in text.split("/"))
+            return "/".join(str(milliseconds(step)) for step in text.split("/"))
         case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max":
-            return _milliseconds(text)
+            return milliseconds(text)
     raise lacking(f"{name}={text}")
 
 
-def _milliseconds(text: str) -> int:
+def milliseconds(text: str) -> int:
+    """Reads a duration."""
     if not re.fullmatch(f"(?:{DURATION})+", text):
         raise lacking(f"the duration {text!r}")
     return round(sum(float(count) * UNITS[unit] for count, unit in re.findall(DURATION, text)))

@@ -25,6 +25,7 @@ class Stream:
         self,
         path: str,
         start: str | int | None,
+        until: str | int | None,
         types: str | Sequence[str] | None,
         filter: str | None,
     ) -> None:
@@ -32,6 +33,10 @@ class Stream:
         selection += [("type", name) for name in type_list(types)]
         self._path = path
         self._query = urlencode([(name, _json.plain(value)) for name, value in selection])
+        self._until = "" if until is None else str(_json.plain(until))
+        # What `until` came to at the node. Unlike "now", it stays the same on the next connection.
+        self._end = ""
+        self._has_ended = False
         self._channel_id: int | None = None
         self._position = ""
         self._exchange: Exchange | None = None
@@ -46,9 +51,11 @@ class Stream:
         self._exchange = None
         self._fields = {}
 
-    async def next(self, session: Session) -> Event | Gap:
-        """Waits for the next item."""
+    async def next(self, session: Session) -> Event | Gap | None:
+        """Waits for the next item. `None` if the stream has reached its end."""
         while not self._items:
+            if self._has_ended:
+                return None
             try:
                 if self._exchange is None:
                     await self._open(session)
@@ -61,7 +68,7 @@ class Stream:
                     session.nodes.leave(self._node)
             except AqueductError as error:
                 was_removed = error.code == "unknown_channel" and self._channel_id is not None
-                if not (was_removed or session.nodes.is_temporary(error)):
+                if not ((was_removed and not self._until) or session.nodes.is_temporary(error)):
                     raise
                 session.nodes.warn({"message": error.message, "hint": "the stream keeps trying"})
             self.close()
@@ -75,13 +82,22 @@ class Stream:
         self._channel_id = (await session.call(describe))["id"]
         if former_id not in (None, self._channel_id):
             self._position = "0"
+            self._has_ended = bool(self._until)
             self._items.append(Gap(channel_remade=True))
             return
         headers = f"Accept: {EVENT_STREAM}\r\nPrefer: keep-alive={KEEP_ALIVE}\r\n"
         headers += f"Last-Event-ID: {self._position}\r\n"
         path = f"{self._path}/events?{self._query}"
+        if self._until:
+            # A node's first message has the position. Until then, start and end are both open.
+            path += "&" + urlencode({"until": self._end if self._position else self._until})
         request = Request("GET", path, EVENT_STREAM, headers=headers)
-        self._node, self._exchange = await session.call(request)
+        self._node, exchange = await session.call(request)
+        self._exchange = exchange
+        self._end = exchange.response.headers.get("aqueduct-until", "")
+        if self._until and not self._end:
+            message = "the node does not know `until`, so the stream would never end"
+            raise AqueductError("version_mismatch", message, "upgrade all nodes to 0.5.0 or later")
         if (await session.call(describe))["id"] != self._channel_id:
             self.close()
 
@@ -106,10 +122,12 @@ class Stream:
     def _take_message(self, session: Session, fields: dict[str, str]) -> None:
         name = fields.get("event")
         data = _json.loads(fields["data"])
-        if name == "end":
+        if name == "end" and "error" in data:
             raise ConnectionResetError(data["error"]["message"])
         self._position = fields.get("id", self._position)
-        if name is None:
+        if name == "end":
+            self._has_ended = True
+        elif name is None:
             self._items.append(read_event(data))
         elif name == "gap":
             self._items.append(Gap(data["first"], data["last"]))
