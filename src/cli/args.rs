@@ -53,7 +53,7 @@ pub use self::qos::{
 pub use self::receive::{ConsumerSettings, Nack, Pull, PullAck, SubAck, Subscribe, Token};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
-use super::support::values::{history_age, history_events, property_value, seconds};
+use super::support::values::{history_age, property_value, retention, seconds};
 use crate::node::ByteSize;
 use crate::types::{Name, QosSetting};
 
@@ -502,7 +502,7 @@ pub struct ChannelCreate {
     pub max_bytes: Option<ByteSize>,
     /// Number of newest events to keep for replay, even after all consumers have settled them
     /// [default: 10000].
-    #[arg(long, value_name = "N", value_parser = history_events)]
+    #[arg(long, value_name = "N")]
     pub history_events: Option<u64>,
     /// Size limit of that history, in bytes or with a unit; the first limit reached applies
     /// [default: 16MiB].
@@ -511,6 +511,10 @@ pub struct ChannelCreate {
     /// Age limit of that history, in milliseconds or with a unit (90s, 2h, 7d) [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = history_age)]
     pub history_age: Option<u64>,
+    /// Keep every event for this long (2h, 7d), without the default limits on the events and bytes
+    /// of the history. A limit that is set still applies [default: off].
+    #[arg(long, value_name = "DURATION", value_parser = retention)]
+    pub retention: Option<u64>,
     /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]

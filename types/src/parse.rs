@@ -4,6 +4,7 @@
 //! Each parser ignores surrounding white space and returns an error, never a panic, for any text.
 
 mod moment;
+mod position;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,8 @@ use std::time::Duration;
 use thiserror::Error;
 
 pub use self::moment::{Moment, moment};
+#[doc(hidden)]
+pub use self::position::{End, Position, end, position};
 pub use self::server::{Scheme, scheme, server};
 
 /// The error for text that does not parse. Its message describes the expected syntax.

@@ -26,9 +26,9 @@ pub enum Events {
 pub struct EventsLs {
     /// Name of the channel.
     pub channel: Name,
-    /// First event: a sequence, or a time such as -10m or 2027-01-31T12:00:00Z; also all, seq:N and
-    /// time:T.
-    #[arg(long, default_value = "all", value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    /// First event: a sequence, last:N, or a time such as -10m or 2027-01-31T12:00:00Z; also all,
+    /// seq:N and time:T.
+    #[arg(long, default_value = "all", value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
     /// Maximum number of events to list.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
@@ -111,9 +111,9 @@ pub struct ProxyPurge {
 pub struct ProxySeek {
     #[command(flatten)]
     pub of: ProxyName,
-    /// New position: a sequence, a time such as -10m or 2027-01-31T12:00:00Z, all (the oldest
+    /// New position: a sequence, last:N, a time such as -10m or 2027-01-31T12:00:00Z, all (the oldest
     /// retained event) or new (after the last event); also seq:N and time:T.
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
     /// Do not ask for confirmation.
     #[arg(long, short)]
@@ -121,46 +121,4 @@ pub struct ProxySeek {
     /// Show what would be lost, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-}
-
-/// Parses a start position. `seq:` may be left out before a number, and `time:` before any other
-/// time.
-pub(super) fn position(text: &str) -> Result<Start, String> {
-    let text = text.trim();
-    let invalid = || {
-        format!(
-            "'{text}' is not a position: use a sequence (17), a time (-10m, \
-             2027-01-31T12:00:00Z), all or new"
-        )
-    };
-    let kind = text.split(':').next().unwrap_or_default().trim().to_ascii_lowercase();
-    match kind.as_str() {
-        "new" | "all" | "seq" | "time" => start(text),
-        // `-5` is refused: it may mean the last five events, and as a time would be 5 ms ago.
-        _ if text.parse::<i128>().is_ok() => text.parse().map(Start::Seq).map_err(|_| invalid()),
-        _ => start(&format!("time:{text}")).map_err(|_| invalid()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_position_needs_no_prefix() {
-        let noon = Start::Time(1_801_396_800_000);
-        for (text, expected) in [
-            ("17", Start::Seq(17)),
-            ("seq:17", Start::Seq(17)),
-            (" All", Start::All),
-            ("2027-01-31T12:00:00Z", noon),
-            ("time:1801396800000", noon),
-        ] {
-            assert_eq!(position(text), Ok(expected), "{text}");
-        }
-        assert!(matches!(position("-10m"), Ok(Start::Time(_))));
-        for text in ["", "-5", "oldest"] {
-            assert!(position(text).unwrap_err().contains("not a position"), "{text}");
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::events::position;
+use crate::support::values::start;
 use crate::types::{Name, Side, Start};
 use crate::wire::admin::Target;
 
@@ -97,9 +97,9 @@ pub struct FilterTest {
     /// Evaluate this channel's retained events instead of stdin. Nothing is consumed.
     #[arg(long, value_name = "CHANNEL")]
     pub channel: Option<Name>,
-    /// First event of the channel: a sequence, or a time such as -10m or 2027-01-31T12:00:00Z
+    /// First event of the channel: a sequence, last:N, or a time such as -10m or 2027-01-31T12:00:00Z
     /// [default: the oldest].
-    #[arg(long, value_name = "POSITION", requires = "channel", allow_hyphen_values = true, value_parser = position)]
+    #[arg(long, value_name = "POSITION", requires = "channel", allow_hyphen_values = true, value_parser = start)]
     pub from: Option<Start>,
     /// Stop after N events [default: no limit].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

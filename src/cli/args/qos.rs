@@ -289,9 +289,9 @@ pub struct ProxyCreate {
     /// [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
-    /// Start position: new, all, N or seq:N, or time:T, where T is -DURATION (ago),
-    /// 2027-01-31T12:00:00Z or Unix milliseconds.
-    #[arg(long, default_value = "new", value_parser = start)]
+    /// Start position: new, all, a sequence, last:N (the newest N events), or a time such as -2h or
+    /// 2027-01-31T12:00:00Z; also seq:N and time:T.
+    #[arg(long, default_value = "new", value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
     /// Redeliver an event that is not settled within this time, in milliseconds or with a unit
     /// [default: inherited, else 30s].

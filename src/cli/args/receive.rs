@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::support::values::{lease, property_value, seconds, start, type_pattern};
+use crate::support::values::{end, lease, property_value, seconds, start, type_pattern};
+use crate::types::parse::End;
 use crate::types::{Name, QosSetting, Start, TypePattern};
 
 #[derive(Debug, Args)]
@@ -16,10 +17,14 @@ pub struct Subscribe {
     /// clients with the same name share its events.
     #[arg(long, visible_alias = "proxy")]
     pub name: Option<Name>,
-    /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
-    /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: new].
-    #[arg(long, value_parser = start)]
+    /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
+    /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: new].
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Option<Start>,
+    /// Exit at this position: after a sequence, before the first event later than a time, or with
+    /// `now` after the events that the channel has when the command begins [default: never].
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = end)]
+    pub until: Option<End>,
     /// Exit after N events [default: no limit].
     #[arg(long, value_name = "N")]
     pub max: Option<u64>,
@@ -122,9 +127,9 @@ pub struct Pull {
     /// Durable consumer to fetch for; created if it does not exist.
     #[arg(long, visible_alias = "proxy", default_value = "puller")]
     pub name: Name,
-    /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
-    /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: all].
-    #[arg(long, value_parser = start)]
+    /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
+    /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: all].
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Option<Start>,
     /// Maximum number of events to fetch.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]

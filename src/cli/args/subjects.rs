@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::events::{EventOutput, position};
-use crate::support::values::{seconds, type_pattern};
+use super::events::EventOutput;
+use crate::support::values::{seconds, start, type_pattern};
 use crate::types::{Name, Seq, Start, TypePattern};
 
 /// A channel with on_same_subject or keep_last knows the latest event of each subject.
@@ -46,7 +46,7 @@ pub struct SubjectsLs {
     /// Name of the channel.
     pub channel: Name,
     /// Only subjects that have changed since: a sequence, or a time such as -10m.
-    #[arg(long, default_value = "all", value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    #[arg(long, default_value = "all", value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
     /// Maximum number of events to list.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]

@@ -92,7 +92,10 @@ fn position_text(start: Start) -> String {
     match start {
         Start::New => "the end of the channel".into(),
         Start::All => "the oldest retained event".into(),
-        Start::Seq(seq) => format!("sequence {seq}"),
+        Start::Seq(seq) => match start.last_count() {
+            Some(count) => format!("the last {}", output::events(count)),
+            None => format!("sequence {seq}"),
+        },
         Start::Time(millis) => super::receive::rfc3339(millis.saturating_mul(1000)),
     }
 }

@@ -1,14 +1,15 @@
 //! Parses and checks argument values without contacting a cluster: QoS properties, durations,
 //! times, sizes and addresses.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use aqueduct_client::unstable::QosEntry;
 
 use super::exit::Failure;
 use super::output;
+use crate::server::event_times::{UNIX_SECONDS, now_ms};
 use crate::server::qos_warnings;
-use crate::types::parse::{self, ParseError};
+use crate::types::parse::{self, End, ParseError};
 use crate::types::{Level, PatternError, Qos, QosKey, QosSetting, Start, TypePattern, limits};
 use crate::wire::admin::QosSpec;
 
@@ -42,9 +43,10 @@ fn warn_of_value(key: QosKey, text: &str) {
     }
 }
 
-/// Parses the number of events in a history.
-pub fn history_events(text: &str) -> Result<u64, std::num::ParseIntError> {
-    text.parse::<u64>().inspect(|_| warn_of_value(QosKey::HISTORY_EVENTS, text))
+/// Parses the time for which a channel keeps every event into milliseconds.
+pub fn retention(text: &str) -> Result<u64, ParseError> {
+    warn_of_value(QosKey::RETENTION, text);
+    parse::millis(text)
 }
 
 /// Parses the age limit of a history into milliseconds.
@@ -190,32 +192,36 @@ pub fn type_pattern(text: &str) -> Result<TypePattern, PatternError> {
 
 /// Parses a time into Unix milliseconds. Prints a note if it has no zone and is read as UTC.
 pub fn moment(text: &str) -> Result<u64, ParseError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let moment = parse::moment(text, now.as_millis() as u64)?;
+    let moment = parse::moment(text, now_ms())?;
     if moment.assumed_utc {
-        let text = text.trim();
-        eprintln!("note: '{text}' has no time zone and is read as UTC; add one, as Z or +01:00");
+        note_utc(text);
     }
     Ok(moment.millis)
 }
 
-/// Parses a consumer's start position: `new`, `all`, `N`, `seq:N` or `time:T`.
-pub fn start(text: &str) -> Result<Start, String> {
-    let invalid = || format!("'{text}' is not a start position: use new, all, seq:N or time:T");
-    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
-    match (kind.trim().to_ascii_lowercase().as_str(), value) {
-        ("new", None) => Ok(Start::New),
-        ("all", None) => Ok(Start::All),
-        (seq, None) | ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| invalid()),
-        ("time", Some(time)) => {
-            // Ten digits are a current date in seconds, but early 1970 in milliseconds.
-            if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
-                eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
-            }
-            moment(time).map(Start::Time).map_err(|why| why.to_string())
-        }
-        _ => Err(invalid()),
+fn note_utc(text: &str) {
+    let text = text.trim();
+    eprintln!("note: '{text}' has no time zone and is read as UTC; add one, as Z or +01:00");
+}
+
+/// Parses a position in a channel. Prints a note if it is a time that may be meant otherwise.
+pub fn start(text: &str) -> Result<Start, ParseError> {
+    let position = parse::position(text, now_ms())?;
+    if position.assumed_utc {
+        note_utc(text);
     }
+    if let Start::Time(time) = position.start
+        && UNIX_SECONDS.contains(&time)
+    {
+        eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
+    }
+    Ok(position.start)
+}
+
+/// Parses the position at which a reader ends, with the notes of [`start`].
+pub fn end(text: &str) -> Result<End, ParseError> {
+    start(text)?;
+    parse::end(text, now_ms())
 }
 
 /// Parses a bare number of seconds, a duration with units, or `forever`. The result is capped at
@@ -318,14 +324,6 @@ mod tests {
         let late = start_time("253402300800000").unwrap_err();
         assert!(late.contains("start_time") && late.contains("253402300799999"), "{late}");
         assert!(stop_time("never").unwrap_err().contains("stop_time: 'never' is not a time"));
-    }
-
-    #[test]
-    fn a_bare_number_is_a_sequence() {
-        assert_eq!(["3", " 3 ", "seq:3"].map(start), [const { Ok(Start::Seq(3)) }; 3]);
-        for text in ["-3", "3.5", "seq", ""] {
-            assert!(start(text).unwrap_err().contains("not a start position"), "{text}");
-        }
     }
 
     #[test]

@@ -1,11 +1,17 @@
 //! Detects start times, stop times and timeouts that would keep an event from arriving as intended.
 
 use std::ops::Range;
+use std::time::UNIX_EPOCH;
 
 use crate::types::EventQos;
 
 /// Unix times in seconds of the years 2001 to 2286. As milliseconds they are in early 1970.
 pub const UNIX_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
+
+/// This machine's time, in milliseconds since the Unix epoch.
+pub fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
 
 /// What is wrong with the times of an event that is published at `now_ms`, if anything. Only a
 /// warning: the cluster has its own clock, and a proxy may ignore these times.

@@ -13,14 +13,11 @@ use crate::wire::admin::{QosSpec, Target};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// How many events of a history fit in a GB of memory, with room for snapshots, if each was published
-/// alone. See "Memory" in docs/operate/sizing.md.
-const HISTORY_EVENTS_PER_GB: i64 = 4_000_000;
-
 /// The properties whose effect depends on others.
-const DEPENDENT: [QosKey; 15] = [
+const DEPENDENT: [QosKey; 16] = [
     QosKey::MAX_EVENTS_PER_CONSUMER,
     QosKey::MAX_QUEUE_LENGTH,
+    QosKey::RETENTION,
     QosKey::HISTORY_AGE,
     QosKey::HISTORY_EVENTS,
     QosKey::HISTORY_BYTES,
@@ -37,10 +34,11 @@ const DEPENDENT: [QosKey; 15] = [
 ];
 
 /// The durations after which something ends, and what happens then.
-const EXPIRIES: [(QosKey, &str); 6] = [
+const EXPIRIES: [(QosKey, &str); 7] = [
     (QosKey::TIMEOUT, "events expire"),
     (QosKey::ACK_WAIT, "a delivery that is not acknowledged fails"),
     (QosKey::HISTORY_AGE, "events leave the history"),
+    (QosKey::RETENTION, "events leave the history"),
     (QosKey::KEEP_LAST_AGE, "last values are forgotten"),
     (QosKey::INACTIVITY_EXPIRY, "a proxy without a client is deleted"),
     (QosKey::DEDUP_WINDOW, "the ids of events are forgotten"),
@@ -50,28 +48,13 @@ type Admin = AdminClient<Network>;
 /// Messages, each with its hint.
 type Warnings = Vec<(String, String)>;
 
-/// The warning if a property does not get the value that `text` seems to give it, or if that value
-/// can need much memory.
+/// The warning if a property does not get the value that `text` seems to give it.
 pub fn of_value(key: QosKey, text: &str) -> Option<(String, String)> {
     if key == QosKey::REDELIVERY_DELAY {
         of_rounded_delays(text)
-    } else if key == QosKey::HISTORY_EVENTS {
-        of_long_history(text)
     } else {
         of_bare_number(key, text)
     }
-}
-
-fn of_long_history(text: &str) -> Option<(String, String)> {
-    let events = QosKey::HISTORY_EVENTS.parse_value(text.trim()).ok()??;
-    let gb = events as f64 / HISTORY_EVENTS_PER_GB as f64;
-    let message = format!(
-        "a history of {events} events can need {gb:.1} GB of memory on every node, or twice that if \
-         they have a timeout"
-    );
-    let hint = "check that it fits, or that history_bytes or history_age keeps it shorter; see \
-                'Memory' in docs/operate/sizing.md";
-    (events >= HISTORY_EVENTS_PER_GB).then(|| (message, hint.into()))
 }
 
 fn of_rounded_delays(text: &str) -> Option<(String, String)> {
@@ -116,6 +99,7 @@ pub async fn of_settings(admin: &Admin, target: &Target, set: &[QosKey]) -> Warn
             admin.qos_values(&Target::Channel { channel: own.channel.clone() }).await?.value;
         let mut warnings = check_settings(&own, &channel, set);
         warnings.extend(check_default_limits(&own.qos, set));
+        warnings.extend(check_retention(&own.qos, set));
         warnings.extend(check_discards(&own.qos, set));
         warnings.extend(check_delayed_discards(&own, &channel, set));
         warnings.extend(check_protection(&own, &channel.qos, set));
@@ -208,9 +192,13 @@ fn check_default_limits(qos: &Qos, set: &[QosKey]) -> Warnings {
         [(&history, &history[1..]), (&[QosKey::DEDUP_WINDOW], &[QosKey::DEDUP_IDS])];
     let is_raised =
         |key: &&QosKey| set.contains(key) && key.resolve(&[qos]) > key.definition().default;
+    let has_retention = QosKey::RETENTION.resolve(&[qos]) != 0;
     let mut warnings = Vec::new();
     for (keys, limits) in groups {
         let Some(raised) = keys.iter().find(is_raised) else { continue };
+        if has_retention && history.contains(raised) {
+            continue;
+        }
         // The channel of an SQS queue begins with `history_events=0`.
         let unchosen = limits.iter().filter(|key| qos.value(**key).is_none_or(|value| value == 0));
         let unchosen: Vec<_> =
@@ -220,13 +208,32 @@ fn check_default_limits(qos: &Qos, set: &[QosKey]) -> Warnings {
                 "{raised} may not be reached: the channel also has {}",
                 unchosen.join(" and ")
             );
-            warnings.push((
-                message,
-                "set each of them; the first limit that is reached applies".into(),
-            ));
+            let is_age_alone = *raised == QosKey::HISTORY_AGE
+                && limits.iter().all(|key| qos.value(*key).is_none());
+            let hint = match is_age_alone {
+                true => "to keep every event for that long, set retention in its place",
+                false => "set each of them; the first limit that is reached applies",
+            };
+            warnings.push((message, hint.into()));
         }
     }
     warnings
+}
+
+/// The warning if `retention` was just set, and a limit from before cuts it short.
+fn check_retention(qos: &Qos, set: &[QosKey]) -> Option<(String, String)> {
+    let retention_ms = QosKey::RETENTION.resolve(&[qos]);
+    let limit = |key: QosKey| {
+        let value = qos.value(key).filter(|_| !set.contains(&key))?;
+        let applies = key != QosKey::HISTORY_AGE || (1..retention_ms).contains(&value);
+        applies.then(|| format!("{key}={value}"))
+    };
+    let keys = [QosKey::HISTORY_AGE, QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES];
+    let limits: Vec<_> = keys.into_iter().filter_map(limit).collect();
+    let message =
+        format!("retention may not be reached: the channel also has {}", limits.join(" and "));
+    let applies = set.contains(&QosKey::RETENTION) && retention_ms > 0 && !limits.is_empty();
+    applies.then(|| (message, "unset what is not to limit the history".into()))
 }
 
 /// The warning if a channel seems to discard when it is full, and refuses publishes.
@@ -321,21 +328,5 @@ fn number(values: &QosValues, key: QosKey) -> i64 {
     match effective(values, key) {
         Some(PropertyValue::Number(number)) => *number,
         _ => 0,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_history_gets_a_warning_with_its_memory() {
-        for (text, memory) in [("4000000", "need 1.0 GB"), ("60000000", "need 15.0 GB")] {
-            let (message, _) = of_value(QosKey::HISTORY_EVENTS, text).unwrap();
-            assert!(message.contains(memory), "{message}");
-        }
-        for text in ["0", "3999999", "inherit", "many"] {
-            assert_eq!(of_value(QosKey::HISTORY_EVENTS, text), None, "{text}");
-        }
     }
 }

@@ -3,6 +3,7 @@
 mod forecast;
 mod identities;
 mod search;
+mod until;
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -10,6 +11,7 @@ use utoipa::ToSchema;
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::search::{explain_by_id, find_letters};
+pub use self::until::Until;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{

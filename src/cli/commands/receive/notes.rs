@@ -49,7 +49,8 @@ pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
 
 /// Notes that events are acknowledged early, if `sub` seems to feed a worker through a pipe.
 pub fn explain_pipe(flags: &Subscribe) {
-    let is_worker = flags.name.is_some() && flags.max.is_none() && flags.idle_exit.is_none();
+    let ends = flags.max.is_some() || flags.idle_exit.is_some() || flags.until.is_some();
+    let is_worker = flags.name.is_some() && !ends;
     let acks_printed = matches!(flags.ack, SubAck::Auto) && flags.handling.exec.is_none();
     let stdout = std::io::stdout().as_fd().try_clone_to_owned();
     let metadata = stdout.and_then(|fd| File::from(fd).metadata());
@@ -113,6 +114,7 @@ impl NewConsumerNote {
             let begins = match self.1 {
                 Start::New => "starting with new events",
                 Start::All => "starting with the oldest retained event",
+                start if start.last_count().is_some() => "starting with the last events",
                 Start::Seq(_) | Start::Time(_) => {
                     "starting with the first event at or after --from"
                 }

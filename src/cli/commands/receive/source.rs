@@ -56,6 +56,14 @@ impl Source {
         }
     }
 
+    /// The sequence up to which a plain subscriber has taken everything, if that is known.
+    pub fn position(&self) -> Option<Seq> {
+        match self {
+            Source::Push(subscriber) => subscriber.position(),
+            Source::Pull(_) => None,
+        }
+    }
+
     /// Waits until settlements are committed, then detaches and releases all unhandled events.
     pub async fn close(
         self,

@@ -1,6 +1,8 @@
-//! `sub`: receives events until `--max`, `--idle-exit` or a signal stops it.
+//! `sub`: receives events until `--max`, `--until`, `--idle-exit` or a signal stops it.
 
 use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
@@ -8,16 +10,20 @@ use super::notes::{self, NewConsumerNote};
 use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
+use crate::server::reports::Until;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;
 use crate::support::{connect, expression};
-use crate::types::{Name, SeqRange, Start};
+use crate::types::{Name, Seq, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.
 const NO_IDLE_EXIT: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// Events that are printed before they are acknowledged together.
 const PRINT_BATCH: u32 = 64;
+
+/// How long an event beyond `--until` is put off while earlier ones are still to come.
+const BEYOND_END_SNOOZE: Duration = Duration::from_secs(1);
 
 /// Runs `sub`.
 pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failure> {
@@ -54,8 +60,8 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         EarlierErrors::lookup(common, channel, flags.name.as_ref()),
     );
     let mut shutdown = Shutdown::catch()?;
-    let mut run =
-        Run { common, flags, client: &client, idle, options, left: flags.max.unwrap_or(u64::MAX) };
+    let left = flags.max.unwrap_or(u64::MAX);
+    let mut run = Run { common, flags, client: &client, idle, options, left, until: None };
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
     note.print(channel, settler.is_best_effort());
@@ -96,8 +102,10 @@ struct Run<'a> {
     client: &'a Client,
     idle: Duration,
     options: SubscribeOptions,
-    /// The events that `--max` still allows.
+    /// The events that `--max` still allows, or 0 at the end that `--until` gives.
     left: u64,
+    /// That end, once the consumer has attached.
+    until: Option<Until>,
 }
 
 impl Run<'_> {
@@ -115,7 +123,8 @@ impl Run<'_> {
         // Let the attach finish after a signal: events may have been sent, and must be released.
         let source = shutdown.allow(DETACH_TIMEOUT, attach).await.transpose()?;
         if let Some(Source::Push(subscriber)) = &source {
-            if flags.max.is_some() {
+            // Events beyond --until are taken too, and do not count towards --max.
+            if flags.max.is_some() && flags.until.is_none() {
                 subscriber.stop_after(self.left);
             }
             if flags.handling.exec.is_some() {
@@ -149,32 +158,82 @@ impl Run<'_> {
             Some(_) => 1,
             None => PRINT_BATCH.min(flags.prefetch),
         };
+        if let (Some(end), None) = (flags.until, &self.until) {
+            let (admin, proxy) = (connect::admin(common)?, flags.name.clone());
+            let proxy = proxy.or_else(|| settler.own_proxy());
+            let until = Until::resolve(admin, &flags.channel, end, &self.options, proxy);
+            self.until = shutdown.allow(Duration::ZERO, until).await.transpose()?;
+        }
+        let mut idle_at = Instant::now() + idle;
         while self.left > 0 {
             let most = self.left.min(at_once.into()) as u32;
+            let pause = self.until.as_ref().map(Until::pause);
             let batch = tokio::select! { biased;
                 () = shutdown.requested() => break,
                 // Restart the idle timer: time without a connection does not count.
-                Some(_) = connection.recv() => continue,
-                batch = tokio::time::timeout(idle, source.next(most)) => batch,
+                Some(_) = connection.recv() => {
+                    idle_at = Instant::now() + idle;
+                    continue;
+                }
+                batch = timeout_at(idle_at, source.next(most)) => Some(batch),
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => None,
             };
             for SeqRange { first, last } in source.missed() {
                 notes::say(format_args!(
                     "warning: missed events {first} to {last}: they are no longer retained"
                 ));
             }
+            let Some(batch) = batch else {
+                self.check_end(source, shutdown).await?;
+                continue;
+            };
             let Ok(batch) = batch else {
                 let served = is_served(common, &flags.channel, client);
                 match shutdown.allow(Duration::ZERO, served).await.transpose()? {
-                    Some(false) => continue,
+                    Some(false) => idle_at = Instant::now() + idle,
                     Some(true) | None => break,
                 }
+                continue;
             };
             let batch = batch?;
             if self.buffers_suspect(source) {
                 break;
             }
+            let (batch, beyond): (Vec<_>, Vec<_>) = batch.into_iter().partition(|delivery| {
+                self.until.as_mut().is_none_or(|until| until.admits(delivery))
+            });
+            let beyond: Vec<Seq> = beyond.iter().map(|delivery| delivery.seq).collect();
+            let _leases = (!beyond.is_empty()).then(|| settler.keep_leased(&beyond));
             self.left -= batch.len() as u64;
-            handler.handle(&batch, &settler, shutdown).await?;
+            let mut handled = Ok(());
+            if !batch.is_empty() {
+                handled = handler.handle(&batch, &settler, shutdown).await;
+            }
+            if handled.is_ok()
+                && self.left > 0
+                && self.until.as_ref().is_some_and(Until::has_met_end)
+            {
+                handled = self.check_end(source, shutdown).await;
+            }
+            if handled.is_err() || self.left == 0 || shutdown.is_requested() {
+                handler.unhandled.extend(beyond);
+                return handled;
+            }
+            // Holding them could fill max_in_flight, and so keep the earlier events back.
+            for seq in beyond {
+                settler.snooze(seq, BEYOND_END_SNOOZE).await?;
+            }
+            idle_at = Instant::now() + idle;
+        }
+        Ok(())
+    }
+
+    /// Ends the run if it has reached `--until`.
+    async fn check_end(&mut self, source: &Source, shutdown: &mut Shutdown) -> Result<(), Failure> {
+        let Some(until) = &mut self.until else { return Ok(()) };
+        let reached = shutdown.allow(Duration::ZERO, until.is_reached(source.position())).await;
+        if reached.transpose()? == Some(true) {
+            self.left = 0;
         }
         Ok(())
     }

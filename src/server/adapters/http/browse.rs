@@ -56,7 +56,8 @@ struct EventListing {
 /// stream of server-sent events instead: each message has the sequence as `id` and an element of `events`
 /// as `data`. The event `position` has the id to resume from, `gap` names sequences that are no longer
 /// retained, `filter_errors` counts failures of the filter, `warning` is an element of `warnings`, and `end`
-/// has the error that ends the stream. A stream's token may also be the parameter `access_token`.
+/// has the error that ends the stream, or `{}` at `until`. A stream's token may also be the parameter
+/// `access_token`.
 #[utoipa::path(
     get,
     path = "/v1/channels/{channel}/events",
@@ -65,7 +66,11 @@ struct EventListing {
     params(
         ("channel" = Name, Path, description = "The channel's name"),
         ("from" = Option<String>, Query, example = "all", description =
-            "`all`, `new`, a sequence, or `time:T`. Default: `all`, and `new` for a stream"),
+            "`all`, `new`, a sequence, `last:100`, or a time such as `-2h` or `2027-01-31T12:00:00Z`. \
+             Default: `all`, and `new` for a stream"),
+        ("until" = Option<String>, Query, example = "now", description =
+            "Ends a stream: after a sequence, before the first event later than a time, or with `now` after \
+             the events that the channel has. To resume, pass the answer's header `Aqueduct-Until`"),
         ("max" = Option<u64>, Query, minimum = 1, description =
             "Events per page: at most 1,000, and 100 by default. A stream ends after so many"),
         ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
@@ -88,8 +93,9 @@ async fn events(
 ) -> Result<Response, ApiError> {
     caller.require(Need::Data(Right::Read, &channel)).await?;
     let mut warnings = Warnings::default();
-    let selection = Selection::parse(&uri, &mut warnings)?;
-    if wants_stream(&headers) {
+    let is_stream = wants_stream(&headers);
+    let selection = Selection::parse(&uri, is_stream, &mut warnings)?;
+    if is_stream {
         return stream::open(caller, channel, selection, warnings, &headers).await;
     }
     let query = page_query(selection)?;

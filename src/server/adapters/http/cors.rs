@@ -72,7 +72,10 @@ impl AllowedOrigins {
 pub fn share_with(origin: HeaderValue, response: &mut Response) {
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("Retry-After"));
+    headers.insert(
+        ACCESS_CONTROL_EXPOSE_HEADERS,
+        HeaderValue::from_static("Retry-After, Aqueduct-Until"),
+    );
     headers.append(VARY, HeaderValue::from_static("Origin"));
 }
 

@@ -104,6 +104,8 @@ struct PulledEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter: Option<DeadLetter>,
     event: CloudEvent,
+    /// When the channel accepted the event, in microseconds since the Unix epoch.
+    accepted_us: u64,
     /// The exact bytes of the event's body, if the request asks for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     body_base64: Option<String>,
@@ -248,6 +250,7 @@ fn pulled(
         suspect: is_suspect.then_some(true),
         fencing: (delivery.fencing > 0).then_some(delivery.fencing),
         event,
+        accepted_us: delivery.accepted.0,
         body_base64: (bodies != Bodies::Data).then(|| body_base64(&delivery.event)),
         data_format,
         dead_letter: delivery.dead_letter.map(|letter| *letter),

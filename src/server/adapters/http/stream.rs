@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use self::text::Text;
 use super::accounts::ConsumerPlace;
@@ -26,7 +26,7 @@ use super::warning::Warnings;
 use super::{ApiError, Caller, limits};
 use crate::client::{Delivery, SubscribeOptions, Subscriber};
 use crate::core::filter::Origin;
-use crate::support::reports::start_warnings;
+use crate::support::reports::{Until, start_warnings};
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
@@ -49,7 +49,7 @@ pub async fn open(
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
     let seen = last_event_id(headers)?.or(match selection.from {
-        Some(Start::Seq(seq)) => seq.checked_sub(1),
+        Some(start @ Start::Seq(seq)) if start.last_count().is_none() => seq.checked_sub(1),
         _ => None,
     });
     let waiting = Waiting::admit(&caller)?;
@@ -59,15 +59,34 @@ pub async fn open(
             .add_forecast(Box::pin(start_warnings(&caller.admin(), &channel, start, None)).await);
     }
     let left = selection.max.unwrap_or(u64::MAX);
-    let (subscriber, place) = tokio::select! { biased;
-        reason = caller.ended() => return Err(reason.into()),
-        attached = Box::pin(attach(&caller, &channel, selection, seen)) => attached?,
+    let begin = async {
+        let end = selection.until;
+        let options = options(selection, seen);
+        let (subscriber, place) = attach(&caller, &channel, options.clone(), seen).await?;
+        let until = match end {
+            Some(end) => Some(Until::resolve(caller.admin(), &channel, end, &options, None).await?),
+            None => None,
+        };
+        Ok::<_, ApiError>((subscriber, place, until.map(Box::new)))
     };
+    let (subscriber, place, until) = tokio::select! { biased;
+        reason = caller.ended() => return Err(reason.into()),
+        begun = Box::pin(begin) => begun?,
+    };
+    let end = until.as_ref().map(|until| [("aqueduct-until", until.position())]);
     let id = subscriber.channel_id().unwrap_or_default();
     let origin = Origin::new(caller.api().options().cluster, &channel, id);
     let keep_alive_every = keep_alive_interval(headers);
-    let mut feed =
-        Feed { subscriber, channel_id: id, origin, seen, left, filter_errors: 0, keep_alive_every };
+    let mut feed = Feed {
+        subscriber,
+        channel_id: id,
+        origin,
+        seen,
+        left,
+        until,
+        filter_errors: 0,
+        keep_alive_every,
+    };
     // A task of its own, so that the stream ends on time even if its reader takes nothing.
     let (sender, mut receiver) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -92,7 +111,7 @@ pub async fn open(
     let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
     let headers = [(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-store"), unbuffered];
     let applied = [("preference-applied", format!("keep-alive={}", keep_alive_every.as_secs()))];
-    Ok((headers, applied, Body::from_stream(chunks)).into_response())
+    Ok((headers, applied, end, Body::from_stream(chunks)).into_response())
 }
 
 fn keep_alive_interval(headers: &HeaderMap) -> Duration {
@@ -110,27 +129,40 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<Seq>, ApiError> {
     })
 }
 
-async fn attach(
-    caller: &Caller,
-    channel: &Name,
-    Selection { from, types, filter, .. }: Selection,
-    seen: Option<Seq>,
-) -> Result<(Subscriber, ConsumerPlace), Rejection> {
-    let place = caller.account().consumer_place().await?;
-    let plain = SubscribeOptions {
+/// The options of every consumer that a stream attaches.
+fn plain() -> SubscribeOptions {
+    SubscribeOptions {
         credit_events: AHEAD_EVENTS,
         credit_bytes: AHEAD_BYTES,
         deadline: limits::WAIT_MAX,
         ..SubscribeOptions::default()
-    };
-    let mut options = plain.clone().from(from.unwrap_or(Start::New)).types(types);
+    }
+}
+
+fn options(
+    Selection { from, types, filter, .. }: Selection,
+    seen: Option<Seq>,
+) -> SubscribeOptions {
+    // The last events are others by the time that a reader resumes.
+    let from = from.filter(|from| seen.is_none() || from.last_count().is_none());
+    let mut options = plain().from(from.unwrap_or(Start::New)).types(types);
     options.types = options.types.with_filter(filter.as_deref());
+    options
+}
+
+async fn attach(
+    caller: &Caller,
+    channel: &Name,
+    options: SubscribeOptions,
+    seen: Option<Seq>,
+) -> Result<(Subscriber, ConsumerPlace), Rejection> {
+    let place = caller.account().consumer_place().await?;
     let Some(seen) = seen else {
         return Ok((place.subscribe(channel.clone(), options).await?, place));
     };
     // Only a subscriber that resumes is told of a gap at its start, but the leader checks neither its
     // position nor `max_consumers`. A new consumer that pulls nothing gets those checks.
-    place.puller(channel.clone(), plain.from(Start::Seq(seen.saturating_add(1)))).await?;
+    place.puller(channel.clone(), plain().from(Start::Seq(seen.saturating_add(1)))).await?;
     Ok((place.resume(channel.clone(), options, seen).await?, place))
 }
 
@@ -144,13 +176,15 @@ struct Feed {
     seen: Option<Seq>,
     /// The events that are still wanted.
     left: u64,
+    /// Boxed, since most streams have no end.
+    until: Option<Box<Until>>,
     /// The failures of the filter that were reported.
     filter_errors: u64,
     keep_alive_every: Duration,
 }
 
 impl Feed {
-    /// Runs until enough events are sent, the reader stalls, or the subscriber ends with an error.
+    /// Runs until enough events are sent, the end is reached, the reader stalls, or the subscriber fails.
     async fn send_all(
         &mut self,
         sender: &mpsc::Sender<Bytes>,
@@ -161,23 +195,46 @@ impl Feed {
         self.keep_alive(&mut text);
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();
-            let received = timeout(self.keep_alive_every, self.subscriber.next_with_gaps()).await;
+            let is_at_end = self.receive(&mut text).await?;
+            let errors = self.subscriber.filter_errors();
+            if std::mem::replace(&mut self.filter_errors, errors.count) < errors.count {
+                text.message(Some("filter_errors"), None, &errors);
+            }
+            if is_at_end {
+                text.message(Some("end"), None, &json!({}));
+                self.left = 0;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for something to send, and adds it. Returns whether the stream has reached its end.
+    async fn receive(&mut self, text: &mut Text) -> Result<bool, Rejection> {
+        let keep_alive_at = Instant::now() + self.keep_alive_every;
+        loop {
+            let check_at = self.until.as_ref().map(|until| Instant::now() + until.pause());
+            let wake_at = check_at.map_or(keep_alive_at, |at| at.min(keep_alive_at));
+            let received = timeout_at(wake_at, self.subscriber.next_with_gaps()).await;
             // After a failover the subscriber attaches by name.
             if self.subscriber.channel_id().is_some_and(|id| id != self.channel_id) {
                 let message = "the channel was removed, and another has its name";
                 return Err(Rejection::new(Code::UnknownChannel, message)
                     .hint("read the channel with from=all"));
             }
-            match received {
-                Ok(received) => self.add(&mut text, received?),
-                Err(_) => self.keep_alive(&mut text),
+            if let Ok(received) = received {
+                self.add(text, received?);
+                return Ok(self.until.as_ref().is_some_and(|until| until.has_met_end()));
             }
-            let errors = self.subscriber.filter_errors();
-            if std::mem::replace(&mut self.filter_errors, errors.count) < errors.count {
-                text.message(Some("filter_errors"), None, &errors);
+            if let Some(until) = &mut self.until
+                && Box::pin(until.is_reached(self.subscriber.position())).await?
+            {
+                return Ok(true);
+            }
+            if Instant::now() >= keep_alive_at {
+                self.keep_alive(text);
+                return Ok(false);
             }
         }
-        Ok(())
     }
 
     /// Tells the position if it has changed, so that a reader which has had no event yet can resume.
@@ -198,6 +255,9 @@ impl Feed {
         for delivery in events {
             while let Some(gap) = gaps.next_if(|gap| gap.last < delivery.seq) {
                 self.add_gap(text, gap);
+            }
+            if self.until.as_mut().is_some_and(|until| !until.admits(&delivery)) {
+                continue;
             }
             self.add_event(text, delivery);
             self.left -= 1;
@@ -222,6 +282,10 @@ impl Feed {
     }
 
     fn add_gap(&mut self, text: &mut Text, SeqRange { first, last }: SeqRange) {
+        let last = self.until.as_ref().map_or(last, |until| last.min(until.last_seq()));
+        if last < first {
+            return;
+        }
         self.seen = self.seen.max(Some(last));
         text.message(Some("gap"), self.seen, &json!({ "first": first, "last": last }));
     }

@@ -78,6 +78,30 @@ impl Stream {
 }
 
 #[tokio::test]
+async fn a_stream_ends_at_until() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    for kind in ["a", "a", "a", "b"] {
+        run(&cluster, &format!("pub jobs body --type {kind}")).await;
+    }
+    let http = &nodes(&cluster)[0];
+    for (query, seqs, end) in [
+        ("from=last:2&until=now", vec![3, 4], "seq:4"),
+        ("from=-1h&until=2", vec![1, 2], "seq:2"),
+        ("from=2&until=now&type=a", vec![2, 3], "seq:4"),
+        ("from=all&until=-1h", vec![], "seq:0"),
+        ("until=now", vec![], "seq:4"),
+    ] {
+        let answer = streaming(http).open("GET", &format!("{EVENTS}?{query}"), "").await.unwrap();
+        assert_eq!(answer.headers()["aqueduct-until"], end, "{query}");
+        let mut stream = Stream { body: answer.into_body(), unread: Vec::new(), id: String::new() };
+        assert_eq!(stream.seqs(seqs.len()).await, seqs, "{query}");
+        assert_eq!(stream.next().await, Some(("end".into(), json!({}))), "{query}");
+        assert_eq!(stream.next().await, None, "{query}");
+    }
+}
+
+#[tokio::test]
 async fn listings_select_and_go_page_by_page() {
     let cluster = cluster(1, &[]).await;
     run(&cluster, "channel create jobs").await;

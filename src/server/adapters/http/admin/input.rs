@@ -1,7 +1,6 @@
 //! Values in the bodies of requests, as people write them.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use aqueduct_client::unstable::QosEntry;
 use serde::Deserialize;
@@ -10,6 +9,7 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{AdditionalProperties, ObjectBuilder, Schema, SchemaType, Type};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::support::event_times::now_ms;
 use crate::types::{Code, Level, Qos, QosKey, Rejection, Start, Subscription, TypePattern, parse};
 use crate::wire::admin::{QosSpec, QosValidation};
 
@@ -87,35 +87,19 @@ impl ToSchema for QosInput {}
 #[serde(try_from = "Value")]
 pub struct Position(pub Start);
 
-const POSITIONS: &str = "`new`, `all`, a sequence, or a time such as `time:-1h` or \
-                         `time:2027-01-31T12:00:00Z`";
-
 impl TryFrom<Value> for Position {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Position, String> {
-        let invalid = || format!("`from` cannot be {value}: use {POSITIONS}");
-        let text = text(&value);
-        let (kind, rest) =
-            text.split_once(':').map_or((&*text, None), |(k, v)| (k, Some(v.trim())));
-        let start = match (kind.trim().to_ascii_lowercase().as_str(), rest) {
-            ("new", None) => Start::New,
-            ("all", None) => Start::All,
-            (seq, None) | ("seq", Some(seq)) => Start::Seq(seq.parse().map_err(|_| invalid())?),
-            ("time", Some(time)) => {
-                let now_ms =
-                    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-                Start::Time(parse::moment(time, now_ms).map_err(|why| why.to_string())?.millis)
-            }
-            _ => return Err(invalid()),
-        };
-        Ok(Position(start))
+        let position = parse::position(&text(&value), now_ms());
+        position.map(|position| Position(position.start)).map_err(|why| format!("`from`: {why}"))
     }
 }
 
 impl PartialSchema for Position {
     fn schema() -> RefOr<Schema> {
-        let description = format!("A position in a channel: {POSITIONS}.");
+        let description = "A position in a channel: `new`, `all`, a sequence, `last:100` for the newest \
+                           events, or a time such as `-2h` or `2027-01-31T12:00:00Z`.";
         any_of(&[Type::String, Type::Integer]).description(Some(description)).into()
     }
 }
@@ -177,6 +161,7 @@ mod tests {
             (json!(17), Some(Start::Seq(17))),
             (json!("seq:17"), Some(Start::Seq(17))),
             (json!("time:1970-01-01T00:00:02Z"), Some(Start::Time(2000))),
+            (json!("last:5"), Some(Start::last(5))),
             (json!("time:soon"), None),
             (json!(-1), None),
             (json!([1]), None),

@@ -299,7 +299,7 @@ async fn purge_proxy(
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(examples(json!({"from": "time:-1h"})))]
+#[schema(examples(json!({"from": "-1h"})))]
 struct SeekRequest {
     from: Position,
     /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.

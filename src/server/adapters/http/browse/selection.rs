@@ -1,18 +1,20 @@
 //! The query of a listing or a stream.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use axum::http::Uri;
 
 use crate::adapters::http::ApiError;
 use crate::adapters::http::query::{ACCESS_TOKEN, parameters};
 use crate::adapters::http::warning::Warnings;
+use crate::support::event_times::now_ms;
+use crate::types::parse::{End, ParseError};
 use crate::types::{Start, TypePattern, parse};
 
 /// Which events a request asks for.
 #[derive(Debug, Default, PartialEq)]
 pub struct Selection {
     pub from: Option<Start>,
+    /// Only a stream has an end.
+    pub until: Option<End>,
     pub max: Option<u64>,
     pub types: Vec<TypePattern>,
     pub filter: Option<String>,
@@ -20,16 +22,29 @@ pub struct Selection {
 
 impl Selection {
     /// Reads the parameters of a query. An empty value, as a form sends it, counts as none.
-    pub fn parse(uri: &Uri, warnings: &mut Warnings) -> Result<Selection, ApiError> {
+    pub fn parse(
+        uri: &Uri,
+        is_stream: bool,
+        warnings: &mut Warnings,
+    ) -> Result<Selection, ApiError> {
         let mut selection = Selection::default();
         for parameter in parameters(uri).filter(|parameter| parameter.name != ACCESS_TOKEN) {
-            if !["from", "max", "type", "filter"].contains(&parameter.name.as_str()) {
-                warnings.add(parameter.ignored("from, max, type and filter"));
+            let name = parameter.name.as_str();
+            let is_known =
+                ["from", "max", "type", "filter"].contains(&name) || (is_stream && name == "until");
+            if !is_known {
+                let until = if is_stream { "until, " } else { "" };
+                warnings.add(parameter.ignored(&format!("from, {until}max, type and filter")));
                 continue;
             }
-            let is_repeated = match (parameter.name.as_str(), parameter.value()?.trim()) {
+            let is_repeated = match (name, parameter.value()?.trim()) {
                 (_, "") => false,
-                ("from", value) => selection.from.replace(start(value)?).is_some(),
+                ("from", value) => {
+                    selection.from.replace(position(name, value, parse::position)?.start).is_some()
+                }
+                ("until", value) => {
+                    selection.until.replace(position(name, value, parse::end)?).is_some()
+                }
                 ("max", value) => selection.max.replace(count(value)?).is_some(),
                 ("filter", value) => selection.filter.replace(value.into()).is_some(),
                 (_, value) => {
@@ -58,24 +73,12 @@ fn count(text: &str) -> Result<u64, ApiError> {
     count.ok_or_else(|| invalid("max", &format_args!("'{text}' is not a number from 1 on")))
 }
 
-fn start(text: &str) -> Result<Start, ApiError> {
-    let wrong = || {
-        invalid("from", &format_args!("'{text}' is not a position"))
-            .hint("use all, new, a sequence, or a time such as time:-1h")
-    };
-    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
-    match (kind.trim().to_ascii_lowercase().as_str(), value) {
-        ("new", None) => Ok(Start::New),
-        ("all", None) => Ok(Start::All),
-        (seq, None) | ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
-        ("time", Some(time)) => {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let moment = parse::moment(time, now.as_millis() as u64)
-                .map_err(|why| invalid("from", &why).hint("in a query, write + as %2B"))?;
-            Ok(Start::Time(moment.millis))
-        }
-        _ => Err(wrong()),
-    }
+fn position<T>(
+    name: &str,
+    text: &str,
+    parse: fn(&str, u64) -> Result<T, ParseError>,
+) -> Result<T, ApiError> {
+    parse(text, now_ms()).map_err(|why| invalid(name, &why).hint("in a query, write + as %2B"))
 }
 
 #[cfg(test)]
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     fn parse(query: &str) -> Result<Selection, ApiError> {
-        Selection::parse(&format!("/?{query}").parse().unwrap(), &mut Warnings::default())
+        Selection::parse(&format!("/?{query}").parse().unwrap(), true, &mut Warnings::default())
     }
 
     #[test]
@@ -93,6 +96,7 @@ mod tests {
             ("_=%FF&from=ALL", Some(Start::All)),
             ("from=new", Some(Start::New)),
             ("from=7", Some(Start::Seq(7))),
+            ("from=last:7", Some(Start::last(7))),
             ("from=seq:7", Some(Start::Seq(7))),
             ("from=time:1970-01-01T00:00:01Z", Some(Start::Time(1000))),
         ] {
@@ -103,7 +107,10 @@ mod tests {
             );
         }
         assert_eq!(parse("type=a,b&type=c*").unwrap().types.len(), 3);
-        for query in ["from=-1", "from=time:x", "from=1&from=2", "max=0", "max=x", "type=%FF"] {
+        assert_eq!(parse("until=now").unwrap().until, Some(End::Now));
+        for query in
+            ["from=-1", "until=all", "from=time:x", "from=1&from=2", "max=0", "max=x", "type=%FF"]
+        {
             assert_eq!(parse(query).unwrap_err().status, 400, "{query}");
         }
     }

@@ -29,7 +29,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
 #[utoipa::path(get, path = "/v1/channels/{channel}/subjects", tag = "events",
     params(
         ("channel" = Name, Path, description = "The channel's name"),
-        ("from" = Option<String>, Query, example = "all", description = "`all` (the default), a sequence, or `time:T`"),
+        ("from" = Option<String>, Query, example = "all", description = "`all` (the default), a sequence, or a time such as `-2h`"),
         ("max" = Option<u64>, Query, minimum = 1, description = "Events per page: at most 1,000, and 100 by default"),
         ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
         ("filter" = Option<String>, Query, example = "subject LIKE 'web%'", description = "An expression in CloudEvents SQL"),
@@ -41,7 +41,7 @@ async fn list_subjects(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let mut warnings = Warnings::default();
-    let query = page_query(Selection::parse(&uri, &mut warnings)?)?;
+    let query = page_query(Selection::parse(&uri, false, &mut warnings)?)?;
     let page = caller.admin().subjects(&channel, &query).await?.value;
     Ok(page_answer(&caller, page, warnings).await)
 }
