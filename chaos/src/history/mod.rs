@@ -259,7 +259,8 @@ pub enum What {
         ending: Ending,
         seqs: Vec<u64>,
     },
-    /// A node read an event that it retains, or failed to for the reason in `problem`.
+    /// A node read an event that it retains, or failed to for the reason in `problem`. Node 0 is
+    /// whichever node served a replay.
     Stored {
         node: u64,
         channel: String,

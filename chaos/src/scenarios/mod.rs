@@ -14,6 +14,7 @@ mod evaluation;
 mod members;
 mod nemesis;
 mod once;
+mod pages;
 mod pending_kill;
 mod plan;
 mod probe;

@@ -20,7 +20,7 @@ use super::recording::Recording;
 use super::remote::Remote;
 use super::report::{self, HISTORY};
 use super::stall_monitor::StallMonitor;
-use super::{Plan, Scenario, members};
+use super::{Plan, Scenario, members, pages};
 use crate::faults::{FaultContext, redeploy};
 use crate::history::{Phase, Recorder, What};
 use crate::invariants::STEP;
@@ -28,7 +28,7 @@ use crate::testbed::{
     self, Host, NetworkKind, NodeRegistry, State, Testbed, TestbedOptions, binary,
 };
 use crate::verdict::{RunResult, Verdict};
-use crate::workloads::{Load, Running, World};
+use crate::workloads::{Load, Running, World, replay};
 
 /// The polling interval for node views and linearizable statuses.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -358,6 +358,9 @@ impl Run<'_> {
         for channel in channels.into_iter().filter(|channel| *channel != "default") {
             testbed.command(&["channel", "create", channel]).await?;
         }
+        if load.replay {
+            testbed.command(&["qos", "set", replay::CHANNEL, "retention=7d"]).await?;
+        }
         let network = testbed.registry().dialer();
         let world = World {
             net: Arc::new(move |_: &str| network.clone()),
@@ -434,6 +437,9 @@ impl Run<'_> {
                 );
                 self.note(note::UNRECOVERED, 1, text);
             }
+        }
+        if drained && running.load().replay {
+            self.recorder.record("run", pages::loaded(nemesis.testbed).await);
         }
         if let Some(remote) = remote {
             remote.drain().await.context("drain the bridge")?;

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::coverage;
 use super::global;
+use super::pages::with_sealing;
 use super::plan;
 use super::plan_file::{self, UsageError};
 use super::run::{RunOutcome, Simulation, run, watch_panics};
@@ -45,6 +46,9 @@ pub struct SimArgs {
     /// Print the plan without running it; requires --seed or --plan
     #[arg(long, requires = "one", conflicts_with = "trace")]
     pub show: bool,
+    /// Let leaders seal pages in every seed, not only in a third of them
+    #[arg(long, conflicts_with_all = ["plan", "global"])]
+    pub sealing: bool,
     /// Simulate several clusters that exchange events through a global cluster
     #[arg(long)]
     pub global: bool,
@@ -106,7 +110,7 @@ pub fn shown(args: &SimArgs) -> Result<Option<String>> {
     }
     match (args.show, args.global) {
         (false, _) => Ok(None),
-        (true, false) => text(chosen(args, plan::draw)?),
+        (true, false) => text(chosen(args, |seed| draw(args, seed))?),
         (true, true) => text(chosen(args, |seed| global::draw(seed, args.members))?),
     }
 }
@@ -115,9 +119,15 @@ pub fn shown(args: &SimArgs) -> Result<Option<String>> {
 pub fn simulate(args: &SimArgs) -> Result<Summary> {
     watch_panics();
     match args.global {
-        false => play(args, plan::draw),
+        false => play(args, |seed| draw(args, seed)),
         true => play(args, |seed| global::draw(seed, args.members)),
     }
+}
+
+/// The plan of a single cluster for a seed.
+fn draw(args: &SimArgs, seed: u64) -> plan::Plan {
+    let plan = plan::draw(seed);
+    if args.sealing { with_sealing(plan) } else { plan }
 }
 
 fn play<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<Summary> {
@@ -138,6 +148,9 @@ fn chosen<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P) -> Result<Opti
 /// The arguments that reproduce a run.
 fn how(args: &SimArgs, seed: u64) -> String {
     let mut how = if args.global { "--global ".to_string() } else { String::new() };
+    if args.sealing {
+        how += "--sealing ";
+    }
     if let Some(members) = args.members {
         how += &format!("--members {members} ");
     }

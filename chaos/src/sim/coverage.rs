@@ -76,6 +76,8 @@ const MUST_HAPPEN: &[&str] = &[
     "filter_edits_before_failover",
     "settlements_joined",
     "thin_chunks",
+    "states_with_sealed_pages",
+    "pages_loaded",
     "key_jobs_side_by_side",
     "key_jobs_batched",
     "start_delays",

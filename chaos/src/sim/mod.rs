@@ -31,6 +31,7 @@ mod net;
 mod node;
 mod observer;
 mod once;
+mod pages;
 mod pipe;
 mod placement;
 pub mod plan;

@@ -97,6 +97,7 @@ pub async fn start(
     let options = consensus::Options {
         snapshot_log_bytes: sizes.snapshot_log_bytes,
         payload_cache_bytes: sizes.payload_cache_bytes,
+        event_records_max: sizes.event_records_max.unwrap_or(limits::EVENT_RECORDS_MAX),
         space: SPACE,
         scrub: Pace { bytes_per_s: limits::SCRUB_BYTES_PER_S, pause: SCRUB_PAUSE },
         ..consensus::Options::new(site.member(slot, id))

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
+use super::pages::{Unloadable, with_pages_loaded};
 use super::properties::diverted_letters;
 use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
@@ -68,6 +69,9 @@ impl Cluster {
             if replica.read(has_thin_chunks) {
                 self.note("thin_chunks", "");
             }
+            if replica.read(|machine| machine.channels().any(|of| of.sealed_pages() > 0)) {
+                self.note("states_with_sealed_pages", "");
+            }
         }
     }
 
@@ -78,6 +82,14 @@ impl Cluster {
         let (tenure, stamp_us) = (batch.tenure.0, batch.stamp.0);
         if batch.commands.iter().any(|command| matches!(command, Command::SettleUnwanted(_))) {
             self.note("settlements_joined", "");
+        }
+        for command in &batch.commands {
+            match command {
+                // The machine refuses it if the page has changed meanwhile.
+                Command::SealPage { .. } => self.note("page_seals_proposed", ""),
+                Command::LoadPage { .. } => self.note("pages_loaded", ""),
+                _ => {}
+            }
         }
         for (proxy, cause, seqs) in batch.commands.iter().flat_map(drops) {
             let name = |machine: &Machine| {
@@ -137,14 +149,20 @@ impl Cluster {
     async fn audit_store(&self, slot: Slot, damaged: bool) {
         let Some(replica) = self.replica(slot) else { return };
         let node = self.id(slot);
-        let retained: Vec<(String, u64, PayloadKey)> = replica.read(|machine| {
-            let places = machine.channels().flat_map(|channel| {
+        let (machine, unloadable) = with_pages_loaded(&replica).await;
+        for Unloadable { channel, first, problem } in unloadable.into_iter().filter(|_| !damaged) {
+            let problem = Some(problem);
+            let what = What::Stored { node, channel, seq: first, event: None, digest: 0, problem };
+            self.record(&format!("node-{node}"), what);
+        }
+        let retained: Vec<(String, u64, PayloadKey)> = machine
+            .channels()
+            .flat_map(|channel| {
                 let name = channel.name().to_string();
                 let places = channel.first_retained()..channel.next_seq();
                 places.filter_map(move |seq| Some((name.clone(), seq, channel.slot(seq)?.key())))
-            });
-            places.collect()
-        });
+            })
+            .collect();
         let keys = retained.iter().map(|(_, _, key)| *key).collect();
         for ((channel, seq, _), found) in retained.into_iter().zip(replica.payloads(keys).await) {
             let (event, digest, problem) = match found {

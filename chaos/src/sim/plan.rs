@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::filters::add_filters;
 use super::link_profile::LinkProfile;
 use super::lone_supplier::leave_one_supplier;
+use super::pages::add_sealing;
 use super::placement::{Placement, place};
 use super::properties::{Properties, add_properties};
 use super::quotas::add_quotas;
@@ -89,6 +90,9 @@ pub struct Sizes {
     pub payload_cache_bytes: usize,
     /// Time between rounds of a log's writer.
     pub pump_us: u64,
+    /// The records in memory beyond which a leader seals pages; `None`: the default, which no run reaches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event_records_max: Option<u64>,
 }
 
 /// A fault and when it begins.
@@ -299,8 +303,15 @@ pub fn draw(seed: u64) -> Plan {
         steps: steps(rng),
         poll_ns,
     };
-    let additions =
-        [add_filters, add_properties, place, add_stalls, add_quotas, leave_one_supplier];
+    let additions = [
+        add_filters,
+        add_properties,
+        place,
+        add_stalls,
+        add_quotas,
+        leave_one_supplier,
+        add_sealing,
+    ];
     additions.into_iter().fold(plan, |plan, add| add(plan))
 }
 
@@ -320,6 +331,7 @@ pub fn founding(rng: &mut fastrand::Rng, nodes: u64) -> Founding {
             snapshot_log_bytes: 1 << rng.u32(16..21),
             payload_cache_bytes: 1 << rng.u32(12..22),
             pump_us: *pick(rng, &[300, 1_000, 3_000]),
+            event_records_max: None,
         },
         drift_ppm: (0..nodes).map(|_| rng.i64(-200..=200)).collect(),
         ahead_ms: (0..nodes).map(|_| *pick(rng, &[0, 0, 40, -300, 5_000])).collect(),

@@ -21,6 +21,7 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("database_bytes", 4_096.0, 1e9),
     ("snapshot_log_bytes", 4_096.0, 1e9),
     ("payload_cache_bytes", 0.0, 1e9),
+    ("event_records_max", 0.0, 1e9),
     ("pump_us", 1.0, 100_000.0),
     ("poll_ns", 0.0, 5_000.0),
     ("max_bytes", 1.0, 1e9),

@@ -30,6 +30,9 @@ pub struct Load {
     /// Whether a real run has a hung job, a failing job and poison jobs too.
     #[serde(skip)]
     pub bad_jobs: bool,
+    /// Whether a real run retains and replays every event, and must find pages sealed.
+    #[serde(skip)]
+    pub replay: bool,
     pub patience: ClientTimeouts,
 }
 
@@ -51,6 +54,7 @@ impl Default for Load {
             operator: None,
             once: false,
             bad_jobs: false,
+            replay: false,
             patience: ClientTimeouts::default(),
         }
     }

@@ -10,6 +10,7 @@
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
+//!   replay          a subscriber that reads the whole history again and again
 //!   dead letters    read after everything is settled
 //! ```
 //!
@@ -42,6 +43,7 @@ mod observer;
 pub mod once;
 mod operator;
 mod pacer;
+pub mod replay;
 mod running;
 mod supplier;
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::{ClientTimeouts, Load, Mode, World, bad_jobs, dead_letters};
+use super::{ClientTimeouts, Load, Mode, World, bad_jobs, dead_letters, replay};
 use crate::history::{ClusterView, Once, What};
 
 /// How long creating the durable consumers may take.
@@ -228,6 +228,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                 self.spawn(ConsumerClient::new(actor, spec.clone()).run());
             }
         }
+        if load.replay {
+            self.spawn(replay::run(self.actor("replay".into())));
+        }
         for spec in load.listeners {
             let actor = self.actor(spec.name.clone());
             self.spawn(Listener { actor, spec }.run());
@@ -325,6 +328,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                     self.read_dead_letters(&view).await;
                     if self.load.once {
                         self.read_results(&view).await;
+                    }
+                    if self.load.replay {
+                        replay::finish(self.actor("replay".into()), &view).await;
                     }
                     return true;
                 }

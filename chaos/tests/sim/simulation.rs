@@ -73,6 +73,19 @@ fn two_further_seeds_hold() {
 }
 
 #[test]
+fn a_slow_consumer_gets_its_events_from_sealed_pages() {
+    let has_small_burst = |plan: &Plan| plan.load.suppliers.iter().any(|of| of.events_max == 1_100);
+    let is_plain = |plan: &Plan| plan.load.suppliers.iter().all(|of| of.asks.priority == 0.0);
+    let plan = (0..1_000).map(plan::draw).find(|plan| has_small_burst(plan) && is_plain(plan));
+    // Without faults the first leader stays long enough to seal.
+    let Found { covered, failed, .. } = run_all(&[plan.unwrap().with_steps(Vec::new())]);
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    for path in ["page_seals_proposed", "pages_loaded"] {
+        assert!(covered.contains_key(path), "no {path} in {covered:?}");
+    }
+}
+
+#[test]
 fn events_cross_between_simulated_clusters() {
     let plans: Vec<_> = (0..WORLD_SEEDS).map(|seed| draw_world(seed, None)).collect();
     let Found { covered: did, failed, .. } = run_all(&plans);

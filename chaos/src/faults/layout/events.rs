@@ -92,12 +92,28 @@ pub fn events_of(dir: &Path, segment: &FileInfo) -> Result<(std::ops::Range<u64>
     Ok((SEGMENT_HEAD_BYTES..end, len))
 }
 
-/// The record of an event in a segment.
+/// The whole files of pages, unverified, in the order of their names.
+pub fn pages(dir: &Path) -> Result<Vec<Found>> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(dir.join("events")).context("list the event store")? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let index = name.strip_prefix("page-").and_then(|rest| rest.split('-').next());
+        let index = index.and_then(|index| u64::from_str_radix(index, 16).ok());
+        let Some(index) = index else { continue };
+        let path = path(dir, &name);
+        let bytes = std::fs::read(&path).context("read a page's file")?;
+        found.push(Found { path, offset: 0, index, bytes });
+    }
+    found.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok(found)
+}
+
+/// The record of an event in a segment, or the file of a page.
 #[derive(Debug, Clone)]
 pub struct Found {
     pub path: PathBuf,
     pub offset: u64,
-    /// The index of the log entry that published the event.
+    /// The index of the log entry that published the event, or first sealed the page.
     pub index: u64,
     pub bytes: Vec<u8>,
 }

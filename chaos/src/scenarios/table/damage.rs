@@ -76,7 +76,7 @@ pub const ALL: &[Scenario] = &[
             load.consumers.push(sleeping());
             load
         },
-        plan: |_| Plan::of(SOON, [(Fault::Rot(Rot {}), Span::ms(0, 0))]).at_most(4),
+        plan: |_| Plan::of(SOON, [(Fault::Rot(Rot { in_page: false }), Span::ms(0, 0))]).at_most(4),
         required: &[("fault:rot", 1)],
         ..DEFAULT
     },

@@ -6,6 +6,7 @@ mod damage;
 mod delays;
 mod elections;
 mod endurance;
+mod history;
 mod http;
 mod jobs;
 mod links;
@@ -30,6 +31,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         overload::ALL,
         power::ALL,
         damage::ALL,
+        history::ALL,
         links::ALL,
         delays::ALL,
         members::ALL,

@@ -60,6 +60,10 @@ impl UniqueJobs {
             bail!("unique job {} stays pending for '{}'", proxy.floor(), proxy.name());
         }
         let channel = machine.channel(self.channel).context("the channel is gone")?;
+        // `slots_from` leaves sealed events out.
+        if channel.sealed_pages() > 0 {
+            bail!("the unique jobs have a sealed page, although their channel tracks subjects");
+        }
         let (seqs, keys): (Vec<_>, Vec<_>) =
             channel.slots_from(1).map(|(seq, slot)| (seq, slot.key())).unzip();
         let payloads = leader.payloads(keys).await;

@@ -1,0 +1,92 @@
+//! The seeds in which leaders seal the records of events into pages, and how a judge reads those.
+
+use aqueduct::types::ChannelId;
+use aqueduct::unstable::consensus::Replica;
+use aqueduct::unstable::machine::{Batch, Command, Machine, Reply};
+
+use super::env::SimEnv;
+use super::placement::Placement;
+use super::plan::{Plan, pick};
+use super::quotas::Quotas;
+use crate::workloads::{ConsumerSpec, Mode, Span, SupplierSpec};
+
+/// The least credit and window with which a consumer settles a burst before the drain ends.
+const WINDOW_MIN: u32 = 64;
+
+/// Lets a third of the seeds seal pages. Uses separate random numbers.
+pub fn add_sealing(plan: Plan) -> Plan {
+    let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0x5e_a1_ed_88);
+    if rng.u8(..3) == 0 { with_sealing(plan) } else { plan }
+}
+
+/// Makes leaders seal every page that they may.
+///
+/// The smallest page has 1,024 retained events, none of which has started in the last minute. Few loads make
+/// one. So, where the cluster can carry it, the load begins with a burst, loses its start times, and gets a
+/// consumer that is slow enough to find its events sealed.
+pub fn with_sealing(mut plan: Plan) -> Plan {
+    let was_sealing = plan.cluster.sizes.event_records_max.replace(0).is_some();
+    let can_carry_burst = plan.cluster.placement == Placement::default()
+        && plan.properties.quotas == Quotas::default()
+        && !plan.load.consumers.contains(&ConsumerSpec::punctual());
+    if was_sealing || !can_carry_burst {
+        return plan;
+    }
+    let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0xb0_a5_7e_88);
+    plan.properties.start_delay_ms = 0;
+    plan.load.suppliers.iter_mut().for_each(|supplier| supplier.asks.start = 0.0);
+    plan.load.suppliers.push(SupplierSpec {
+        rate: 2_000,
+        bytes: Span::bytes(8, 64),
+        deadline_ms: 30_000,
+        // The largest makes more pages than stay loaded.
+        events_max: *pick(rng, &[1_100, 2_200, 5_500]),
+        content: plan.load.suppliers.iter().any(|supplier| supplier.content),
+        ..SupplierSpec::default()
+    });
+    for consumer in &mut plan.load.consumers {
+        consumer.credit = consumer.credit.max(WINDOW_MIN);
+        consumer.max_in_flight = consumer.max_in_flight.max(WINDOW_MIN);
+    }
+    let slow = ConsumerSpec::of_jobs("behind", *pick(rng, &[Mode::Push, Mode::Pull]), 1_500);
+    let (credit, max_in_flight) = (WINDOW_MIN, WINDOW_MIN);
+    plan.load.consumers.push(ConsumerSpec { clients: 1, credit, max_in_flight, ..slow });
+    plan
+}
+
+/// A sealed page that a node cannot load.
+pub struct Unloadable {
+    pub channel: String,
+    pub first: u64,
+    pub problem: String,
+}
+
+/// A copy of a node's state in which the sealed pages are loaded from that node's own storage, so that each
+/// retained event has its record. Also returns the pages for which that failed.
+pub async fn with_pages_loaded(replica: &Replica<SimEnv>) -> (Machine, Vec<Unloadable>) {
+    let mut machine = replica.read(Machine::clone);
+    let mut sealed: Vec<(ChannelId, String, _, _)> = Vec::new();
+    for channel in machine.channels() {
+        let pages = channel.sealed_from(0).map(|sealed| &sealed.page);
+        let name = channel.name();
+        sealed.extend(pages.map(|of| (channel.id(), name.to_string(), of.range.first, of.id)));
+    }
+    let mut unloadable = Vec::new();
+    for (channel, name, first, key) in sealed {
+        let problem = match replica.payloads(vec![key]).await.remove(0) {
+            Ok(payload) => {
+                let records = payload.event.body();
+                let commands = vec![Command::LoadPage { channel, first, records }];
+                let batch = Batch { tenure: machine.tenure(), stamp: machine.stamp(), commands };
+                match machine.apply_batch(machine.applied() + 1, &batch).pop() {
+                    Some(Reply::Rejected(why)) => why.to_string(),
+                    _ => continue,
+                }
+            }
+            Err(error) => error.to_string(),
+        };
+        let problem = format!("its page cannot be loaded: {problem}");
+        unloadable.push(Unloadable { channel: name, first, problem });
+    }
+    (machine, unloadable)
+}
