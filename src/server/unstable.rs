@@ -57,6 +57,7 @@ pub mod machine {
 }
 
 pub mod node {
+    pub use crate::node::health::{DISK_FULL, DISK_SHORT};
     pub use crate::node::journal::run as run_journal;
     pub use crate::node::listeners::LISTENERS;
 
@@ -74,6 +75,7 @@ pub mod session {
 }
 
 pub mod storage {
+    pub use crate::core::storage::events::{EVENTS_DIR, is_snapshot};
     pub use crate::core::storage::{
         BALLAST, Ballast, FileInfo, Identity, LogStore, Opened, Options, Owner, StorageError,
         WriterMode, open_on, peek,

@@ -18,7 +18,7 @@ use crate::support::{connect, output, values};
 use crate::types::{Code, EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
-    Target,
+    RecordsReport, Target,
 };
 
 /// Runs a `channel` command.
@@ -48,12 +48,16 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         Channel::Show { name } => {
             let (answer, filters) = (admin.channel(name).await?, filters_of(&admin, name).await?);
             let ids = super::dedup::line(&admin, name).await?;
+            let records = if_supported(admin.records(name).await)?;
+            let ids = records.iter().map(records_line).collect::<String>() + &ids;
             let added = if_supported(admin.labels(name).await)?;
             let labels = added.iter().flat_map(|of| label_lines(&of.labels));
             let ids = labels.fold(ids, |text, label| format!("{text}label        {label}\n"));
             let added = added.map(|of| BTreeMap::from([("labels", of.labels)]));
-            let shown = Extended { report: answer, added };
-            output::result(common.output, &shown, |of| show(&of.report.value, &filters, &ids));
+            let report = Extended { report: &answer, added };
+            let added = records.map(|records| BTreeMap::from([("records", records)]));
+            let shown = Extended { report, added };
+            output::result(common.output, &shown, |_| show(&answer.value, &filters, &ids));
         }
         Channel::Label { name, set, remove } => {
             let mut changes: LabelChanges = remove.iter().map(|key| (key.clone(), None)).collect();
@@ -97,6 +101,7 @@ fn changes(flags: &ChannelCreate) -> Vec<QosSetting> {
         (QosKey::HISTORY_EVENTS, flags.history_events),
         (QosKey::HISTORY_BYTES, flags.history_bytes.map(|size| size.0)),
         (QosKey::HISTORY_AGE, flags.history_age),
+        (QosKey::RETENTION, flags.retention),
     ];
     values::with_flags(&flags.qos, own)
 }
@@ -147,6 +152,15 @@ fn dead_letters_text(channel: &ChannelReport) -> String {
     }
     text.push('\n');
     text
+}
+
+fn records_line(records: &RecordsReport) -> String {
+    let on_disk = match (output::count(records.on_disk), records.pages) {
+        (_, 0) => String::new(),
+        (events, 1) => format!("; {events} only on disk, in 1 page"),
+        (events, pages) => format!("; {events} only on disk, in {} pages", output::count(pages)),
+    };
+    format!("records      {} in memory{on_disk}\n", output::count(records.in_memory))
 }
 
 fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String {

@@ -8,9 +8,12 @@ use futures::future::try_join;
 use super::bridge;
 use super::proxies::state;
 use crate::args::{Common, Format, Status};
+use crate::server::node::{DISK_FULL, DISK_SHORT};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, StatusReport, StretchedTiming, TroubledProxy};
+use crate::wire::admin::{
+    Answer, Audit, ClusterStatus, StatusReport, StretchedTiming, TroubledProxy,
+};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -59,12 +62,32 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
     let differences: String = differences.map(|of| warning(&of.message, &of.hint)).collect();
+    let disks = largest_channel(status).unwrap_or_default();
     let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{differences}{warnings}{stretched}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
+}
+
+/// While a node lacks disk space, a warning that names the channel with the most bytes.
+fn largest_channel(status: &ClusterStatus) -> Option<String> {
+    let is_lack = |state: &str| state == DISK_SHORT || state.starts_with(DISK_FULL);
+    status.nodes.iter().find(|node| is_lack(&node.state))?;
+    let stored = status.channels.iter().filter(|of| !of.best_effort && of.retained_bytes > 0);
+    let channel = stored.max_by_key(|channel| channel.retained_bytes)?;
+    let name = &channel.name;
+    let message = format!(
+        "disk space is short, and channel '{name}' holds the most: {}, of which {} is pending",
+        output::bytes(channel.retained_bytes),
+        output::bytes(channel.pending_bytes),
+    );
+    let hint = format!(
+        "enlarge the disk, let consumers settle what is pending, or keep less history with \
+         `aqueduct qos set {name} history_bytes=SIZE`; see docs/operate/disk-full.md"
+    );
+    Some(warning(&message, &hint))
 }
 
 fn troubled_proxies(report: &StatusReport) -> String {

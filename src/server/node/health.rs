@@ -33,7 +33,7 @@ use crate::support::tls::TlsMode;
 use crate::transport::Net;
 
 /// State of a node that is in service but has too little disk space for publishes.
-const DISK_SHORT: &str = "disk short";
+pub const DISK_SHORT: &str = "disk short";
 /// Prefix of the state of a node that is out of service until its disk has space.
 pub const DISK_FULL: &str = "disk full";
 

@@ -19,7 +19,7 @@ mod error;
 mod formation;
 mod handover;
 mod handshakes;
-mod health;
+pub(crate) mod health;
 mod hosts;
 mod http;
 mod join;

@@ -93,6 +93,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Admins", orders(none()), VIEW),
         ("OfferedTypes", orders(none()), VIEW),
         ("Dedup", orders(none()), VIEW),
+        ("Records", orders(none()), VIEW),
         ("CountLastValues", orders(none()), VIEW),
         ("Filters", orders(none()), VIEW),
         ("ProxyFilters", orders(json!({"proxy": "missing"})), VIEW),

@@ -696,4 +696,9 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn redefine(requests: Vec<AdminServiceRequest>, accepted: Option<AcceptedLosses>) -> Answer<Redefined> = Redefine {
         kind: Change, on: Leader, since: Some((17, "several changes in one step")), needs: AnyUser
     }
+
+    /// Reports how many of a channel's retained events have their records in memory, and how many only on disk.
+    pub fn records(&channel: Name) -> Answer<RecordsReport> = Records {
+        kind: Read, on: Leader, since: Some((17, "the report of records in memory")), needs: View(channel)
+    }
 }}}

@@ -51,7 +51,8 @@ impl From<ProposeError> for Rejection {
             ProposeError::Overloaded(_) => "wait for answers, then send again".to_string(),
             ProposeError::ShuttingDown => "use another node".to_string(),
             ProposeError::NoRoom(_) => "let consumers settle what is pending, or free space on \
-                the disks of these nodes; then publishes are accepted again"
+                the disks of these nodes; then publishes are accepted again. \
+                `aqueduct status` names the channel that holds the most"
                 .to_string(),
             ProposeError::Storage(_) => "check the disk of the node".to_string(),
         };

@@ -122,6 +122,7 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.remove_webhook(&channel, &proxy).await),
             Webhooks { channel } => call.read(admin.webhooks(&channel)).await,
             Dedup { channel } => call.read(async { admin.dedup(&channel) }).await,
+            Records { channel } => call.read(async { admin.records(&channel) }).await,
             Overview { query } =>
                 call.read_unless(query.stale, async { Ok(admin.overview(call.principal, &query).await) }).await,
             Nodes {} => Ok(admin.answer(None, admin.node_list().await)),

@@ -56,6 +56,7 @@ mod proxies;
 mod qos;
 mod quotas;
 mod recording;
+mod records;
 mod redefine;
 mod rejections;
 mod repair;

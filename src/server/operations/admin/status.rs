@@ -1,13 +1,15 @@
 //! The status of this node, and that of the cluster from the answers of all members.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::context::AdminContext;
 use super::report;
 use crate::core::consensus::MemberInfo;
+use crate::core::storage::events::Damage;
 use crate::support::version;
 use crate::transport::Net;
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, SeqRange};
 use crate::wire::admin::{AdminServiceClient, ClusterStatus, NodeReport, Role, SnapshotReport};
 
 /// The time limit for another member's status report.
@@ -26,7 +28,10 @@ impl<N: Net> AdminContext<N> {
             (None, Some(percent), _) => format!("catching up: receiving a snapshot, {percent} %"),
             (None, None, Role::Learner) => "catching up".to_string(),
             (None, None, _) => match (self.local().state(), status.damage.describe()) {
-                (state, Some(damage)) if state == "healthy" => format!("damaged: {damage}"),
+                (state, Some(damage)) if state == "healthy" => {
+                    let pages = self.unreadable_pages(&status.damage).unwrap_or_default();
+                    format!("damaged: {damage}{pages}")
+                }
                 (state, _) => state,
             },
         };
@@ -49,6 +54,23 @@ impl<N: Net> AdminContext<N> {
             protocol: self.replica().protocol_version(),
             snapshots: report::snapshots(status.snapshots),
         }
+    }
+
+    /// Names the events of the first sealed page whose records are among the damage, and counts the others.
+    fn unreadable_pages(&self, damage: &Damage) -> Option<String> {
+        let lost: BTreeSet<_> = damage.suspects.values().filter_map(|file| file.first).collect();
+        self.replica().read(|machine| {
+            let mut pages = machine.pages().filter_map(|(id, page)| {
+                let channel = lost.contains(&page.id).then(|| machine.channel(id))??;
+                channel.sealed_at(page.range.first).map(|_| (channel.name(), page.range))
+            });
+            let (name, SeqRange { first, last }) = pages.next()?;
+            let others = match pages.count() {
+                0 => String::new(),
+                count => format!(" (more such pages: {count})"),
+            };
+            Some(format!("; events {first} to {last} of channel '{name}' cannot be read{others}"))
+        })
     }
 
     /// The status reports of all members.

@@ -22,7 +22,7 @@ use crate::types::{Code, Level, Name, Qos, Rejection, Right};
 use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
-    Suppliers,
+    RecordsReport, Suppliers,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -43,7 +43,7 @@ async fn list_channels(caller: Caller) -> Reply {
     listing(&caller, caller.admin().channel_listing().await?).await
 }
 
-/// A channel with its labels.
+/// A channel with its labels, and where its records are.
 #[derive(Serialize, ToSchema)]
 struct ChannelDetail {
     #[serde(flatten)]
@@ -51,6 +51,9 @@ struct ChannelDetail {
     /// Absent while the leader is older than protocol version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     labels: Option<BTreeMap<String, String>>,
+    /// Absent while the leader is older than protocol version 17.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records: Option<RecordsReport>,
 }
 
 /// Report a channel with its ledger, admins, proxies and labels
@@ -60,7 +63,8 @@ async fn get_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let admin = caller.admin();
     let (head, report) = split(admin.channel(&channel).await?);
     let labels = if_supported(admin.labels(&channel).await)?.map(|of| of.labels);
-    listing(&caller, with(&head, ChannelDetail { report, labels })).await
+    let records = if_supported(admin.records(&channel).await)?;
+    listing(&caller, with(&head, ChannelDetail { report, labels, records })).await
 }
 
 #[derive(Deserialize, ToSchema)]

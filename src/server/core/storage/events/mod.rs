@@ -49,7 +49,7 @@ mod writer;
 
 pub(crate) use backup::BackupFiles;
 pub use damage::Damage;
-pub use files::FileInfo;
+pub use files::{DIR as EVENTS_DIR, FileInfo, is_snapshot};
 pub use keys::Keys;
 pub(crate) use pages::PageFile;
 pub use pinned::Pinned;
