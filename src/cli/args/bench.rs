@@ -21,6 +21,8 @@ pub enum Bench {
     Backlog(BenchBacklog),
     /// Measure how long a follower takes to catch up from a snapshot under steady load
     CatchUp(BenchCatchUp),
+    /// Build a long history, restart the leader and replay it; report memory, rates and latency
+    History(BenchHistory),
     /// Measure deliveries per second to many durable consumers of one channel
     Fanout(BenchFanout),
     /// Measure the creation time, memory and CPU use of many idle channels
@@ -414,6 +416,21 @@ pub struct BenchBacklog {
     /// Leave every Nth event unsettled while draining [default: settle all].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(2..))]
     pub leave_one_in: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("size", |size| size.default_value("32")))]
+pub struct BenchHistory {
+    #[command(flatten)]
+    pub target: BenchTarget,
+    /// Number of events in the history. Each has a type, a key and an id, and a tenth of them are
+    /// published singly.
+    #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u64).range(1..=1 << 40))]
+    pub count: u64,
+    /// How long to measure another channel's latency before the replay, in seconds or with a unit
+    /// (500ms, 2m).
+    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]
+    pub seconds: f64,
 }
 
 #[derive(Debug, Args)]

@@ -30,15 +30,8 @@ const HELD_MS: i64 = 86_400_000;
 
 /// Builds up a backlog and drains it, on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failure> {
-    if flags.target.spawn.is_none() && !common.servers.is_empty() {
-        return Err(Failure::usage(
-            "bench backlog kills a node, so it needs its own cluster: use --spawn 3",
-        ));
-    }
-    let nodes = flags.target.spawn.unwrap_or(NODES);
-    let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let options = consumer(flags)?;
-    let mut bench = BenchCluster::new(common, &target).await?;
+    let (target, options) = (&flags.target, consumer(flags)?);
+    let mut bench = own_cluster(common, target, "backlog").await?;
     let client = bench.client().await?;
     drop(client.puller(target.channel.clone(), options.clone()).await?);
 
@@ -48,7 +41,7 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     for part in 0..PARTS {
         let count = flags.count * (part + 1) / PARTS - flags.count * part / PARTS;
         let began = Instant::now();
-        fill(&client, &target, count).await?;
+        fill(&client, target, count).await?;
         backlog.publish_rates.push(count as f64 / began.elapsed().as_secs_f64());
         bar.inc(count);
     }
@@ -57,20 +50,42 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     backlog.disk_full_bytes = disk_used(&bench)?;
     let mut used = meter.map(|meter| meter.stop());
 
-    restart_leader(&mut bench, nodes as usize, &mut backlog).await?;
+    (backlog.ready_ms, backlog.caught_up_ms) = restart_leader(&mut bench).await?;
 
     let meter = bench.meter();
     let mut subscriber = bench.client().await?.subscribe(target.channel.clone(), options).await?;
-    let errors = drain(&mut subscriber, flags, &mut backlog).await?;
+    let drained = drain(&mut subscriber, flags.count, flags.leave_one_in).await?;
+    (backlog.drain_rate, backlog.left_over) = (drained.rate, drained.left_over);
     reclaim(&bench, &mut backlog).await?;
     for (node, peak) in meter.map(|meter| meter.stop().rss_peak_bytes).unwrap_or_default() {
         let known = used.as_mut().and_then(|used| used.rss_peak_bytes.get_mut(&node));
         known.into_iter().for_each(|known| *known = peak.max(*known));
     }
     let mut figures = Figures::of("backlog", flags.count, elapsed).costs(used);
-    figures.errors = errors;
+    figures.errors = drained.errors;
     figures.backlog = Some(backlog);
     Ok(figures)
+}
+
+/// Starts the cluster of a benchmark that kills a node.
+pub async fn own_cluster(
+    common: &Common,
+    target: &BenchTarget,
+    kind: &str,
+) -> Result<BenchCluster, Failure> {
+    if target.spawn.is_none() && !common.servers.is_empty() {
+        return Err(Failure::usage(format!(
+            "bench {kind} kills a node, so it needs its own cluster: use --spawn 3"
+        )));
+    }
+    let target = BenchTarget { spawn: target.spawn.or(Some(NODES)), ..target.clone() };
+    BenchCluster::new(common, &target).await
+}
+
+/// The options of a durable consumer with the most credit.
+pub fn whole_credit(name: Name) -> SubscribeOptions {
+    let (credit_events, credit_bytes) = (limits::CREDIT_EVENTS_MAX, limits::CREDIT_BYTES_MAX);
+    SubscribeOptions { credit_events, credit_bytes, ..SubscribeOptions::durable(name) }
 }
 
 /// The consumer's options. Unsettled events stay in flight, so the credit must exceed them.
@@ -88,16 +103,13 @@ fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
         qos.apply(&[(QosKey::ACK_WAIT, Some(HELD_MS))]);
     }
     let name = Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?;
-    let durable = SubscribeOptions::durable(name);
-    Ok(SubscribeOptions { from: Start::New, credit_events, credit_bytes, qos, ..durable })
+    Ok(SubscribeOptions { from: Start::New, qos, ..whole_credit(name) })
 }
 
-/// Kills and restarts the leader, and records when it was ready and when all nodes were healthy.
-async fn restart_leader(
-    bench: &mut BenchCluster,
-    nodes: usize,
-    backlog: &mut Backlog,
-) -> Result<(), Failure> {
+/// Kills and restarts the leader. Returns the milliseconds until it was ready, and until all nodes
+/// were healthy.
+pub async fn restart_leader(bench: &mut BenchCluster) -> Result<(u64, u64), Failure> {
+    let nodes = bench.cluster.as_ref().map_or(0, |cluster| cluster.nodes.len());
     let leader = wait_until_healthy(bench, nodes).await?;
     let Some(node) = bench.cluster.as_mut().and_then(|cluster| cluster.node(leader)) else {
         return Err(anyhow::anyhow!("node {leader} leads, but was not started here").into());
@@ -105,19 +117,28 @@ async fn restart_leader(
     node.kill().await?;
     let started = Instant::now();
     node.restart().await?;
-    backlog.ready_ms = started.elapsed().as_millis() as u64;
+    let ready_ms = started.elapsed().as_millis() as u64;
     wait_until_healthy(bench, nodes).await?;
-    backlog.caught_up_ms = started.elapsed().as_millis() as u64;
-    Ok(())
+    Ok((ready_ms, started.elapsed().as_millis() as u64))
 }
 
-/// Consumes the backlog. Returns the number of events that were missing or out of order.
-async fn drain(
+/// The result of [`drain`].
+pub struct Drained {
+    /// Events per second.
+    pub rate: f64,
+    /// Events that were left unsettled on purpose.
+    pub left_over: u64,
+    /// Events that were missing or out of order.
+    pub errors: u64,
+}
+
+/// Consumes `count` events, and checks their order.
+pub async fn drain(
     subscriber: &mut Subscriber,
-    flags: &BenchBacklog,
-    backlog: &mut Backlog,
-) -> Result<u64, Failure> {
-    let count = flags.count;
+    count: u64,
+    leave_one_in: Option<u64>,
+) -> Result<Drained, Failure> {
+    let mut left_over = 0;
     let (bar, settler) = (progress(Some(count)), subscriber.settler());
     let (started, mut got, mut last, mut disorder) = (Instant::now(), 0, None, 0);
     while got < count {
@@ -128,23 +149,23 @@ async fn drain(
             last = Some(*seq);
         }
         let came = seqs.len() as u64;
-        seqs.retain(|seq| flags.leave_one_in.is_none_or(|every| !seq.is_multiple_of(every)));
+        seqs.retain(|seq| leave_one_in.is_none_or(|every| !seq.is_multiple_of(every)));
         subscriber.ack(&seqs).await?;
-        backlog.left_over += came - seqs.len() as u64;
+        left_over += came - seqs.len() as u64;
         got += came;
         bar.inc(came);
     }
     let confirmed = tokio::time::timeout(STALLED, async {
         let mut known = 0;
-        while known < got - backlog.left_over {
+        while known < got - left_over {
             known = settler.confirmed_beyond(known).await?;
         }
         Ok::<(), crate::types::Rejection>(())
     });
     confirmed.await.map_err(|_| anyhow::anyhow!("acks were not confirmed in {STALLED:?}"))??;
     bar.finish_and_clear();
-    backlog.drain_rate = got as f64 / started.elapsed().as_secs_f64();
-    Ok(count - got + disorder)
+    let rate = got as f64 / started.elapsed().as_secs_f64();
+    Ok(Drained { rate, left_over, errors: count.abs_diff(got) + disorder })
 }
 
 /// Waits until disk space is reclaimed, or for [`RECLAIMED_WITHIN`].

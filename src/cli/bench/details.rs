@@ -41,10 +41,7 @@ impl Backlog {
         };
         vec![
             format!("publish   {} events/s, tenth by tenth", rates.join(", ")),
-            format!(
-                "restart   of the killed leader: ready after {} ms, caught up after {} ms",
-                self.ready_ms, self.caught_up_ms
-            ),
+            restart_line(self.ready_ms, self.caught_up_ms),
             format!(
                 "drain     {} events/s; {} left over",
                 output::count(self.drain_rate as u64),
@@ -104,6 +101,68 @@ impl CatchUp {
             ),
         ]
     }
+}
+
+/// The figures of `bench history`. The common ones are those of publishing the history.
+#[derive(Debug, Default, Serialize)]
+pub struct History {
+    /// Events per second published in batches, and singly.
+    pub batch_rate: f64,
+    pub single_rate: f64,
+    /// Resident memory of the largest node: with half of the history, with all, and after the replay.
+    pub memory_half_bytes: u64,
+    pub memory_end_bytes: u64,
+    pub memory_replayed_bytes: u64,
+    /// The growth of that memory for each event of the second half. Noise can make it negative.
+    pub bytes_per_further_event: f64,
+    /// The largest snapshot file with the whole history; 0 if no node has taken a snapshot.
+    pub snapshot_bytes: u64,
+    /// As in [`Backlog`].
+    pub ready_ms: u64,
+    pub caught_up_ms: u64,
+    pub replay_rate: f64,
+    /// The publish latency of another channel before and during the replay, and their ratio.
+    pub before_p99_ms: f64,
+    pub during_p99_ms: f64,
+    pub p99_ratio: f64,
+}
+
+impl History {
+    /// The figures as lines of text.
+    pub fn lines(&self) -> Vec<String> {
+        let rate = |rate: f64| output::count(rate as u64);
+        vec![
+            format!(
+                "publish   {} events/s in batches, {} singly",
+                rate(self.batch_rate),
+                rate(self.single_rate)
+            ),
+            format!(
+                "resident  {} at half, {} at the end: {:.2} bytes for each further event; {} after \
+                 the replay",
+                output::bytes(self.memory_half_bytes),
+                output::bytes(self.memory_end_bytes),
+                self.bytes_per_further_event,
+                output::bytes(self.memory_replayed_bytes)
+            ),
+            match self.snapshot_bytes {
+                0 => "snapshot  none was taken".into(),
+                bytes => format!("snapshot  {}", output::bytes(bytes)),
+            },
+            restart_line(self.ready_ms, self.caught_up_ms),
+            format!("replay    {} events/s", rate(self.replay_rate)),
+            format!(
+                "others    publish p99 {:.2} ms before the replay, {:.2} ms during it: {:.2} times",
+                self.before_p99_ms, self.during_p99_ms, self.p99_ratio
+            ),
+        ]
+    }
+}
+
+fn restart_line(ready_ms: u64, caught_up_ms: u64) -> String {
+    format!(
+        "restart   of the killed leader: ready after {ready_ms} ms, caught up after {caught_up_ms} ms"
+    )
 }
 
 /// The figures of `bench channels`.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::details::{Backlog, CatchUp, Idle};
+use super::details::{Backlog, CatchUp, History, Idle};
 use super::meter::Used;
 use crate::support::output;
 
@@ -47,6 +47,8 @@ pub struct Figures {
     pub backlog: Option<Backlog>,
     #[serde(flatten)]
     pub catch_up: Option<CatchUp>,
+    #[serde(flatten)]
+    pub history: Option<History>,
     #[serde(flatten)]
     pub idle: Option<Idle>,
 }
@@ -128,6 +130,7 @@ impl Figures {
         }
         lines.extend(self.backlog.iter().flat_map(Backlog::lines));
         lines.extend(self.catch_up.iter().flat_map(CatchUp::lines));
+        lines.extend(self.history.iter().flat_map(History::lines));
         lines.extend(self.idle.iter().flat_map(Idle::lines));
         if let (Some(cpu), Some(disk)) = (self.cpu_s_per_100k, self.disk_bytes_per_event) {
             let rss: Vec<_> = self.rss_peak_bytes.values().map(|b| output::bytes(*b)).collect();

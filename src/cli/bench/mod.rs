@@ -17,6 +17,7 @@ mod figures;
 mod filters;
 mod goal;
 mod harness;
+mod history;
 mod http;
 mod latency;
 mod loops;
@@ -50,6 +51,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Failover(flags) => failover::run(common, flags).boxed_local(),
         Bench::Backlog(flags) => backlog::run(common, flags).boxed_local(),
         Bench::CatchUp(flags) => catch_up::run(common, flags).boxed_local(),
+        Bench::History(flags) => history::run(common, flags).boxed_local(),
         Bench::Fanout(flags) => fanout::run(common, flags).boxed_local(),
         Bench::Channels(flags) => channels::run(common, flags).boxed_local(),
         Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
