@@ -59,7 +59,8 @@ impl Until {
             rest.from = options.from;
             rest.types = options.types.iter().cloned().collect();
             rest.filter = options.types.filter().map(String::from);
-            timeout_ms = shortest_timeout(&admin, channel).await?;
+            // A user with only the right `read` may not see the channel's properties.
+            timeout_ms = shortest_timeout(&admin, channel).await.unwrap_or(0);
         }
         rest.proxy = proxy;
         let mut until = Until {
