@@ -2,6 +2,7 @@
 //! helpers.
 
 mod damage;
+mod pages;
 mod reading;
 mod room;
 mod transfer;
