@@ -180,7 +180,7 @@ impl Run<'_> {
             };
             for SeqRange { first, last } in source.missed() {
                 notes::say(format_args!(
-                    "warning: missed events {first} to {last}: they are no longer retained"
+                    "warning: missed events {first} to {last}: they are no longer retained, or cannot be read"
                 ));
             }
             let Some(batch) = batch else {

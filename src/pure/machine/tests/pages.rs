@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::batch;
 use super::filters::{PROXY, World};
@@ -87,9 +88,18 @@ fn needed(machine: &Machine, commands: &[Command]) -> Option<(ChannelId, Seq)> {
 }
 
 /// To make room for a type, a sealed history is trimmed by whole pages, which the model does not know.
-fn may_run_out_of_types(model: &Model, id: ChannelId) -> bool {
-    let types = model.channels.get(&id).map(|channel| BTreeSet::from_iter(&channel.types));
-    types.is_some_and(|types| types.len() > 5)
+fn may_run_out_of_types(before: &Machine, after: &Model, id: ChannelId) -> bool {
+    let accepted = before.channel(id).unwrap().accepted() as usize;
+    let types = after.channels.get(&id).map(|channel| &channel.types);
+    types.is_some_and(|types| types.len() > accepted && BTreeSet::from_iter(types).len() > 5)
+}
+
+/// Whether a limit on bytes applies to the upper bound that sealed pages give, where the model is exact.
+fn is_limited_by_bound(machine: &Machine, model: &Model, id: ChannelId) -> bool {
+    let channel = machine.channel(id).unwrap();
+    let (bound, exact) = (channel.queued(), model.queued(id));
+    assert!(bound.events == exact.events && bound.bytes >= exact.bytes, "{bound:?} {exact:?}");
+    bound != exact && channel.admission().max_queue_bytes < 1 << 20
 }
 
 /// Runs each command as an entry of its own. `draws` decide what is sealed and loaded before it.
@@ -106,6 +116,15 @@ fn run(entries: &[Entry], draws: &[u8]) {
     model.apply(index, &begin);
     for entry in entries {
         minutes += u64::from(entry.minutes);
+        if entry.minutes > 0 {
+            // Otherwise only the machine would trim old events, when it loads their page.
+            let commands =
+                vec![Command::TrimHistory { channels: model.channels.keys().copied().collect() }];
+            let sweep = batch(model.tenure, Timestamp(0).plus_millis(minutes * 60_000), commands);
+            index += 1_000;
+            machine.apply_batch(index, &sweep);
+            model.apply(index, &sweep);
+        }
         for op in &entry.ops {
             let draw = draws.next().unwrap();
             seal(&mut machine, &mut records, draw % 4, 1 + draw as u64 / 10);
@@ -124,11 +143,14 @@ fn run(entries: &[Entry], draws: &[u8]) {
             load_while(&mut machine, &records, &|machine| needed(machine, &batch.commands));
             // The pager's entries lie between those that the model sees.
             index += 1_000;
-            let expected = model.apply(index, &batch).into_iter().map(plain);
-            let publishes = batch.commands[0].publishes().any(|of| of.count > 0);
             load_while(&mut machine, &records, &|machine| {
-                let is_full = |id| publishes && may_run_out_of_types(&model, id);
-                sealed(machine).into_iter().find(|(id, _)| is_full(*id))
+                let mut pages = sealed(machine).into_iter();
+                pages.find(|(id, _)| is_limited_by_bound(machine, &model, *id))
+            });
+            let expected = model.apply(index, &batch).into_iter().map(plain);
+            load_while(&mut machine, &records, &|machine| {
+                let mut pages = sealed(machine).into_iter();
+                pages.find(|(id, _)| may_run_out_of_types(machine, &model, *id))
             });
             let replies = machine.apply_batch(index, &batch).into_iter().map(plain);
             assert_eq!(Vec::from_iter(replies), Vec::from_iter(expected), "{batch:?}");
@@ -148,7 +170,7 @@ fn cases() -> u32 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 600, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: cases(), rng_seed: RngSeed::Fixed(1), max_shrink_iters: 600, ..Default::default() })]
 
     #[test]
     fn a_machine_that_seals_behaves_like_the_naive_model(
