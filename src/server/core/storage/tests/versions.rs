@@ -59,7 +59,7 @@ fn newer_snapshot(disk: &MemDisk) {
     // All of them: the one before must not do instead.
     for path in disk.paths().into_iter().filter(|path| path.contains("/snap-")) {
         rewrite(disk, &path, |bytes| {
-            bytes[4] = 2;
+            bytes[4] = 3;
             let sum = crc(&[&bytes[..28]]);
             bytes[28..32].copy_from_slice(&sum);
         });
