@@ -56,7 +56,7 @@ pub async fn serve(
     let outcome = tokio::select! { biased;
         _ = stopping.wait_for(|stop| *stop) => RunOutcome::Stopped,
         () = wait_for_space(context) => RunOutcome::Restart,
-        () = http::serve(http, context.ports.clone(), Arc::new(health)) => RunOutcome::Stopped,
+        () = http::serve(http, context.ports.clone(), Arc::new(health), http::Shutdown::default()) => RunOutcome::Stopped,
         () = serving => RunOutcome::Stopped,
         outcome = outage => outcome,
     };

@@ -24,7 +24,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use self::input::WatchedInput;
@@ -46,6 +46,8 @@ const LAST_REQUEST_MAX: Duration = Duration::from_secs(20);
 /// How long unread input is discarded before a connection is closed. Closing at once would reset the
 /// connection, and the client might lose the answer that says why.
 const LINGER_MAX: Duration = Duration::from_secs(2);
+/// How long a node that has stopped waits for its clients to take the answers that it has begun.
+const LAST_ANSWERS_MAX: Duration = Duration::from_secs(2);
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The source of the health endpoints' answers.
@@ -56,12 +58,29 @@ pub trait HealthSource: Send + Sync + 'static {
     fn metrics(&self) -> BoxFuture<'_, String>;
 }
 
+/// Ends the connections of a server, each after its answer in progress.
+#[derive(Clone, Default)]
+pub struct Shutdown(watch::Sender<bool>);
+
+impl Shutdown {
+    /// Completes when all answers are written, or after [`LAST_ANSWERS_MAX`].
+    pub async fn run(&self) {
+        self.0.send_replace(true);
+        let _ = timeout(LAST_ANSWERS_MAX, self.0.closed()).await;
+    }
+}
+
 /// Serves until dropped. At most [`limits::HTTP_CONNECTIONS_MAX`] anonymous connections are kept open;
 /// further ones are closed after one answer.
-pub async fn serve(mut listener: TcpListener, ports: Ports, health: Arc<dyn HealthSource>) {
+pub async fn serve(
+    mut listener: TcpListener,
+    ports: Ports,
+    health: Arc<dyn HealthSource>,
+    shutdown: Shutdown,
+) {
     let mut handshakes = ports.handshakes();
     let anonymous = Semaphore::new(limits::HTTP_CONNECTIONS_MAX);
-    let server = Arc::new(HttpServer { ports, health, anonymous });
+    let server = Arc::new(HttpServer { ports, health, anonymous, shutdown });
     let mut connections = tokio::task::JoinSet::new();
     loop {
         let accepted = tokio::select! { biased;
@@ -85,6 +104,7 @@ struct HttpServer {
     ports: Ports,
     health: Arc<dyn HealthSource>,
     anonymous: Semaphore,
+    shutdown: Shutdown,
 }
 
 /// What the two halves of a connection's task tell each other.
@@ -168,10 +188,13 @@ impl HttpServer {
                     .serve_connection(TokioIo::new(&input), answer)
             );
             let mut has_input = true;
+            // The shutdown waits until this is dropped.
+            let mut shutdown = self.shutdown.0.subscribe();
             loop {
                 tokio::select! { biased;
                     outcome = served.as_mut() => break outcome,
                     () = connection.closing.notified() => served.as_mut().graceful_shutdown(),
+                    Ok(()) = shutdown.changed() => served.as_mut().graceful_shutdown(),
                     () = input.ended(), if has_input => {
                         has_input = false;
                         connection.peer.end_input();
@@ -321,11 +344,36 @@ mod tests {
         answer
     }
 
+    fn ports(dir: &tempfile::TempDir) -> Ports {
+        let config = Config { data_dir: dir.path().into(), ..Config::default() };
+        Ports::new(Credentials::new(config.into()).unwrap(), 8)
+    }
+
+    #[tokio::test]
+    async fn a_shutdown_waits_until_an_answer_is_written() {
+        // More than the buffers of a connection hold.
+        let reason = "x".repeat(16 << 20);
+        let dir = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let shutdown = Shutdown::default();
+        let health = Arc::new(Fake(Err(reason.clone())));
+        let server = tokio::spawn(serve(listener, ports(&dir), health, shutdown.clone()));
+        stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        stream.read_u8().await.unwrap();
+        let mut answer = Vec::new();
+        let stop = async {
+            shutdown.run().await;
+            server.abort();
+        };
+        tokio::join!(stop, stream.read_to_end(&mut answer)).1.unwrap();
+        assert!(answer.ends_with(format!("{reason}\n").as_bytes()), "{} bytes", answer.len());
+    }
+
     #[tokio::test]
     async fn paths_are_answered() {
         let dir = tempfile::tempdir().unwrap();
-        let config = Config { data_dir: dir.path().into(), ..Config::default() };
-        let ports = Ports::new(Credentials::new(config.into()).unwrap(), 8);
+        let ports = ports(&dir);
         let unready = || Err("no leader is known".to_string());
         for (health, line, status, body) in [
             (Ok(()), "GET /livez", "200 OK", "ok"),
@@ -345,7 +393,8 @@ mod tests {
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
-            let server = tokio::spawn(serve(listener, ports.clone(), Arc::new(Fake(health))));
+            let health = Arc::new(Fake(health));
+            let server = tokio::spawn(serve(listener, ports.clone(), health, Shutdown::default()));
             let request = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
             let answer = ask(address, &request).await;
             assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {answer}");

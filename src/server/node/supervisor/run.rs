@@ -27,6 +27,7 @@ const RELEASE_MAX: Duration = Duration::from_secs(10);
 pub struct Run {
     listeners: Sockets,
     http_addr: String,
+    http_shutdown: http::Shutdown,
     health: Health<Network>,
     /// Dropping the set aborts its tasks on every return path.
     background: JoinSet<()>,
@@ -39,8 +40,10 @@ impl Run {
         let health = Health::starting(context.ports.clone());
         health.set_http_addr(http.local_addr().ok());
         let mut background = JoinSet::new();
-        background.spawn(http::serve(http, context.ports.clone(), Arc::new(health.clone())));
-        Ok(Run { listeners, http_addr, health, background })
+        let http_shutdown = http::Shutdown::default();
+        let source = Arc::new(health.clone());
+        background.spawn(http::serve(http, context.ports.clone(), source, http_shutdown.clone()));
+        Ok(Run { listeners, http_addr, http_shutdown, health, background })
     }
 
     /// Founds or joins a cluster for an empty data directory. `None` asks for a restart.
@@ -116,7 +119,7 @@ impl Run {
         seed_peers: Vec<String>,
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        let Run { listeners, http_addr, health, mut background } = self;
+        let Run { listeners, http_addr, http_shutdown, health, mut background } = self;
         let member = listeners.member(&context.settings.config, storage.identity.node);
         let disk = storage.disk.clone();
         let committed = CommittedFile {
@@ -146,6 +149,7 @@ impl Run {
             tokio::join!(node.run(context, listeners, http_addr, announce), saving).0
         };
         let ended = Box::pin(ended).await;
+        http_shutdown.run().await;
         background.shutdown().await;
         ended
     }
