@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::batch;
 use super::filters::{PROXY, World};
@@ -170,7 +169,7 @@ fn cases() -> u32 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), rng_seed: RngSeed::Fixed(1), max_shrink_iters: 600, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 600, ..Default::default() })]
 
     #[test]
     fn a_machine_that_seals_behaves_like_the_naive_model(

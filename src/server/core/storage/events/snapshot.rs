@@ -165,7 +165,9 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     if crc != fixed.get_u32_le() {
         return Err("wrong checksum of the fixed part".into());
     }
-    FormatError::check_version(version.max(WITH_PAGES), WITH_PAGES)?;
+    if version != PLAIN {
+        FormatError::check_version(version, WITH_PAGES)?;
+    }
     if (FIXED_BYTES as u64 + head_len as u64).checked_add(machine_len) != Some(bytes.len() as u64) {
         return Err(format!("its length of {} bytes does not match its header", bytes.len()).into());
     }
