@@ -11,7 +11,7 @@ use crate::core::storage::{
     finish_moving,
 };
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
+use crate::types::{ClusterId, NodeId, SeqRange, SeqRanges, Timestamp};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -201,16 +201,17 @@ pub(super) fn recover_on(
 
 /// Says how many intact events go because a history begins after its last lost event.
 fn cut_history(before: &Machine, after: &Machine, loss: &Loss) -> Option<String> {
-    let after = after.channel(loss.channel)?;
-    let gone =
-        before.channel(loss.channel)?.retained().events.saturating_sub(after.retained().events);
-    let intact = gone.saturating_sub(loss.sequences.count());
+    let old_start = before.channel(loss.channel)?.history_start();
+    let start = after.channel(loss.channel)?.history_start();
+    let lost_of =
+        |lost: SeqRange| (lost.last + 1).min(start).saturating_sub(lost.first.max(old_start));
+    let lost: u64 = loss.sequences.iter().map(lost_of).sum();
+    let intact = start.saturating_sub(old_start).saturating_sub(lost);
     (intact > 0).then(|| {
         format!(
-            "the history of channel '{}' begins after its last lost event, at {}, so {intact} older \
+            "the history of channel '{}' begins after its last lost event, at {start}, so {intact} older \
              events go too; another node or a backup may have them all",
-            loss.name,
-            after.history_start()
+            loss.name
         )
     })
 }
