@@ -78,6 +78,7 @@ const MUST_HAPPEN: &[&str] = &[
     "thin_chunks",
     "states_with_sealed_pages",
     "pages_loaded",
+    "records_judged",
     "key_jobs_side_by_side",
     "key_jobs_batched",
     "start_delays",

@@ -1,17 +1,30 @@
-//! The seeds in which leaders seal the records of events into pages, and how a judge reads those.
+//! The seeds in which leaders seal the records of events into pages, and how those are judged.
 
-use aqueduct::types::ChannelId;
+use std::time::Duration;
+
+use aqueduct::types::{ChannelId, limits};
 use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::machine::{Batch, Command, Machine, Reply};
 
+use super::cluster::{Cluster, until};
 use super::env::SimEnv;
+use super::executor::now;
 use super::placement::Placement;
 use super::plan::{Plan, pick};
+use super::properties::CHANNEL;
 use super::quotas::Quotas;
+use super::recorder::SimRecorder;
+use crate::verdict::Violation;
 use crate::workloads::{ConsumerSpec, Mode, Span, SupplierSpec};
 
 /// The least credit and window with which a consumer settles a burst before the drain ends.
 const WINDOW_MIN: u32 = 64;
+/// The events of the smallest page.
+const PAGE_EVENTS: u64 = 1024;
+/// The loaded pages that a budget of 0 allows.
+const LOADED_PAGES_MAX: usize = 4;
+/// How long sealing may take once the load has ended. Events that have only just started stay in memory.
+const SEALED_WITHIN: Duration = Duration::from_millis(limits::RESUME_STARTS_MS + 10_000);
 
 /// Lets a third of the seeds seal pages. Uses separate random numbers.
 pub fn add_sealing(plan: Plan) -> Plan {
@@ -52,6 +65,35 @@ pub fn with_sealing(mut plan: Plan) -> Plan {
     let (credit, max_in_flight) = (WINDOW_MIN, WINDOW_MIN);
     plan.load.consumers.push(ConsumerSpec { clients: 1, credit, max_in_flight, ..slow });
     plan
+}
+
+/// The invariant `records-bounded`: with a budget of 0, a drained cluster soon has in memory only a few loaded
+/// pages, and the incomplete page at either end of the load's channel.
+pub async fn judge_records(cluster: &Cluster, plan: &Plan, scribe: &SimRecorder) {
+    if plan.cluster.sizes.event_records_max != Some(0) {
+        return;
+    }
+    let excess = || match cluster.leader().and_then(|leader| cluster.replica(leader)) {
+        Some(replica) => replica.read(excess_records),
+        None => Some("no node leads".into()),
+    };
+    if until(SEALED_WITHIN, || excess().is_none()).await {
+        cluster.note("records_judged", "");
+    } else {
+        let (at, detail) = (now().as_micros() as u64, excess().unwrap_or_default());
+        scribe.report_violation(Violation { invariant: "records-bounded".into(), at, detail });
+    }
+}
+
+fn excess_records(machine: &Machine) -> Option<String> {
+    let loaded = machine.channels().flat_map(|channel| channel.loaded_from(0)).count();
+    if loaded > LOADED_PAGES_MAX {
+        return Some(format!("{loaded} pages stay loaded"));
+    }
+    let channel = machine.channels().find(|channel| channel.name().as_str() == CHANNEL)?;
+    let in_pages = channel.loaded_from(0).map(|page| page.events).sum();
+    let outside = channel.records_in_memory().saturating_sub(in_pages);
+    (outside > 2 * PAGE_EVENTS).then(|| format!("{outside} records stay outside pages"))
 }
 
 /// A sealed page that a node cannot load.

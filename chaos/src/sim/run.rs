@@ -230,6 +230,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     }
     phase(Phase::End);
     running.stop().await;
+    super::pages::judge_records(&cluster, plan, &scribe).await;
     let last = AtomicU64::new(LAST_ASK);
     workloads::ask(&cluster, &scribe, "observer", &last, 1).await;
     cluster.observe();
