@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
+use futures::future::LocalBoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::access::add_user;
@@ -143,4 +145,17 @@ pub fn progress(total: Option<u64>) -> ProgressBar {
     }
     bar.enable_steady_tick(Duration::from_millis(200));
     bar
+}
+
+/// Runs work on a thread and a runtime of its own, so that it does not hold up the tasks of a load whose
+/// latency is measured.
+pub async fn on_own_thread<T: Send + 'static>(
+    work: impl FnOnce() -> LocalBoxFuture<'static, Result<T, Failure>> + Send + 'static,
+) -> Result<T, Failure> {
+    let (done, result) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let _ = done.send(runtime.map_err(Failure::from).and_then(|own| own.block_on(work())));
+    })?;
+    result.await.context("wait for a thread of the benchmark")?
 }

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 
-use super::backlog::{drain, own_cluster, restart_leader, whole_credit};
+use super::backlog::{Drained, drain, own_cluster, restart_leader, whole_credit};
 use super::consume::fill_each;
 use super::details::History;
 use super::figures::Figures;
-use super::harness::{BenchCluster, event, progress};
+use super::harness::{BenchCluster, event, on_own_thread, progress};
 use super::publish::open;
 use super::spread::create_channels;
 use super::steady::SteadyLoad;
@@ -51,15 +51,13 @@ pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failu
     history.snapshot_bytes = largest_snapshot(&bench).map_err(anyhow::Error::from)?;
     (history.ready_ms, history.caught_up_ms) = restart_leader(&mut bench).await?;
 
-    let (reader, supplier) = (bench.client().await?, bench.client().await?);
+    let supplier = bench.client().await?;
     let lane = open(&supplier, &others[0], limits::LANE_IN_FLIGHT_MAX).await?;
     let steady = SteadyLoad::start(lane, OTHER_RATE, event(target.size)?);
     tokio::time::sleep(Duration::from_secs_f64(flags.seconds.clamp(0.1, 3600.0))).await;
     let before = steady.take_all().await;
-    let name = Name::new("replay").map_err(anyhow::Error::from)?;
-    let options = SubscribeOptions { from: Start::All, ..whole_credit(name) };
-    let mut subscriber = reader.subscribe(target.channel.clone(), options).await?;
-    let drained = drain(&mut subscriber, count, None).await?;
+    let (load, channel) = (bench.load.clone(), target.channel.clone());
+    let drained = on_own_thread(move || Box::pin(replay(load, channel, count))).await?;
     let during = steady.take_all().await;
 
     let p99_ms = |of: &Histogram<u64>| of.value_at_quantile(0.99) as f64 / 1000.0;
@@ -67,6 +65,14 @@ pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failu
     history.p99_ratio = history.during_p99_ms / history.before_p99_ms.max(f64::EPSILON);
     (history.replay_rate, history.memory_replayed_bytes) = (drained.rate, memory(&bench));
     Ok(Figures { errors: drained.errors + steady.stop(), history: Some(history), ..figures })
+}
+
+/// Reads the history with a new proxy.
+async fn replay(load: Common, channel: Name, count: u64) -> Result<Drained, Failure> {
+    let name = Name::new("replay").map_err(anyhow::Error::from)?;
+    let options = SubscribeOptions { from: Start::All, ..whole_credit(name) };
+    let client = connect::client(&load).await?;
+    drain(&mut client.subscribe(channel, options).await?, count, None).await
 }
 
 /// Publishes the history, and records the rates and the memory.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::anyhow;
 use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 
@@ -10,7 +10,7 @@ use super::{memory, peak_megabytes};
 use crate::args::Common;
 use crate::bench::consume::fill_from;
 use crate::bench::figures::{histogram, record};
-use crate::bench::harness::{BenchCluster, event};
+use crate::bench::harness::{BenchCluster, event, on_own_thread};
 use crate::bench::http::Endpoint;
 use crate::bench::publish::{create_proxies, open};
 use crate::bench::ratios::{BODY_BYTES, Comparison, Plan, expect};
@@ -118,16 +118,9 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads for one turn, and returns the times of the reads. It has its own thread and runtime, so
-    /// that decoding a large answer does not hold up the tasks of the load.
+    /// Reads for one turn, and returns the times of the reads.
     async fn run(self) -> Result<Histogram<u64>, Failure> {
-        let (done, result) = tokio::sync::oneshot::channel();
-        let runtime = tokio::runtime::Builder::new_current_thread;
-        std::thread::Builder::new().spawn(move || {
-            let runtime = runtime().enable_all().build().map_err(Failure::from);
-            let _ = done.send(runtime.and_then(|runtime| runtime.block_on(self.read_repeatedly())));
-        })?;
-        result.await.context("wait for the thread that reads")?
+        on_own_thread(|| Box::pin(async move { self.read_repeatedly().await })).await
     }
 
     async fn read_repeatedly(&self) -> Result<Histogram<u64>, Failure> {
