@@ -65,6 +65,7 @@ mod removal;
 mod renewal;
 mod rescue;
 mod rust_worker;
+mod sealed;
 mod sqs;
 mod suppliers;
 mod support;
