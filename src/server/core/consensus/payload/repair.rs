@@ -51,11 +51,13 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     /// Runs until dropped.
     pub async fn run(self) {
         let mut damage = self.store().damage();
-        while damage.wait_for(|damage| !damage.suspects.is_empty()).await.is_some() {
+        while let Some(before) = damage.wait_for(|damage| !damage.suspects.is_empty()).await {
             if let Err(error) = self.round().await {
                 warn!(%error, "repairing failed; trying again in a while");
             }
-            if !damage.get().suspects.is_empty() {
+            // The round may have missed a file that became suspect meanwhile, and its reader is waiting.
+            let left = damage.get().suspects;
+            if !left.is_empty() && left.keys().all(|name| before.suspects.contains_key(name)) {
                 tokio::select! { biased;
                     _ = damage.changed() => {}
                     () = self.env.sleep(Duration::from_millis(limits::REPAIR_RETRY_MS)) => {}

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::rig::{Node, Rig, Supplier, check_payloads, in_time, until};
+use super::rig::{Node, Rig, Supplier, check_payloads, host, in_time, until};
 use crate::core::machine::{Command, Reply, Target};
 use crate::support::env::disk::Disk;
-use crate::types::{ChannelId, Name, Qos, QosKey, SeqRange, SeqRanges};
+use crate::types::{ChannelId, Name, Qos, QosKey, SeqRange, SeqRanges, limits};
 
 const PAGE: u64 = 1024;
 const EVENTS: u64 = 3 * PAGE;
@@ -113,6 +113,24 @@ async fn a_new_node_gets_the_page_files_and_damaged_ones_are_repaired() {
     for node in scene.rig.nodes.values() {
         assert_eq!(check_payloads(node, scene.channel).await, EVENTS);
     }
+    scene.rig.stop().await;
+}
+
+/// Else its reader would stop waiting, and get the later events first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_file_that_is_found_damaged_during_a_repair_is_repaired_right_after_it() {
+    let scene = Scene::set(2).await;
+    let (rig, node) = (&scene.rig, &scene.rig.nodes[&1]);
+    rig.net.hold(&host(1), &host(2));
+    for (count, path) in (1..).zip(&page_files(rig, 1)[..2]) {
+        assert!(rig.disks[&1].flip_bit(path, 8 * 300));
+        until("the scrub", || (node.status().damage.suspects.len() == count).then_some(())).await;
+    }
+    rig.net.heal(&host(1), &host(2));
+    until("the first repair", || (node.status().damage.repaired > 0).then_some(())).await;
+    let second = until("the second repair", || (node.status().damage.repaired > 1).then_some(()));
+    let within = Duration::from_millis(limits::REPAIR_RETRY_MS * 9 / 10);
+    assert!(tokio::time::timeout(within, second).await.is_ok(), "it waits for the next retry");
     scene.rig.stop().await;
 }
 
