@@ -7,6 +7,20 @@
 //!
 //! This crate is internal and may change in any release. Programs depend on `aqueduct`.
 
+/// Replaces the standard macro in all modules below, because that panics if stderr is closed or full.
+macro_rules! eprint {
+    ($($text:tt)+) => {{
+        let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!($($text)+));
+    }};
+}
+
+/// The same for a whole line.
+macro_rules! eprintln {
+    ($($text:tt)+) => {
+        eprint!("{}\n", format_args!($($text)+))
+    };
+}
+
 pub mod args;
 mod bench;
 mod commands;
@@ -83,7 +97,9 @@ fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
         return Exit::Ok;
     }
     let text = error.to_string();
-    if let Some(hint) = quoting_hint(error, args) {
+    if let Some(hint) =
+        flag_hint(error, args).or_else(|| quoting_hint(error, args).map(String::from))
+    {
         let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
         let format = if wants_json(args) { Format::Jsonl } else { Format::Table };
         Failure::usage(cause).hint(hint).print(format);
@@ -94,6 +110,18 @@ fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
         text.lines().for_each(|line| eprintln!("{}", escape(line)));
     }
     Exit::Usage
+}
+
+/// The advice for a property that `channel create` got in the way that `qos set` takes it.
+fn flag_hint(error: &clap::Error, args: &[OsString]) -> Option<String> {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return None };
+    let (name, value) = word.split_once('=')?;
+    let key = name.parse::<types::QosKey>().ok().filter(|_| !name.starts_with('-'))?;
+    let creates = args.windows(2).any(|pair| pair[0] == "channel" && pair[1] == "create");
+    creates.then(|| match key {
+        types::QosKey::RETENTION => format!("write --retention {value}"),
+        _ => format!("write --qos {word}"),
+    })
 }
 
 /// The advice for an error that missing quotes have probably caused.

@@ -1,6 +1,6 @@
 //! Where `sub` starts and ends.
 
-use crate::support::{Cluster, cluster, seqs};
+use crate::support::{Cluster, both, cluster, seqs};
 
 async fn run(cluster: &Cluster, line: &str) -> Vec<serde_json::Value> {
     cluster.lines(&line.split(' ').collect::<Vec<_>>()).await
@@ -30,4 +30,36 @@ async fn sub_reads_from_a_position_until_another() {
         let lines = run(&cluster, &format!("sub c {flags}")).await;
         assert_eq!(Vec::from_iter(seqs(&lines)), expected, "{flags}");
     }
+}
+
+#[tokio::test]
+async fn commands_say_what_a_position_or_a_retention_means() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create c --retention 7d").await;
+    run(&cluster, "pub c body").await;
+    for (line, code, text) in [
+        ("sub c --from 2 --until 1", 0, "--from is later than --until"),
+        ("sub c --until now", 0, "add --from all"),
+        ("sub c --from all --until 1798772400 --max 1", 0, "write time:1798772400000"),
+        ("channel create x retention=7d", 64, "write --retention 7d"),
+        ("channel create x --retention 3600", 64, "write the unit"),
+        ("qos set c retention=7", 64, "write the unit"),
+        ("qos set c retention=86400", 64, "write the unit"),
+        ("qos validate c retention=86400", 64, "write the unit"),
+        ("channel show c", 0, "history      every event for 7days\n"),
+        ("qos set c history_events=500", 0, "history_events"),
+        ("channel show c", 0, "history      500 events, and nothing older than 7days\n"),
+    ] {
+        let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
+        let said = both(&output);
+        assert!(output.status.code() == Some(code) && said.contains(text), "{line}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_closed_stderr_does_not_change_the_exit_code() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = crate::support::command("127.0.0.1:1", &["sub", "c", "--from", "oldest"]);
+    assert_eq!(command.stderr(writer).status().await.unwrap().code(), Some(64));
 }

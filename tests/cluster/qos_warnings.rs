@@ -28,7 +28,7 @@ async fn the_command_line_warns_of_what_has_no_effect() {
         ("channel create r --retention 7d", ""),
         ("qos set r history_events=5000000", ""),
         ("qos set r retention=8d", "also has history_events=5000000"),
-        ("channel create s --retention 60", "retention=60 has no unit"),
+        ("channel create s --retention off", ""),
         ("qos set h dedup_window=1h", "dedup_ids=10000"),
         ("qos set h reject_new_events=false", "set max_queue_length"),
         ("qos set h max_queue_length=9 discard_policy=lifo", ""),

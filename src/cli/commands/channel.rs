@@ -129,9 +129,20 @@ fn types(answer: &Answer<OfferedTypes>) -> String {
     table.to_string()
 }
 
-fn age(millis: u64) -> String {
-    let age = humantime::format_duration(Duration::from_millis(millis));
-    if millis == 0 { String::new() } else { format!(", and nothing older than {age}") }
+/// The limits of the history, without those that `retention` has lifted.
+fn history_text(channel: &ChannelReport) -> String {
+    let has_retention = QosKey::RETENTION.resolve(&[&channel.qos]) != 0;
+    let applies = |key: QosKey| !has_retention || channel.qos.value(key).is_some();
+    let (events, bytes) =
+        (output::count(channel.history_events), output::bytes(channel.history_bytes));
+    let age = humantime::format_duration(Duration::from_millis(channel.history_age_ms));
+    let size = match (applies(QosKey::HISTORY_EVENTS), applies(QosKey::HISTORY_BYTES)) {
+        (true, true) => format!("{events} events or {bytes}, whichever is less"),
+        (true, false) => format!("{events} events"),
+        (false, true) => bytes,
+        (false, false) => return format!("every event for {age}"),
+    };
+    if channel.history_age_ms == 0 { size } else { format!("{size}, and nothing older than {age}") }
 }
 
 /// The line about the channel's dead letters; empty if it never had any.
@@ -175,7 +186,7 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
          retained     {} events from sequence {}, {}\npending      {} of at most {} (then {when_full})\n\
          no consumer  {} events were accepted while there was no durable consumer\n\
-         history      {} events or {}, whichever is less{}\n\
+         history      {}\n\
          {ids}QoS          {}\nsubscribers  {} without a name\n",
         channel.name,
         match channel.best_effort {
@@ -191,9 +202,7 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         output::bytes(channel.pending_bytes),
         output::bytes(channel.max_queue_bytes),
         output::count(channel.no_interest),
-        output::count(channel.history_events),
-        output::bytes(channel.history_bytes),
-        age(channel.history_age_ms),
+        history_text(channel),
         brief(&channel.qos),
         output::count(channel.subscribers),
     );

@@ -2,7 +2,6 @@
 //! node or report problems.
 
 use std::ffi::OsString;
-use std::io::Write;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -30,8 +29,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     };
     let loaded = load().map_err(|error| Failure::usage(error.to_string()))?;
     for warning in &loaded.warnings {
-        // `eprintln!` would panic if the log is on a full disk.
-        let _ = writeln!(std::io::stderr(), "warning: {warning}");
+        eprintln!("warning: {warning}");
     }
     node::telemetry::start(&loaded.settings.config.log).map_err(Failure::usage)?;
     raise_open_file_limit();

@@ -2,6 +2,8 @@
 
 mod servers;
 
+use std::io::Write;
+
 use futures::TryFutureExt;
 use futures::future::try_join;
 
@@ -26,7 +28,9 @@ pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
         let (answer, ()) = try_join(asking, servers::check(common)).await?;
         if flags.watch && common.output == Format::Table {
             // Clear the screen and go to its top left corner.
-            print!("\x1b[2J\x1b[H");
+            if !output::is_still_read(std::io::stdout().write_all(b"\x1b[2J\x1b[H"))? {
+                return Ok(Exit::Ok);
+            }
         }
         output::result(common.output, &answer, status_text);
         if !flags.watch {

@@ -10,7 +10,9 @@ use super::output;
 use crate::server::event_times::{UNIX_SECONDS, now_ms};
 use crate::server::qos_warnings;
 use crate::types::parse::{self, End, ParseError};
-use crate::types::{Level, PatternError, Qos, QosKey, QosSetting, Start, TypePattern, limits};
+use crate::types::{
+    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, limits,
+};
 use crate::wire::admin::QosSpec;
 
 /// The longest wait that a flag can ask for: ten years.
@@ -30,10 +32,25 @@ pub fn property_change(text: &str) -> Result<QosEntry, String> {
     let (name, value) = item(text)?
         .split_once('=')
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
-    let entry = name.trim().parse().and_then(|key| QosEntry::parse(key, value.trim()));
+    let entry = name.trim().parse().and_then(|key| typed_entry(key, value.trim()));
     let entry = entry.map_err(|error| error.to_string())?;
     warn_of_value(entry.key(), value);
     Ok(entry)
+}
+
+/// Parses a value that a person has written, on the command line or in a file of definitions.
+pub fn typed_entry(key: QosKey, text: &str) -> Result<QosEntry, SettingError> {
+    check_unit(key, text)?;
+    QosEntry::parse(key, text)
+}
+
+/// Refuses a `retention` without a unit: read as milliseconds, it would delete the history. Requests
+/// and reports carry milliseconds, so the cluster cannot make this check.
+fn check_unit(key: QosKey, text: &str) -> Result<(), SettingError> {
+    if key == QosKey::RETENTION && text.trim().parse::<u64>().is_ok_and(|number| number > 0) {
+        return Err(SettingError::BadValue { key, value: text.into() });
+    }
+    Ok(())
 }
 
 /// Warns while parsing, because only the text shows whether a duration had a unit, or is rounded.
@@ -44,9 +61,9 @@ fn warn_of_value(key: QosKey, text: &str) {
 }
 
 /// Parses the time for which a channel keeps every event into milliseconds.
-pub fn retention(text: &str) -> Result<u64, ParseError> {
-    warn_of_value(QosKey::RETENTION, text);
-    parse::millis(text)
+pub fn retention(text: &str) -> Result<u64, String> {
+    let entry = typed_entry(QosKey::RETENTION, text).map_err(|error| error.to_string())?;
+    Ok(entry.setting().1.ok_or("leave --retention out to have none")?.unsigned_abs())
 }
 
 /// Parses the age limit of a history into milliseconds.
@@ -76,12 +93,15 @@ pub fn property_value(text: &str) -> Result<QosSetting, String> {
     Ok((key, value.map(|value| value + period_ms * PERIOD_FACTOR)))
 }
 
-/// Splits `PROPERTY=VALUE` without checking it, so that the cluster can validate it.
+/// Splits `PROPERTY=VALUE`, and checks only what the cluster cannot validate.
 pub fn property_text(text: &str) -> Result<(String, String), String> {
     let words = item(text)?.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
-    words
-        .map(|(name, value)| (name.into(), value.into()))
-        .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE"))
+    let (name, value) =
+        words.ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE"))?;
+    if let Ok(key) = name.parse::<QosKey>() {
+        check_unit(key, value).map_err(|error| error.to_string())?;
+    }
+    Ok((name.into(), value.into()))
 }
 
 /// Splits `KEY=VALUE`, and leaves both as they are.
@@ -220,7 +240,12 @@ pub fn start(text: &str) -> Result<Start, ParseError> {
 
 /// Parses the position at which a reader ends, with the notes of [`start`].
 pub fn end(text: &str) -> Result<End, ParseError> {
-    start(text)?;
+    if let Start::Seq(seq) = start(text)?
+        && UNIX_SECONDS.contains(&seq)
+        && !text.contains(':')
+    {
+        eprintln!("note: {seq} is read as a sequence; for Unix seconds write time:{seq}000");
+    }
     parse::end(text, now_ms())
 }
 

@@ -11,7 +11,7 @@ use crate::types::{JobReport, ProxyActivity, ProxyId, Seq, Timestamp};
 pub enum Wait {
     /// The proxy's filter has not evaluated it yet.
     Evaluation,
-    /// The filter cannot get past this event, because its payload cannot be read.
+    /// The repair of this event: its page cannot be read, or the filter cannot read its payload.
     Unreadable(Seq),
     /// Its start time.
     Start(Timestamp),
@@ -153,7 +153,12 @@ impl Dispatcher {
         let seq = seq.or_else(|| view.next_unsettled(proxy, 0));
         let event = seq.filter(|seq| view.is_pending(proxy, *seq)).map(|seq| {
             let is_wanted = view.slot(channel, seq).is_none_or(|slot| queue.wants(index, &slot));
-            (seq, queue.state_of(view, (seq, is_wanted), blocked, now))
+            match queue.state_of(view, (seq, is_wanted), blocked, now) {
+                EventState::Waiting(_) if index.pages.unreadable.contains(seq) => {
+                    (seq, EventState::Waiting(Wait::Unreadable(seq)))
+                }
+                state => (seq, state),
+            }
         });
         let unevaluated = view.next_unsettled(proxy, queue.watermark());
         let mut inherited = self.inherited_retries(view, proxy);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::{PageTask, Pager, TaskEnd};
-use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};
+use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, EventState, Mode, Wait};
 use crate::machine::tests::filters::{PROXY, World};
 use crate::machine::tests::pages::Records;
 use crate::machine::tests::subjects::{CHANNEL, add_proxy, channel, event, publish, world_with};
@@ -207,6 +207,9 @@ fn later_events_pass_a_page_that_cannot_be_read_and_it_follows_after_its_repair(
     leader.attach(0, Attachment::Durable(PROXY), 10_000);
     leader.run_for(10_000);
     assert_eq!(leader.received(0), Vec::from_iter((1..=8).chain(17..=60)));
+    let view = MachinePair::new(&leader.world.machine, None);
+    let oldest = leader.dispatcher.explain(&view, PROXY, None, leader.now).unwrap().event;
+    assert_eq!(oldest, Some((9, EventState::Waiting(Wait::Unreadable(9)))));
     leader.unreadable = None;
     leader.run_for(10_000);
     assert_eq!(leader.received(0)[52..], Vec::from_iter(9..=16));

@@ -29,12 +29,14 @@ pub enum End {
 /// Parses a position: `new`, `all`, `N` or `seq:N`, `last:N`, or a [`moment`] relative to `now_ms`.
 /// `time:` may precede a moment, and must precede one that is a bare number.
 pub fn position(text: &str, now_ms: u64) -> Result<Position, ParseError> {
+    // Text that is pasted from a document may have a typographic minus.
+    let plain = text.trim().replace(['\u{2212}', '\u{2013}'], "-");
     let wrong = |advice| ParseError::new(text, "a position", advice);
     let unknown = || {
         wrong("write new, all, a sequence (17), last:100, or a time (-2h, 2027-01-31T12:00:00Z)")
     };
     let exact = |start| Position { start, assumed_utc: false };
-    let seq = |digits: &str| match digits.parse().map(Start::Seq) {
+    let seq = |digits: &str| match ungrouped(digits).parse().map(Start::Seq) {
         Ok(start) if start.last_count().is_some() => Err(wrong("no channel reaches that sequence")),
         Ok(start) => Ok(exact(start)),
         Err(_) => Err(unknown()),
@@ -43,22 +45,31 @@ pub fn position(text: &str, now_ms: u64) -> Result<Position, ParseError> {
         let moment = moment(text, now_ms)?;
         Ok(Position { start: Start::Time(moment.millis), assumed_utc: moment.assumed_utc })
     };
-    let trimmed = text.trim();
+    let trimmed = plain.as_str();
     let (kind, value) =
         trimmed.split_once(':').map_or((trimmed, None), |(kind, value)| (kind, Some(value.trim())));
     match (kind.trim().to_ascii_lowercase().as_str(), value) {
         ("new", None) => Ok(exact(Start::New)),
         ("all", None) => Ok(exact(Start::All)),
         ("seq", Some(digits)) => seq(digits),
-        ("last", Some(count)) => count.parse().map(Start::last).map(exact).map_err(|_| unknown()),
+        ("last", Some(count)) => {
+            ungrouped(count).parse().map(Start::last).map(exact).map_err(|_| unknown())
+        }
         ("time", Some(text)) => time(text),
-        _ if is_digits(trimmed.strip_prefix('+').unwrap_or(trimmed)) => seq(trimmed),
+        _ if is_digits(&ungrouped(trimmed.strip_prefix('+').unwrap_or(trimmed))) => seq(trimmed),
         // `-5` may mean the last five events, and as a time would be 5 ms ago.
         _ if trimmed.strip_prefix('-').is_some_and(|rest| is_digits(rest.trim_start())) => {
             Err(wrong("write last:5 for the last five events, or -5m for five minutes ago"))
         }
         _ => time(trimmed).map_err(|_| unknown()),
     }
+}
+
+/// Removes the commas of `1,000`. Those of `1,5` stay, so that it is refused.
+fn ungrouped(number: &str) -> String {
+    let is_grouped =
+        !number.starts_with(',') && number.split(',').skip(1).all(|group| group.len() == 3);
+    if is_grouped { number.replace(',', "") } else { number.into() }
 }
 
 /// Parses an end: `now`, or any [`position`] but `all`. `new` is the same as `now`.
@@ -92,6 +103,9 @@ mod tests {
             ("+17", Start::Seq(17), false),
             ("Seq : 17", Start::Seq(17), false),
             ("last:100", Start::last(100), false),
+            ("last:1,000", Start::last(1000), false),
+            ("20,000", Start::Seq(20_000), false),
+            ("\u{2212}2h", Start::Time(NOW - 2 * HOUR), false),
             ("last:0", Start::last(0), false),
             ("now", Start::Time(NOW), false),
             ("-2h", Start::Time(NOW - 2 * HOUR), false),
@@ -118,6 +132,7 @@ mod tests {
             ("seq", "a sequence"),
             ("seq:-1", "a sequence"),
             ("last:", "last:100"),
+            ("last:1,5", "last:100"),
             ("last:-1", "last:100"),
             ("99999999999999999999", "a sequence"),
             ("13835058055282163713", "no channel reaches"),

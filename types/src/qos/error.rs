@@ -13,7 +13,7 @@ pub enum SettingError {
     #[error("bad_property: there is no property '{0}'; `qos properties` lists them")]
     BadProperty(String),
     /// `value` is outside the domain of the property.
-    #[error("bad_value: {key} cannot be '{value}'; allowed: {}", key.definition().domain)]
+    #[error("bad_value: {key} cannot be '{value}'; allowed: {}", key.allowed())]
     BadValue { key: QosKey, value: String },
     /// The property cannot be set at `level`.
     #[error(

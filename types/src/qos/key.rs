@@ -54,9 +54,26 @@ impl QosKey {
         if parse::spells(text, "inherit") {
             return Ok(None);
         }
+        if self == QosKey::RETENTION && parse::spells(text, "off") {
+            return Ok(Some(0));
+        }
         let bad = || SettingError::BadValue { key: self, value: text.to_string() };
         let domain = self.definition().domain;
-        domain.read(text).filter(|value| domain.holds(*value)).map(Some).ok_or_else(bad)
+        domain.read(text).filter(|value| self.allows(*value)).map(Some).ok_or_else(bad)
+    }
+
+    /// A `retention` under a second was meant in another unit, and would delete the whole history.
+    fn allows(self, value: i64) -> bool {
+        let is_too_short = self == QosKey::RETENTION && (1..1000).contains(&value);
+        self.definition().domain.holds(value) && !is_too_short
+    }
+
+    /// Describes the allowed values, for an error.
+    pub(super) fn allowed(self) -> String {
+        match self {
+            QosKey::RETENTION => "off, or 1s to 3650d; write the unit, as in 12h or 30d".into(),
+            _ => self.definition().domain.to_string(),
+        }
     }
 
     /// Formats a value in the syntax that [`QosKey::parse_value`] accepts.
@@ -66,11 +83,11 @@ impl QosKey {
 
     /// Checks that the property can be set to `value`, or unset, at `level`.
     pub fn check(self, level: Level, value: Option<i64>) -> Result<(), SettingError> {
-        let Definition { levels, domain, .. } = self.definition();
+        let Definition { levels, .. } = self.definition();
         if !levels.contains(&level) {
             return Err(SettingError::Unavailable { key: self, level });
         }
-        match value.filter(|value| !domain.holds(*value)) {
+        match value.filter(|value| !self.allows(*value)) {
             Some(value) => Err(SettingError::BadValue { key: self, value: value.to_string() }),
             None => Ok(()),
         }
@@ -165,6 +182,19 @@ mod tests {
             assert_eq!((KEY, KEY.parse_value(text).unwrap()), expected.setting(), "{text}");
             assert_eq!(OnFilterError::resolve(&[&Qos::from_iter([expected.setting()])]), expected);
         }
+    }
+
+    #[test]
+    fn a_retention_is_off_or_at_least_a_second() {
+        let key = QosKey::RETENTION;
+        for (text, ms) in [("Off", 0), ("0", 0), ("1000", 1000), ("3650d", 315_360_000_000)] {
+            assert_eq!(key.parse_value(text), Ok(Some(ms)), "{text}");
+        }
+        for text in ["7", "999ms", "3651d", "forever", "1mo"] {
+            let said = key.parse_value(text).unwrap_err().to_string();
+            assert!(said.ends_with("write the unit, as in 12h or 30d"), "{said}");
+        }
+        assert!(key.check(Level::Channel, Some(7)).is_err());
     }
 
     #[test]

@@ -201,5 +201,5 @@ table! {
     LOSS_PROTECTION = 53, since 17, "loss_protection" "LossProtection", Domain::Flag, default 0, CHANNEL,
         "whether every change of definitions that would lose the channel's events is refused, and all that deletion_protection refuses";
     RETENTION = 54, since 17, "retention" "Retention", number(0, AGE_MS, "ms"), default 0, CHANNEL,
-        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; 0: off";
+        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; at least 1 s; 0: off";
 }

@@ -282,7 +282,7 @@ impl File {
             } else {
                 entry.read(String::from_str)?.unwrap_or_default()
             };
-            let parsed = key.check(level, None).and_then(|()| QosEntry::parse(key, &text));
+            let parsed = key.check(level, None).and_then(|()| values::typed_entry(key, &text));
             if entries.iter().any(|earlier| earlier.key() == key) {
                 return Err(entry.repeated());
             }

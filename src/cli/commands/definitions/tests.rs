@@ -113,7 +113,9 @@ fn any_qos(level: Level) -> BoxedStrategy<Qos> {
             Domain::Word(words) => number % words.len() as i64,
             Domain::Backoff => keys[place].parse_value(&format!("{number}/5s")).unwrap().unwrap(),
         };
-        (keys[place], Some(value))
+        // The domain of `retention` has a gap below one second.
+        let is_allowed = keys[place].check(level, Some(value)).is_ok();
+        (keys[place], is_allowed.then_some(value))
     });
     vec(setting, 0..30).prop_map(Qos::from_iter).boxed()
 }

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Write;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
@@ -11,17 +10,19 @@ use crate::args::{Common, SubAck, Subscribe};
 use crate::client::SubscribeOptions;
 use crate::commands::losses;
 use crate::commands::proxies::state;
+use crate::server::event_times::now_ms;
 use crate::server::reports::start_warnings;
 use crate::support::connect;
+use crate::types::parse::End;
 use crate::types::{Name, Start};
 use crate::wire::admin::ProxySpec;
 
 /// Time limit for a lookup that only serves a note.
 pub const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// Writes a line to stderr. `eprintln!` would panic on a closed stderr, before events are released.
+/// Writes a line to stderr.
 pub fn say(line: impl Display) {
-    let _ = writeln!(std::io::stderr(), "{line}");
+    eprintln!("{line}");
 }
 
 /// Explains why a fetch returned no events, if the cluster answers promptly.
@@ -106,6 +107,28 @@ impl NewConsumerNote {
             ));
         }
         NewConsumerNote(is_new.then(|| name.clone()), start)
+    }
+
+    /// Notes that `--until` lies before the start. An existing consumer has a position of its own.
+    pub fn explain_empty_range(&self, flags: &Subscribe) {
+        const ONLY_NEW: &str =
+            "the start is after the newest event; to read earlier ones, add --from all";
+        const REVERSED: &str = "--from is later than --until";
+        let Some(end) = flags.until.filter(|_| flags.name.is_none() || self.0.is_some()) else {
+            return;
+        };
+        let why = match (self.1, end) {
+            (Start::New, End::Now | End::Last(_)) => ONLY_NEW,
+            (Start::New, End::Time(ms)) if ms < now_ms() => ONLY_NEW,
+            (Start::Seq(first), End::Seq(last))
+                if first > last && self.1.last_count().is_none() =>
+            {
+                REVERSED
+            }
+            (Start::Time(first), End::Time(last)) if first > last => REVERSED,
+            _ => return,
+        };
+        say(format_args!("note: there is nothing to read: {why}"));
     }
 
     /// Prints the note after attaching, and a warning if the channel is best effort.

@@ -64,6 +64,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let mut run = Run { common, flags, client: &client, idle, options, left, until: None };
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
+    note.explain_empty_range(flags);
     note.print(channel, settler.is_best_effort());
     notes::explain_pipe(flags);
     let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);

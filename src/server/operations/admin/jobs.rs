@@ -7,7 +7,7 @@ use super::context::{AdminContext, after_change};
 use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
-use crate::core::machine::{Command, Machine, Proxy, RecordedOutcome};
+use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome};
 use crate::transport::Net;
 use crate::types::{
     Code, JobPage, JobQuery, JobState, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, Timestamp,
@@ -156,9 +156,9 @@ impl<N: Net> AdminContext<N> {
             !begun.iter().any(|seq| dispatcher.is_settling(id, *seq))
         };
         self.await_commit(tenure, is_committed).await?;
-        let checked = self.read_proxy(channel, name, |machine, _, proxy| {
+        let checked = self.read_proxy(channel, name, |machine, found, proxy| {
             for seq in std::mem::take(&mut changed.done) {
-                changed.add(seq, check_given_up(machine, proxy, seq));
+                changed.add(seq, check_given_up(machine, found, proxy, seq));
             }
             Ok(changed)
         });
@@ -199,8 +199,19 @@ fn distinct(mut seqs: Vec<Seq>) -> Result<Vec<Seq>, Rejection> {
 }
 
 /// An acknowledgement may have come first, and a new holder of an exclusive proxy voids a settlement.
-fn check_given_up(machine: &Machine, proxy: &Proxy, seq: Seq) -> Result<(), Rejection> {
+fn check_given_up(
+    machine: &Machine,
+    channel: &Channel,
+    proxy: &Proxy,
+    seq: Seq,
+) -> Result<(), Rejection> {
     if machine.is_pending(proxy.id(), seq) {
+        // The settlement has tried to load the event's page.
+        if channel.is_sealed(seq) {
+            let message = format!("event {seq} is still pending, because it cannot be read");
+            return Err(Rejection::new(Code::StorageFailed, message)
+                .hint("bring back any member that is down, or see docs/operate/damage.md"));
+        }
         let message = format!("event {seq} is still pending: the proxy changed meanwhile");
         return Err(Rejection::new(Code::NotAllowed, message).hint("try again"));
     }

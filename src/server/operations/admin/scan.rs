@@ -81,7 +81,7 @@ pub(super) struct Candidates {
     events: Vec<Candidate>,
     /// Where the next page begins if all of them are considered.
     next: Seq,
-    /// The range of the sealed page at which they have ended, if they have.
+    /// The rest of the sealed page at which they have ended, if they have, up to the end of the range.
     sealed: Option<SeqRange>,
 }
 
@@ -124,7 +124,8 @@ impl Candidates {
         let mut sealed = None;
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
             if channel.is_sealed(next) {
-                sealed = channel.sealed_at(next).map(|sealed| sealed.page.range);
+                let last = channel.sealed_at(next).map(|sealed| sealed.page.range.last);
+                sealed = last.map(|last| SeqRange { first: next, last: last.min(range.end - 1) });
                 break;
             }
             if let Some(mut slot) = channel.slot(next) {
@@ -220,7 +221,13 @@ impl<N: Net> AdminContext<N> {
             return match self.replica().load_page(channel, next).await {
                 Ok(()) => Ok(Selected { next, ..Selected::default() }),
                 Err(why) if why.code == Code::StorageFailed => {
-                    let unreadable = vec![UnreadableEvent::new(next, why.message)];
+                    // One entry stands for the whole page.
+                    let mut reason = why.message;
+                    if sealed.last > next {
+                        reason +=
+                            &format!("; all events from {next} to {} are left out", sealed.last);
+                    }
+                    let unreadable = vec![UnreadableEvent::new(next, reason)];
                     Ok(Selected { unreadable, next: sealed.last + 1, ..Selected::default() })
                 }
                 Err(why) => Err(why),

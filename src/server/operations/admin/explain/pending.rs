@@ -161,8 +161,8 @@ impl Case<'_> {
             Wait::Unreadable(seq) => (
                 "unreadable",
                 format!(
-                    "the filter, which cannot read event {seq}. Bring back any member that is \
-                     down, so that the event can be repaired."
+                    "a repair, because the leader cannot read event {seq}. Bring back any member \
+                     that is down; if none has a good copy, see docs/operate/damage.md."
                 ),
             ),
             Wait::Start(at) => ("start_time", format!("its start time, {}.", when(at))),
