@@ -29,7 +29,8 @@ def node_with(*answers: str) -> Iterator[tuple[Client, list[tuple[str, str]]]]:
             answer = 'Content-Type: application/json\r\n\r\n{"id":1}'
             if "/events?" in self.path:
                 answer = f"Content-Type: text/event-stream\r\n{answers[len(asked)]}"
-                asked.append((parse_qs(self.path)["until"][0], self.headers["Last-Event-ID"]))
+                until = parse_qs(self.path).get("until", [""])[0]
+                asked.append((until, self.headers["Last-Event-ID"]))
             self.wfile.write(f"HTTP/1.0 200 OK\r\n{answer}".encode())
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
@@ -103,6 +104,66 @@ def test_a_stream_keeps_its_start_and_its_end_when_it_reconnects() -> None:
     ) as (client, asked):
         assert list(client.stream("c", start="last:5", until="now")) == []
     assert asked == [("now", ""), ("now", ""), ("seq:9", "4"), ("seq:9", "4")]
+
+
+def test_a_stream_that_arrives_whole_is_read_once(caplog: pytest.LogCaptureFixture) -> None:
+    body = 'event: gap\nid: 2\ndata: {"first":1,"last":2}\n\nevent: end\ndata: {}\n\n'
+    head = "Aqueduct-Until: seq:2\r\nTransfer-Encoding: chunked\r\n\r\n"
+    with node_with(f"{head}{len(body):x}\r\n{body}\r\n0\r\n\r\n") as (client, asked):
+        assert list(client.stream("c", start=1, until="now")) == [Gap(1, 2)]
+    assert (len(asked), caplog.messages) == (1, [])
+
+
+def test_a_start_by_time_before_the_history_gives_a_gap(cluster: Cluster, client: Client) -> None:
+    client.ensure_channel("trimmed", qos={"history_events": 2})
+    client.publish_batch("trimmed", map(NewEvent, range(1, 6)))
+    cluster.until(lambda: cluster.api("GET", "trimmed")["first_retained"] == 4)
+    gap, *events = client.stream("trimmed", start="-2h", until="now")
+    assert (gap, [event.data for event in events]) == (Gap(), [4, 5])
+
+
+@pytest.mark.parametrize(
+    ("start", "until", "first"),
+    [("-2h", None, Gap()), ("time:-2h", "now", Gap()), ("time:-2h", None, Gap(8, 9))],
+)
+def test_only_a_stream_that_release_0_4_lacked_gets_a_gap_without_sequences(
+    start: str, until: str | None, first: Gap
+) -> None:
+    body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n'
+    with node_with(f"Aqueduct-Until: seq:9\r\n\r\n{body}") as (client, _):
+        assert next(client.stream("c", start=start, until=until)) == first
+
+
+def test_times_may_be_datetimes_and_timedeltas(client: Client, channel: str) -> None:
+    client.ensure_channel(channel, qos={"retention": timedelta(days=7)}, update=True)
+    client.ensure_channel(channel, qos={"retention": "7d"})
+    client.publish_batch(channel, map(NewEvent, "ab"))
+    hour = timedelta(hours=1)
+    earlier = datetime.now(timezone(5 * hour)) - hour
+    for proxy, past in [("ago", -hour), ("at", earlier)]:
+        assert [event.data for event in client.stream(channel, start=past, until=2)] == ["a", "b"]
+        assert list(client.stream(channel, start="all", until=past)) == []
+        client.ensure_proxy(channel, proxy, start=past, qos={"ack_wait": hour})
+        client.ensure_proxy(channel, proxy, qos={"ack_wait": "1h"})
+        assert client.backlog(channel, proxy).ready == 2
+
+
+@pytest.mark.parametrize(
+    ("value", "error", "text"),
+    [
+        (datetime.fromisoformat("2027-01-31T12:00"), TypeError, "with a time zone"),
+        (timedelta(hours=2), ValueError, "negative"),
+    ],
+)
+def test_an_ambiguous_time_is_refused(
+    value: datetime | timedelta, error: type[Exception], text: str
+) -> None:
+    with node_with() as (client, _):
+        for option in ("start", "until"):
+            with pytest.raises(error, match=f"`{option}`.*{text}"):
+                next(client.stream("c", **{option: value}))
+        with pytest.raises(error, match=f"`start`.*{text}"):
+            client.ensure_proxy("c", "p", start=value)
 
 
 def test_a_node_that_ignores_the_end_of_a_stream_is_an_error() -> None:

@@ -50,6 +50,13 @@ export function distinctText(what: string, value: unknown): string {
   throw new TypeError(`${what} must be text or a finite number: this ${typeName(value)} has no text of its own`);
 }
 
+/** The option `start` or `until` as a node takes it. */
+export function positionText(what: string, position: string | number | Date): string {
+  if (!types.isDate(position)) return String(position);
+  if (Number.isNaN(position.getTime())) throw new TypeError(`${what} must be a valid Date`);
+  return position.toISOString();
+}
+
 /** One type pattern or several, as a list. */
 export function typeList(patterns: string | readonly string[] = []): string[] {
   return [patterns].flat().map((pattern) => distinctText("a type", pattern));

@@ -42,8 +42,17 @@ export interface Accepted {
   duplicate: boolean;
 }
 
-/** A place in a channel: a sequence, a time such as `-2h` or `time:2027-01-31T12:00:00Z`, or the newest events, as in `last:100`. */
-export type Position = "new" | "all" | number | `-${string}` | `last:${number}` | `seq:${number}` | `time:${string}`;
+/** A place in a channel: a sequence, a time such as `-2h`, `2027-01-31T12:00:00Z` or a `Date`, or the newest events, as in `last:100`. */
+export type Position =
+  | "new"
+  | "all"
+  | number
+  | Date
+  | `-${string}`
+  | `${number}-${number}-${string}`
+  | `last:${number}`
+  | `seq:${number}`
+  | `time:${string}`;
 
 /** An event of a channel. `T` is what you expect as its data; nothing checks it. */
 export interface Event<T = unknown> {
@@ -83,7 +92,10 @@ export interface Job<T = unknown> extends Delivery<T> {
   readonly published: readonly AddressedEvent[];
 }
 
-/** Events that a stream has missed: `first` to `last`, or the end of a removed channel. */
+/**
+ * Events that a stream has missed: `first` to `last`, or the end of a removed channel.
+ * With neither, events from the time in `start` on may no longer be retained.
+ */
 export interface Gap {
   kind: "gap";
   first?: number;

@@ -1,7 +1,7 @@
 // A channel's server-sent events, read across lost connections.
 
 import type { IncomingMessage } from "node:http";
-import { given, typeList } from "./arguments.js";
+import { given, positionText, typeList } from "./arguments.js";
 import { ANSWER_BYTES_MAX } from "./answer-reader.js";
 import { call, repeat } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
@@ -42,15 +42,21 @@ interface Target {
   path: string;
   eventsPath: string;
   until: string;
+  /** Whether the reader gets a gap without sequences. */
+  takesStartGap: boolean;
 }
 
 /** Checks the options, and returns the events of the channel at `path` and what is missing among them. */
 export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): AsyncGenerator<Event<T> | Gap> {
   const { start = "new", until = "", types, filter = "", signal } = given(options, ["start", "until", "types", "filter", "signal"]);
-  const query = new URLSearchParams({ from: String(start), filter });
+  const from = positionText("start", start);
+  const query = new URLSearchParams({ from, filter });
   typeList(types).forEach((type) => query.append("type", type));
+  // Release 0.4.0 took `time:` without `until`, and its programs expect sequences in a gap.
+  const takesStartGap = until !== "" || !/^time:/i.test(from);
+  const target = { path, eventsPath: `${path}/events?${query}`, until: positionText("until", until), takesStartGap };
   const ended = new AbortController();
-  const items = read<T>(nodes, { path, eventsPath: `${path}/events?${query}`, until: String(until) }, ended, signal);
+  const items = read<T>(nodes, target, ended, signal);
   // A generator's own `return` and `throw` would wait for the next event of a quiet channel.
   const { return: end, throw: fail } = items;
   items.return = (value) => (ended.abort(), end.call(items, value));
@@ -72,7 +78,7 @@ async function* read<T>(
   }
 }
 
-async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until }: Target, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
+async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until, takesStartGap }: Target, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
   const patience = { signal, isEndless: true };
   const currentId = async () => (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
   let channelId: number | undefined;
@@ -110,6 +116,7 @@ async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until }: Target, 
         position = id ?? position;
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
         if (event === "gap") yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
+        if (event === "start_gap" && takesStartGap) yield { kind: "gap", channelRemade: false };
         if (event === "warning") nodes.log.warn(parse<Warning>(data));
         if (event === "filter_errors") {
           nodes.log.warn({ message: "the filter fails", hint: JSON.stringify(JSON.parse(data).latest) });

@@ -97,6 +97,42 @@ test("a stream keeps its start and its end when it reconnects", async (context) 
   assert.deepEqual(asked, [["now", ""], ["now", ""], ["seq:9", "4"], ["seq:9", "4"]]);
 });
 
+test("a stream that arrives whole is read once", async (context) => {
+  const { client, asked } = await nodeWith(context, [["seq:2", 'event: gap\nid: 2\ndata: {"first":1,"last":2}\n\nevent: end\ndata: {}\n\n']]);
+  const items = await take(client.stream("c", { start: 1, until: "now" }), 2);
+  assert.deepEqual([items, asked.length], [[{ kind: "gap", first: 1, last: 2, channelRemade: false }, undefined], 1]);
+});
+
+test("a start by time before the history gives a gap", async () => {
+  const { client } = await setUp();
+  await client.ensureChannel("trimmed", { qos: { history_events: 2 } });
+  await client.publishBatch("trimmed", events([1, 2, 3, 4, 5]));
+  await until(async () => (await api("GET", "trimmed")).first_retained === 4);
+  const stream = client.stream("trimmed", { start: "-2h", until: "now" });
+  assert.deepEqual([(await stream.next()).value, await dataOf(stream)], [{ kind: "gap", channelRemade: false }, [4, 5]]);
+});
+
+test("only a stream that release 0.4 lacked gets a gap without sequences", async (context) => {
+  const body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n';
+  for (const [options, range] of [[{ start: "-2h" }], [{ start: "time:-2h", until: "now" }], [{ start: "time:-2h" }, { first: 8, last: 9 }]]) {
+    const { client } = await nodeWith(context, [["seq:9", body]]);
+    const stream = client.stream("c", options);
+    assert.deepEqual((await stream.next()).value, { kind: "gap", ...range, channelRemade: false });
+    await stream.return();
+  }
+});
+
+test("a stream's start and end may be dates", async () => {
+  const { client, channel } = await setUp();
+  await client.publishBatch(channel, events("ab"));
+  const earlier = new Date(Date.now() - 3_600_000);
+  for (const past of [earlier, earlier.toISOString()]) {
+    assert.deepEqual(await dataOf(client.stream(channel, { start: past, until: "now" })), ["a", "b"]);
+    assert.deepEqual(await dataOf(client.stream(channel, { start: "all", until: past })), []);
+  }
+  assert.throws(() => client.stream(channel, { start: new Date(NaN) }), /start must be a valid Date/);
+});
+
 test("a node that ignores the end of a stream is an error", async (context) => {
   const { client } = await nodeWith(context, [[]]);
   await assert.rejects(client.stream("c", { until: "now" }).next(), { code: "version_mismatch" });

@@ -1,6 +1,7 @@
 """Defines channels and proxies, and reads a proxy's backlog."""
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, NamedTuple
 
@@ -8,7 +9,10 @@ from . import _json
 from ._errors import AqueductError
 from ._session import Request, Session, route
 
-Qos = Mapping[str, str | int | bool | None]
+Qos = Mapping[str, str | int | bool | timedelta | None]
+Position = str | int | datetime | timedelta
+
+MILLISECOND = timedelta(milliseconds=1)
 
 
 class Backlog(NamedTuple):
@@ -44,10 +48,11 @@ async def ensure_proxy(
     qos = _present(settings["qos"])
     types = type_list(settings["types"])
     filter = settings["filter"]
+    start = position("start", settings["from"])
     differs = False
     try:
         wanted = {"qos": qos, "types": types, "filter": (filter or None) if update else filter}
-        await _call(session, "PUT", path, "created", {**settings, **wanted})
+        await _call(session, "PUT", path, "created", {"from": start, **wanted})
     except AqueductError as error:
         differs = update and error.code == "proxy_exists"
         if not differs:
@@ -103,8 +108,30 @@ def type_list(types: str | Sequence[str] | None) -> list[str]:
     return [_json.plain(name) for name in listed]
 
 
+def position(option: str, value: Position | None) -> Any:
+    """The option `start` or `until` as a node takes it."""
+    if isinstance(value, datetime):
+        if value.utcoffset() is None:
+            raise TypeError(f"`{option}` must be a datetime with a time zone, not {value!r}")
+        return value.isoformat()
+    if isinstance(value, timedelta):
+        if value > timedelta(0):
+            raise ValueError(f"`{option}` must be a negative timedelta, which means that long ago")
+        return f"-{_duration(-value)}"
+    return _json.plain(value)
+
+
+def _duration(value: timedelta) -> str:
+    # It rounds up, because 0 turns many properties off.
+    return f"{-(-value // MILLISECOND)}ms"
+
+
 def _present(qos: Qos | None) -> dict[str, str | int | bool]:
-    return {name: value for name, value in dict(qos or {}).items() if value is not None}
+    return {
+        name: _duration(value) if isinstance(value, timedelta) else value
+        for name, value in dict(qos or {}).items()
+        if value is not None
+    }
 
 
 async def _call(session: Session, method: str, path: str, expect: str, body: Any) -> None:

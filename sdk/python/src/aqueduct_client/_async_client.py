@@ -10,7 +10,7 @@ from typing import Any
 from typing_extensions import Self, Unpack
 
 from . import _admin, _schedules, _subjects
-from ._admin import Backlog, Qos
+from ._admin import Backlog, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -45,7 +45,7 @@ class AsyncClient:
         token: str | None = None,
         *,
         ca: str | os.PathLike[str] | None = None,
-        timeout: float | None = TIMEOUT,
+        timeout: float | timedelta | None = TIMEOUT,
         http_proxy: str | None = None,
         json_default: Default | None = None,
     ) -> None:
@@ -80,7 +80,7 @@ class AsyncClient:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: str | int | None = "new",
+        start: Position | None = "new",
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
@@ -89,6 +89,7 @@ class AsyncClient:
         `update` set.
 
         A new one starts at `start`: "new", "all", a sequence, a time such as "-2h", or "last:100".
+        A time may also be a `datetime` with a time zone, or a negative `timedelta`.
         """
         settings = {"qos": qos, "from": start, "types": types, "filter": filter}
         path = proxy_route(channel, proxy)
@@ -274,8 +275,8 @@ class AsyncClient:
         self,
         channel: str,
         *,
-        start: str | int | None = "new",
-        until: str | int | None = None,
+        start: Position | None = "new",
+        until: Position | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> AsyncGenerator[Event | Gap, None]:

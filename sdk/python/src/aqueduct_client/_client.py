@@ -10,7 +10,7 @@ from typing import Any
 from typing_extensions import Self, Unpack
 
 from . import _admin, _schedules, _subjects
-from ._admin import Backlog, Qos
+from ._admin import Backlog, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -40,7 +40,7 @@ class Client:
         token: str | None = None,
         *,
         ca: str | os.PathLike[str] | None = None,
-        timeout: float | None = TIMEOUT,
+        timeout: float | timedelta | None = TIMEOUT,
         http_proxy: str | None = None,
         json_default: Default | None = None,
     ) -> None:
@@ -73,7 +73,7 @@ class Client:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: str | int | None = "new",
+        start: Position | None = "new",
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
@@ -228,8 +228,8 @@ class Client:
         self,
         channel: str,
         *,
-        start: str | int | None = "new",
-        until: str | int | None = None,
+        start: Position | None = "new",
+        until: Position | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
     ) -> Generator[Event | Gap, None, None]:

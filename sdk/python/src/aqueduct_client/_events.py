@@ -320,7 +320,10 @@ class Delivery(Event):
 
 @dataclass(frozen=True)
 class Gap:
-    """Events that a stream has missed: `first` to `last`, or the end of a removed channel."""
+    """Events that a stream has missed: `first` to `last`, or the end of a removed channel.
+
+    With neither, events from the time in `start` on may no longer be retained.
+    """
 
     first: int | None = None
     last: int | None = None

@@ -10,6 +10,7 @@ import os
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
 from typing import Any
 
 from ._address import Address
@@ -80,7 +81,7 @@ class Nodes:
         urls: str | Sequence[str],
         token: str | None,
         ca: str | os.PathLike[str] | None,
-        timeout: float | None,
+        timeout: float | timedelta | None,
         http_proxy: str | None,
     ) -> None:
         listed = urls.split(",") if isinstance(urls, str) else urls or ()

@@ -59,6 +59,11 @@ def _quote(name: str) -> str:
     return quote(name, safe="")
 
 
+def _is_stream(response: Response) -> bool:
+    media = response.headers.get("content-type", "").partition(";")[0]
+    return response.status == 200 and media == EVENT_STREAM
+
+
 class Unwanted(Exception):
     """A request has ended because of its `is_unwanted`."""
 
@@ -240,10 +245,12 @@ class Session:
             response = exchange.response
             await exchange.read(request.wait + silence_max, deadline)
             silence = time.monotonic() - exchange.last_progress - request.wait
-            while not response.is_complete:
-                media = response.headers.get("content-type", "").partition(";")[0]
-                if response.status == 200 and media == request.expect == EVENT_STREAM:
+            while True:
+                # A stream with an end may have arrived whole.
+                if request.expect == EVENT_STREAM and _is_stream(response):
                     return node, exchange
+                if response.is_complete:
+                    break
                 await exchange.read(silence_max, deadline)
         except BaseException as error:
             socket.close()

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from urllib.parse import urlencode
 
 from . import _json
-from ._admin import type_list
+from ._admin import Position, position, type_list
 from ._connections import Exchange, Silence
 from ._errors import AqueductError
 from ._events import Event, Gap, read_event
@@ -24,16 +24,19 @@ class Stream:
     def __init__(
         self,
         path: str,
-        start: str | int | None,
-        until: str | int | None,
+        start: Position | None,
+        until: Position | None,
         types: str | Sequence[str] | None,
         filter: str | None,
     ) -> None:
-        selection = [("from", "new" if start is None else start), ("filter", filter or "")]
+        begin = "new" if start is None else position("start", start)
+        selection = [("from", begin), ("filter", filter or "")]
         selection += [("type", name) for name in type_list(types)]
         self._path = path
         self._query = urlencode([(name, _json.plain(value)) for name, value in selection])
-        self._until = "" if until is None else str(_json.plain(until))
+        self._until = "" if until is None else str(position("until", until))
+        # Release 0.4.0 took `time:` without `until`, and its programs expect sequences in a gap.
+        self._takes_start_gap = bool(self._until) or not str(begin).lower().startswith("time:")
         # What `until` came to at the node. Unlike "now", it stays the same on the next connection.
         self._end = ""
         self._has_ended = False
@@ -131,6 +134,8 @@ class Stream:
             self._items.append(read_event(data))
         elif name == "gap":
             self._items.append(Gap(data["first"], data["last"]))
+        elif name == "start_gap" and self._takes_start_gap:
+            self._items.append(Gap())
         elif name == "warning":
             session.nodes.warn(data)
         elif name == "filter_errors":

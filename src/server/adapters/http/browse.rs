@@ -18,8 +18,10 @@ use super::extract::{Json, Path, wants_stream};
 use super::pull::in_range;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, stream};
+use crate::client::SubscribeOptions;
 use crate::core::access::Need;
 use crate::core::filter::Origin;
+use crate::support::reports::Until;
 use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
@@ -34,7 +36,8 @@ struct EventListing {
     events: Vec<ListedEvent>,
     /// The `from` of the next page.
     next: u64,
-    /// The sequence of the channel's next event. The last page has it as `next`.
+    /// The sequence of the channel's next event, or the one after `until` if that is lower. The last page
+    /// has it as `next`.
     end: u64,
     /// The sequence of the oldest retained event.
     first_retained: u64,
@@ -55,9 +58,9 @@ struct EventListing {
 /// A page ends with the event that brings it to 1 MiB. With `Accept: text/event-stream` the answer is a
 /// stream of server-sent events instead: each message has the sequence as `id` and an element of `events`
 /// as `data`. The event `position` has the id to resume from, `gap` names sequences that are no longer
-/// retained, `filter_errors` counts failures of the filter, `warning` is an element of `warnings`, and `end`
-/// has the error that ends the stream, or `{}` at `until`. A stream's token may also be the parameter
-/// `access_token`.
+/// retained, `start_gap` says that events from the time in `from` on may no longer be retained,
+/// `filter_errors` counts failures of the filter, `warning` is an element of `warnings`, and `end` has the
+/// error that ends the stream, or `{}` at `until`. A stream's token may also be the parameter `access_token`.
 #[utoipa::path(
     get,
     path = "/v1/channels/{channel}/events",
@@ -69,8 +72,8 @@ struct EventListing {
             "`all`, `new`, a sequence, `last:100`, or a time such as `-2h` or `2027-01-31T12:00:00Z`. \
              Default: `all`, and `new` for a stream"),
         ("until" = Option<String>, Query, example = "now", description =
-            "Ends a stream: after a sequence, before the first event later than a time, or with `now` after \
-             the events that the channel has. To resume, pass the answer's header `Aqueduct-Until`"),
+            "Ends the events: after a sequence, before the first event later than a time, or with `now` after \
+             those that the channel has. To resume a stream, pass the answer's header `Aqueduct-Until`"),
         ("max" = Option<u64>, Query, minimum = 1, description =
             "Events per page: at most 1,000, and 100 by default. A stream ends after so many"),
         ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
@@ -93,12 +96,17 @@ async fn events(
 ) -> Result<Response, ApiError> {
     caller.require(Need::Data(Right::Read, &channel)).await?;
     let mut warnings = Warnings::default();
-    let is_stream = wants_stream(&headers);
-    let selection = Selection::parse(&uri, is_stream, &mut warnings)?;
-    if is_stream {
+    let selection = Selection::parse(&uri, true, &mut warnings)?;
+    if wants_stream(&headers) {
         return stream::open(caller, channel, selection, warnings, &headers).await;
     }
-    let query = page_query(selection)?;
+    let until = selection.until;
+    let mut query = page_query(selection)?;
+    if let Some(end) = until {
+        let options = SubscribeOptions::default();
+        let until = Box::pin(Until::resolve(caller.admin(), &channel, end, &options, None)).await?;
+        query.end = until.last_seq().checked_add(1);
+    }
     let page = caller.admin().events(&channel, &query).await?.value;
     Ok(page_answer(&caller, page, warnings).await)
 }

@@ -28,6 +28,7 @@ use crate::client::{Delivery, SubscribeOptions, Subscriber};
 use crate::core::filter::Origin;
 use crate::support::reports::{Until, start_warnings};
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
+use crate::wire::admin::EventQuery;
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
 /// A reader may ask for a shorter one, to notice sooner that its node hangs.
@@ -67,9 +68,12 @@ pub async fn open(
             Some(end) => Some(Until::resolve(caller.admin(), &channel, end, &options, None).await?),
             None => None,
         };
-        Ok::<_, ApiError>((subscriber, place, until.map(Box::new)))
+        // After the attach, so that no event can go unreported in between.
+        let has_start_gap =
+            seen.is_none() && may_lack_start(&caller, &channel, options.from).await?;
+        Ok::<_, ApiError>((subscriber, place, until.map(Box::new), has_start_gap))
     };
-    let (subscriber, place, until) = tokio::select! { biased;
+    let (subscriber, place, until, has_start_gap) = tokio::select! { biased;
         reason = caller.ended() => return Err(reason.into()),
         begun = Box::pin(begin) => begun?,
     };
@@ -82,6 +86,7 @@ pub async fn open(
         channel_id: id,
         origin,
         seen,
+        has_start_gap,
         left,
         until,
         filter_errors: 0,
@@ -166,6 +171,23 @@ async fn attach(
     Ok((place.resume(channel.clone(), options, seen).await?, place))
 }
 
+/// Whether events from a time on may be gone. The time of a deleted event is not kept, so only a retained
+/// event just before the start shows that none is.
+async fn may_lack_start(caller: &Caller, channel: &Name, start: Start) -> Result<bool, ApiError> {
+    if !matches!(start, Start::Time(_)) {
+        return Ok(false);
+    }
+    let admin = caller.admin();
+    let mut query = EventQuery::default();
+    (query.from, query.max) = (start, Some(0));
+    let before = admin.events(channel, &query).await?.value.next.saturating_sub(1);
+    if before == 0 {
+        return Ok(false);
+    }
+    query.from = Start::Seq(before);
+    Ok(admin.events(channel, &query).await?.value.next > before)
+}
+
 /// Turns what a subscriber receives into messages.
 struct Feed {
     subscriber: Subscriber,
@@ -174,6 +196,8 @@ struct Feed {
     origin: Origin,
     /// The position that the reader resumes after.
     seen: Option<Seq>,
+    /// Whether events from the start's time on may be gone.
+    has_start_gap: bool,
     /// The events that are still wanted.
     left: u64,
     /// Boxed, since most streams have no end.
@@ -192,6 +216,10 @@ impl Feed {
     ) -> Result<(), Rejection> {
         let mut text = Text::default();
         warnings.iter().for_each(|warning| text.message(Some("warning"), None, warning));
+        // Before the position, because a reader that resumes is not told again.
+        if self.has_start_gap {
+            text.message(Some("start_gap"), None, &json!({}));
+        }
         self.keep_alive(&mut text);
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();

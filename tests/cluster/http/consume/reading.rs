@@ -102,6 +102,47 @@ async fn a_stream_ends_at_until() {
 }
 
 #[tokio::test]
+async fn a_listing_ends_at_until() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    publish(&cluster, 4).await;
+    let http = &nodes(&cluster)[0];
+    for (query, seqs, next, end) in [
+        ("from=1&until=2", vec![1, 2], 3, 3),
+        ("until=3&max=2", vec![1, 2], 3, 4),
+        ("from=3&until=now", vec![3, 4], 5, 5),
+        ("from=3&until=99", vec![3, 4], 5, 5),
+        ("until=-1h", vec![], 1, 1),
+    ] {
+        let page = http.get(&format!("{EVENTS}?{query}")).await.json(200);
+        assert_eq!(column(&list(&page["events"]), "seq"), seqs, "{query}");
+        assert_eq!((&page["next"], &page["end"]), (&json!(next), &json!(end)), "{query}");
+        assert_eq!(page.get("warnings"), None, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_says_when_events_from_its_start_time_on_may_be_gone() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs --history-events 3").await;
+    publish(&cluster, 3).await;
+    let http = &nodes(&cluster)[0];
+    assert_eq!(Stream::open(http, "from=-2h").await.seqs(3).await, [1, 2, 3]);
+
+    publish(&cluster, 2).await;
+    let mut stream = Stream::open(http, "from=-2h").await;
+    assert_eq!(stream.message().await.unwrap().0, "warning");
+    assert_eq!(stream.message().await, Some(("start_gap".into(), json!({}))));
+    assert_eq!(stream.seqs(3).await, [3, 4, 5]);
+    let mut resumed = Stream::open(&http.header("last-event-id", "3"), "from=-2h").await;
+    assert_eq!(resumed.seqs(2).await, [4, 5]);
+
+    // The event before this start is retained.
+    let mut later = Stream::open(http, "from=%2B1s&until=now").await;
+    assert_eq!(later.next().await, Some(("end".into(), json!({}))));
+}
+
+#[tokio::test]
 async fn listings_select_and_go_page_by_page() {
     let cluster = cluster(1, &[]).await;
     run(&cluster, "channel create jobs").await;

@@ -7,7 +7,6 @@ from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 
-from .._admin import Qos
 from .._client import Client
 
 PROXY = "workers"
@@ -63,7 +62,7 @@ class Options:
             )
         return name
 
-    def qos(self, queue: str) -> Qos:
+    def qos(self, queue: str) -> dict[str, Any]:
         """The properties of a queue's proxy."""
         own = self["QOS"].get(queue, {})
         return {"order_policy": "priority", "max_deliveries": self["MAX_ATTEMPTS"], **own}

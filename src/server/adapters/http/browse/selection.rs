@@ -13,7 +13,7 @@ use crate::types::{Start, TypePattern, parse};
 #[derive(Debug, Default, PartialEq)]
 pub struct Selection {
     pub from: Option<Start>,
-    /// Only a stream has an end.
+    /// A listing of subjects has no end.
     pub until: Option<End>,
     pub max: Option<u64>,
     pub types: Vec<TypePattern>,
@@ -24,16 +24,16 @@ impl Selection {
     /// Reads the parameters of a query. An empty value, as a form sends it, counts as none.
     pub fn parse(
         uri: &Uri,
-        is_stream: bool,
+        takes_until: bool,
         warnings: &mut Warnings,
     ) -> Result<Selection, ApiError> {
         let mut selection = Selection::default();
         for parameter in parameters(uri).filter(|parameter| parameter.name != ACCESS_TOKEN) {
             let name = parameter.name.as_str();
-            let is_known =
-                ["from", "max", "type", "filter"].contains(&name) || (is_stream && name == "until");
+            let is_known = ["from", "max", "type", "filter"].contains(&name)
+                || (takes_until && name == "until");
             if !is_known {
-                let until = if is_stream { "until, " } else { "" };
+                let until = if takes_until { "until, " } else { "" };
                 warnings.add(parameter.ignored(&format!("from, {until}max, type and filter")));
                 continue;
             }
@@ -78,7 +78,9 @@ fn position<T>(
     text: &str,
     parse: fn(&str, u64) -> Result<T, ParseError>,
 ) -> Result<T, ApiError> {
-    parse(text, now_ms()).map_err(|why| invalid(name, &why).hint("in a query, write + as %2B"))
+    // A `+` that was not encoded arrives as a space.
+    let hint = if text.contains(' ') { "in a query, write + as %2B" } else { "" };
+    parse(text, now_ms()).map_err(|why| invalid(name, &why).hint(hint))
 }
 
 #[cfg(test)]
@@ -112,6 +114,14 @@ mod tests {
             ["from=-1", "until=all", "from=time:x", "from=1&from=2", "max=0", "max=x", "type=%FF"]
         {
             assert_eq!(parse(query).unwrap_err().status, 400, "{query}");
+        }
+    }
+
+    #[test]
+    fn only_a_position_with_a_space_gets_the_hint_about_plus() {
+        assert!(parse("from=soon+01:00").unwrap_err().hint.contains("%2B"));
+        for query in ["from=soon", "until=all", "from=soon%2B01:00"] {
+            assert_eq!(parse(query).unwrap_err().hint, "", "{query}");
         }
     }
 }
