@@ -30,15 +30,20 @@ impl<N: Net> AdminContext<N> {
     ) -> Effects {
         let mut steps = Vec::new();
         for (index, request) in requests.into_iter().enumerate() {
+            let start = match &request {
+                Request::Events { channel, query } => Some((channel, query.from)),
+                Request::Seek { channel, start, .. } => Some((channel, *start)),
+                _ => None,
+            };
+            // Without its records, a time in a sealed page counts as that page's beginning.
+            if let Some((channel, start @ Start::Time(_))) = start
+                && let Err(rejection) = self.load_start(channel, start).await
+            {
+                return refused(index, rejection);
+            }
             if let Request::Events { channel, query } = request {
                 steps.push((index, Step::Read(channel, query.from)));
                 continue;
-            }
-            // Without its records, a time in a sealed page counts as that page's beginning.
-            if let Request::Seek { channel, start: start @ Start::Time(_), .. } = &request
-                && let Err(rejection) = self.load_start(channel, *start).await
-            {
-                return refused(index, rejection);
             }
             match self.draft(caller, request) {
                 Ok(draft) => steps.extend(draft.map(|draft| (index, Step::Change(draft)))),
