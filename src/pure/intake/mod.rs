@@ -35,6 +35,10 @@ use crate::types::{ChannelId, LaneId, Timestamp, limits};
 #[cfg(test)]
 mod tests;
 
+/// The emptied queues of each kind that are kept, and the most items that a kept one has room for.
+const SPARE_QUEUES_MAX: usize = 1024;
+const SPARE_ITEMS_MAX: usize = 4;
+
 /// The queue has no room for this item now; offer it again later, or refuse it upstream as
 /// `overloaded`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -92,10 +96,13 @@ pub struct Intake<T> {
     /// Exactly the submitters that have items.
     queues: BTreeMap<Submitter, Queue<T>>,
     /// Exactly the groups that have such submitters.
-    policy_queues: BTreeMap<Option<ChannelId>, PolicyQueue>,
+    policy_queues: BTreeMap<Option<ChannelId>, Box<PolicyQueue>>,
     turns: RoundRobin<Option<ChannelId>>,
     /// Statistics of the newest lanes.
     stats: BTreeMap<LaneId, LaneTurns>,
+    /// Emptied queues, for reuse. With many channels, each item would otherwise allocate both kinds.
+    spare_queues: Vec<VecDeque<(u64, usize, T)>>,
+    spare_policy_queues: VecDeque<Box<PolicyQueue>>,
 }
 
 /// The submitters that wait under one policy.
@@ -104,6 +111,13 @@ struct PolicyQueue {
     order: Scheduler<Submitter>,
     /// The submitter whose turn was interrupted by the end of a batch.
     current: Option<Submitter>,
+}
+
+impl Default for PolicyQueue {
+    fn default() -> PolicyQueue {
+        let order = Scheduler::with_turn(Policy::default(), limits::INTAKE_QUANTUM_BYTES);
+        PolicyQueue { order, current: None }
+    }
 }
 
 #[derive(Debug)]
@@ -134,6 +148,8 @@ impl<T> Intake<T> {
             policy_queues: BTreeMap::new(),
             turns: RoundRobin::default(),
             stats: BTreeMap::new(),
+            spare_queues: Vec::new(),
+            spare_policy_queues: VecDeque::new(),
         }
     }
 
@@ -157,15 +173,13 @@ impl<T> Intake<T> {
             };
             return Err((full, item));
         }
-        let new = || Queue { items: VecDeque::new(), deficit: 0, used: 0 };
+        let new =
+            || Queue { items: self.spare_queues.pop().unwrap_or_default(), deficit: 0, used: 0 };
         self.queues.entry(submitter).or_insert_with(new).items.push_back((source, charge, item));
         *self.held.entry(source).or_default() += charge;
         self.bytes += charge;
         self.items += 1;
-        let policy_queue = || PolicyQueue {
-            order: Scheduler::with_turn(Policy::default(), limits::INTAKE_QUANTUM_BYTES),
-            current: None,
-        };
+        let policy_queue = || self.spare_policy_queues.pop_back().unwrap_or_default();
         let policy_queue = self.policy_queues.entry(submitter.group()).or_insert_with(policy_queue);
         if !policy_queue.order.contains(submitter) {
             policy_queue.order.insert(submitter, Claim::default(), now);
@@ -290,14 +304,21 @@ impl<T> Intake<T> {
         if !saves_up {
             queue.deficit = 0;
         }
-        if !still {
-            self.queues.remove(&submitter);
+        if !still
+            && let Some(Queue { items, .. }) = self.queues.remove(&submitter)
+            && items.capacity() <= SPARE_ITEMS_MAX
+            && self.spare_queues.len() < SPARE_QUEUES_MAX
+        {
+            self.spare_queues.push(items);
         }
         if let Some(policy_queue) = self.policy_queues.get_mut(&group) {
             policy_queue.current = None;
             policy_queue.order.served(submitter, used, still, now);
             if policy_queue.order.is_empty() {
-                self.policy_queues.remove(&group);
+                policy_queue.order.set_policy(Policy::default());
+                let has_room = self.spare_policy_queues.len() < SPARE_QUEUES_MAX;
+                self.spare_policy_queues
+                    .extend(self.policy_queues.remove(&group).filter(|_| has_room));
                 self.turns.pop();
                 return;
             }

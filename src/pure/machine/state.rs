@@ -202,7 +202,7 @@ impl Machine {
     pub fn supply(&self, id: LaneId) -> Result<LaneQos, Rejection> {
         let lane = self.lane(id).ok_or_else(unknown_lane)?;
         let channel = self.channel(lane.channel()).ok_or_else(unknown_lane)?;
-        let supply = self.lane_qos(channel, lane)?;
+        let supply = Machine::lane_qos(channel, lane)?;
         self.check_quota_bytes(channel)?;
         match channel.is_full() {
             true => Err(channel_full(channel)),

@@ -164,7 +164,6 @@ impl Machine {
 
     /// The effective QoS of a lane; refused if the lane or its admin is suspended.
     pub(in crate::machine) fn lane_qos(
-        &self,
         channel: &Channel,
         lane: &Lane,
     ) -> Result<LaneQos, Rejection> {

@@ -13,6 +13,9 @@ impl Machine {
     /// Settles newly accepted events as `skipped` for the proxies that lead back. Left pending
     /// behind a stalled bridge, they would take up room for nothing.
     pub(super) fn skip_loops(&mut self, publish: &Publish, answer: &Published) {
+        if self.bridges.is_empty() && self.member_clusters.is_empty() {
+            return;
+        }
         let outbound_proxies = self.outbound_proxies(publish);
         if outbound_proxies.is_empty() {
             return;

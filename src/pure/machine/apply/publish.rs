@@ -20,8 +20,9 @@ use crate::types::{
 impl Machine {
     /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
     pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
-        let channel = self.channel(publish.channel);
-        let channel = channel.ok_or_else(unknown_channel)?;
+        let offset = self.time_offset();
+        let backlogs = self.bridged_backlogs(publish);
+        let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
             let message = format!(
                 "events of best-effort channel '{}' are not written to the log",
@@ -29,7 +30,8 @@ impl Machine {
             );
             return Err(Rejection::new(Code::NotAllowed, message));
         }
-        let lane = self.lane(publish.lane).filter(|lane| lane.channel() == publish.channel);
+        let lane =
+            self.lanes.get_mut(&publish.lane).filter(|lane| lane.channel() == publish.channel);
         let lane = lane.ok_or_else(unknown_lane)?;
         if publish.epoch != lane.epoch() {
             return Err(fenced(lane, publish.epoch));
@@ -42,16 +44,9 @@ impl Machine {
                 "lane sequences count from 1 to 2^64 - 2",
             ));
         }
-        let supply = self.lane_qos(channel, lane);
-        let offset = self.time_offset();
-        let backlogs = self.bridged_backlogs(publish);
+        let supply = Machine::lane_qos(channel, lane);
         let mut answer = Published::default();
         let repeated = repeat(lane, publish, &mut answer);
-        let (Some(lane), Some(channel)) =
-            (self.lanes.get_mut(&publish.lane), self.channels.get_mut(&publish.channel))
-        else {
-            return Err(unknown_lane());
-        };
         let lane = Arc::make_mut(lane);
         lane.last_used = self.stamp;
         if answer.refused.is_none() && repeated < publish.count {
@@ -70,7 +65,9 @@ impl Machine {
             );
             if answer.runs.iter().any(|run| !run.duplicate) {
                 self.touched.insert(publish.channel);
-                self.skip_cancelled(publish.channel);
+                if channel.has_cancelled() {
+                    self.skip_cancelled(publish.channel);
+                }
                 self.skip_loops(publish, &answer);
             }
         }

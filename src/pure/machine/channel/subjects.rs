@@ -261,6 +261,11 @@ impl Channel {
         }
     }
 
+    /// Whether [`Channel::take_cancelled`] or [`Channel::take_late`] has any event.
+    pub(in crate::machine) fn has_cancelled(&self) -> bool {
+        !(self.subject_counts.unsettled.is_empty() && self.subject_counts.late.is_empty())
+    }
+
     /// The superseded events that came late since the last call.
     pub(in crate::machine) fn take_late(&mut self) -> Vec<LateEvent> {
         std::mem::take(&mut self.subject_counts.late)
