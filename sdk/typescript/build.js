@@ -14,6 +14,9 @@ const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarge
 mkdirSync("dist/cjs", { recursive: true });
 for (const name of readdirSync("dist").filter((name) => /\.(js|ts)$/.test(name))) {
   const text = readFileSync(`dist/${name}`, "utf8");
-  writeFileSync(`dist/cjs/${name}`, name.endsWith(".js") ? ts.transpileModule(text, { compilerOptions }).outputText : text);
+  writeFileSync(
+    `dist/cjs/${name}`,
+    name.endsWith(".js") ? ts.transpileModule(text, { compilerOptions }).outputText : text,
+  );
 }
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');

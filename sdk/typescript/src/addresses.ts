@@ -51,7 +51,8 @@ export function addresses(urls: string | readonly string[], token = "", ca?: str
   const listed = typeof urls === "string" ? urls.split(",") : (urls ?? []);
   const texts = [...new Set(listed.map((url) => String(url ?? "").trim()))].filter((url) => url);
   if (texts.length === 0) throw new TypeError("give the URL of at least one node, such as http://127.0.0.1:7403");
-  if (/[^\t\x20-\x7e\x80-\xff]/.test(token.trim())) throw new TypeError("the token has a character that no token has, such as a line break");
+  if (/[^\t\x20-\x7e\x80-\xff]/.test(token.trim()))
+    throw new TypeError("the token has a character that no token has, such as a line break");
   const authority = ca === undefined ? undefined : new Authority(ca);
   return texts.map((text, index) => {
     const full = text.includes("://") ? text : `${authority ? "https" : "http"}://${text}`;

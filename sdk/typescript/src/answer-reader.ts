@@ -65,7 +65,8 @@ export class AnswerReader {
     const end = bytes.indexOf(ending, at, "latin1");
     if (end < 0) {
       this.#rest = bytes.subarray(at);
-      if (isHead && !VERSION.startsWith(this.#rest.toString("latin1", 0, VERSION.length))) throw malformed("first line");
+      if (isHead && !VERSION.startsWith(this.#rest.toString("latin1", 0, VERSION.length)))
+        throw malformed("first line");
       if (this.#rest.length > HEAD_BYTES_MAX) throw malformed(`long ${this.#next}`);
       return bytes.length;
     }
@@ -86,7 +87,8 @@ export class AnswerReader {
     }
     this.repeated = fields.has("aqueduct-repeated");
     this.#next = "nothing";
-    if (this.status !== 204 && this.status !== 304) this.#expectBody(fields.get("content-length"), fields.get("transfer-encoding"));
+    if (this.status !== 204 && this.status !== 304)
+      this.#expectBody(fields.get("content-length"), fields.get("transfer-encoding"));
     const seconds = fields.get("keep-alive")?.match(/timeout=(\d+)/)?.[1];
     // With a second to spare, no request meets the server's close.
     if (seconds) this.idleMs = Math.max(Number(seconds) - 1, 0) * 1_000;

@@ -8,7 +8,10 @@ export function typeName(value: unknown): string {
 }
 
 /** The options that are neither null nor undefined. Refuses a misspelled one. */
-export function given<T extends object>(options: T | null | undefined, known: readonly (keyof T & string)[]): Partial<T> {
+export function given<T extends object>(
+  options: T | null | undefined,
+  known: readonly (keyof T & string)[],
+): Partial<T> {
   const present: Partial<T> = {};
   if (options === undefined || options === null) return present;
   checkRecord("the options", options);
@@ -33,7 +36,8 @@ function checkRecord(what: string, value: object): void {
 
 /** Refuses an option that is given with another type. */
 export function checkType(what: string, value: unknown, type: "boolean" | "function" | "number" | "string"): void {
-  if (value !== undefined && typeof value !== type) throw new TypeError(`${what} must be a ${type}, not of type ${typeName(value)}`);
+  if (value !== undefined && typeof value !== type)
+    throw new TypeError(`${what} must be a ${type}, not of type ${typeName(value)}`);
 }
 
 /** The text of an id, a key or a name. Refuses a value whose text is also that of other values. */
@@ -44,7 +48,10 @@ export function distinctText(what: string, value: unknown): string {
     const text = String(value);
     // The text of a Date has no milliseconds, and that of a Buffer replaces bytes that are not UTF-8.
     const losesParts = types.isDate(value) ? value.getMilliseconds() !== 0 : /\[object |\uFFFD/.test(text);
-    if (Array.isArray(value)) value.filter((part) => typeof part === "function" || types.isDate(part)).forEach((part) => distinctText(what, part));
+    if (Array.isArray(value))
+      value
+        .filter((part) => typeof part === "function" || types.isDate(part))
+        .forEach((part) => distinctText(what, part));
     if (!losesParts) return text;
   }
   throw new TypeError(`${what} must be text or a finite number: this ${typeName(value)} has no text of its own`);

@@ -51,7 +51,14 @@ export class Attempt {
     const { channel, proxy } = task.source;
     this.#job = job;
     this.#close = close;
-    this.#fields = { channel: String(channel), proxy: String(proxy), type: job.type, id: job.id, attempt: job.delivery, seq: job.seq };
+    this.#fields = {
+      channel: String(channel),
+      proxy: String(proxy),
+      type: job.type,
+      id: job.id,
+      attempt: job.delivery,
+      seq: job.seq,
+    };
     this.#name = `delivery ${job.delivery} of event ${job.seq}`;
   }
 
@@ -81,7 +88,8 @@ export class Attempt {
       verdict = this.#verdictFor(new AqueductError(refusal.problem, refusal.status));
     }
     const isSettled = await source.leases.settle(pulled, verdict);
-    const mayBeDead = verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
+    const mayBeDead =
+      verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
     if (isSettled && mayBeDead) await this.shared.results?.publishFailure(this.#fields);
     return true;
   }

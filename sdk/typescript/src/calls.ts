@@ -45,7 +45,11 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
   for (let attempts = 1; ; attempts++) {
     signal?.throwIfAborted();
     // An attempt at a full channel is not cut short, which would make its outcome unknown.
-    const outcome: Outcome<T> = await within(wasFull ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN), attempt, signal);
+    const outcome: Outcome<T> = await within(
+      wasFull ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN),
+      attempt,
+      signal,
+    );
     if ("value" in outcome) return outcome.value;
     signal?.throwIfAborted();
     const { status = 0 } = outcome;
@@ -55,7 +59,8 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
     // The message names the node. If the certificates were right once, they may be in the middle of a renewal.
     if (problem.code === "untrusted" && !nodes.hasAnswered) untrusted = (untrusted ?? new Set()).add(problem.message);
     const isForeign = problem.code === "bad_answer" && status < 500;
-    const isWrongAddress = isForeign && !nodes.hasAnswered && attempts >= nodeCount && now() - began >= WRONG_ADDRESS_MS;
+    const isWrongAddress =
+      isForeign && !nodes.hasAnswered && attempts >= nodeCount && now() - began >= WRONG_ADDRESS_MS;
     const isFinal = outcome.isFinal || isWrongAddress || untrusted?.size === nodeCount;
     const isFirstRound = attempts < nodeCount && !wasFull;
     const pauseMs = isFirstRound ? 0 : Math.min(50 * attempts, PAUSE_MS_MAX) * (1 + Math.random());
@@ -63,7 +68,8 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
       const error = new AqueductError(problem, outcome.status, outcome.results);
       throw (isFinal || wasFull || isForeign) && !mayHaveEffect ? error : new OutcomeUnknown(error);
     }
-    if ((attempts - nodeCount - 1) % ATTEMPTS_PER_WARNING === 0) nodes.log.warn({ message: problem.message, hint: "trying again" });
+    if ((attempts - nodeCount - 1) % ATTEMPTS_PER_WARNING === 0)
+      nodes.log.warn({ message: problem.message, hint: "trying again" });
     if (pauseMs > 0) await pause(pauseMs, signal);
   }
 }

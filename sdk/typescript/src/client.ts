@@ -11,13 +11,28 @@ import { warnOfOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
 import { acceptedIn, result, type ResultOptions } from "./results.js";
-import { ensureSchedule, removeSchedule, runSchedule, SCHEDULE_OPTIONS, schedules, switchSchedule } from "./schedules.js";
+import {
+  ensureSchedule,
+  removeSchedule,
+  runSchedule,
+  SCHEDULE_OPTIONS,
+  schedules,
+  switchSchedule,
+} from "./schedules.js";
 import type { Schedule, ScheduleOptions } from "./schedules.js";
 import { backlogOf, ensureChannel, ensureProxy, reportRequest } from "./settings.js";
 import type { Backlog, ChannelOptions, ProxyOptions } from "./settings.js";
 import { Slots } from "./slots.js";
 import { stream, type StreamOptions } from "./stream.js";
-import { cancel, last, subjects, type Cancellation, type CancelOptions, type LastOptions, type SubjectsOptions } from "./subjects.js";
+import {
+  cancel,
+  last,
+  subjects,
+  type Cancellation,
+  type CancelOptions,
+  type LastOptions,
+  type SubjectsOptions,
+} from "./subjects.js";
 import { eventAttributes, inSendSpan } from "./tracing.js";
 import { transact, type TransactionOptions } from "./transactions.js";
 import { Worker, type WorkOptions, type WorkSource } from "./worker.js";
@@ -57,7 +72,13 @@ export class Client {
 
   /** `urls` are the `http` addresses of the nodes, as a list or with commas. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    const { token, ca, timeoutMs: timeout = 60_000, log, toJson } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
+    const {
+      token,
+      ca,
+      timeoutMs: timeout = 60_000,
+      log,
+      toJson,
+    } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
     checkType("token", token || undefined, "string");
     checkType("log", log, "function");
     checkType("toJson", toJson, "function");
@@ -79,7 +100,13 @@ export class Client {
   }
 
   /** Creates or replaces a schedule. `schedule` is a cron expression, or an interval such as `@every 10s`. */
-  async ensureSchedule(channel: string, name: string, schedule: string, data?: unknown, options: ScheduleOptions = {}): Promise<void> {
+  async ensureSchedule(
+    channel: string,
+    name: string,
+    schedule: string,
+    data?: unknown,
+    options: ScheduleOptions = {},
+  ): Promise<void> {
     warnOfOptionsAsData(this.#nodes.log, data, options, SCHEDULE_OPTIONS);
     await ensureSchedule(this.#send, schedulePath(channel, name), schedule, data, options, this.#toJson);
   }
@@ -177,7 +204,13 @@ export class Client {
     handler: JobHandler<T> | HandlersInCall<T, Use>,
     options: WorkOptions = {},
   ): Promise<void> {
-    await new Worker(this.#nodes, this.#publisher, [[channel, proxy, handler as WorkSource[2]]], options, this.#toJson).run();
+    await new Worker(
+      this.#nodes,
+      this.#publisher,
+      [[channel, proxy, handler as WorkSource[2]]],
+      options,
+      this.#toJson,
+    ).run();
   }
 
   /** Works on several proxies, which share `concurrency`. A free slot goes to the first that has an event. */
@@ -202,7 +235,10 @@ export class Client {
   readonly #send = <T>(request: Request, signal?: AbortSignal): Promise<T> =>
     repeat<T>(
       this.#nodes,
-      (cancellation) => this.#slots.run(async () => (cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation))),
+      (cancellation) =>
+        this.#slots.run(async () =>
+          cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation),
+        ),
       { signal },
     );
 }

@@ -41,7 +41,18 @@ export interface Pulled extends Listed {
 
 /** The names of an event's data and options. */
 export const FIELDS = [
-  "data", "type", "id", "source", "subject", "key", "priority", "delayMs", "at", "expiresInMs", "contentType", "attributes",
+  "data",
+  "type",
+  "id",
+  "source",
+  "subject",
+  "key",
+  "priority",
+  "delayMs",
+  "at",
+  "expiresInMs",
+  "contentType",
+  "attributes",
 ] as const;
 /** The limits of the API on a request. */
 export const EVENTS_MAX = 1_000;
@@ -53,7 +64,12 @@ export const DEFAULT_TYPE = "event";
 const DELAY_MS_LIMIT = 31 * 365 * 86_400_000;
 
 /** Writes an event as a CloudEvent with an id and the caller's trace context. Throws for what would lose or change it. */
-export function encode(data: unknown, options: Partial<NewEvent> | undefined, toJson?: ToJson, isTraced = true): Encoded {
+export function encode(
+  data: unknown,
+  options: Partial<NewEvent> | undefined,
+  toJson?: ToJson,
+  isTraced = true,
+): Encoded {
   const event = given(options, FIELDS);
   const id = distinctText("id", event.id ?? randomUUID());
   if (id === "") throw new TypeError("id must not be empty");
@@ -94,7 +110,9 @@ function times(event: Partial<NewEvent>): { aqstartms?: string; aqtimeoutms?: nu
   const expiresInMs = Number(event.expiresInMs);
   const earliestMs = Math.max(0, (start ?? now) - now);
   if (typeof event.expiresInMs === "boolean" || !Number.isFinite(expiresInMs) || expiresInMs <= earliestMs) {
-    throw new RangeError(`expiresInMs must be a number above ${earliestMs}, or the event expires before it can be delivered`);
+    throw new RangeError(
+      `expiresInMs must be a number above ${earliestMs}, or the event expires before it can be delivered`,
+    );
   }
   return { aqstartms, aqtimeoutms: Math.max(1, Math.round(expiresInMs)) };
 }
@@ -118,7 +136,10 @@ function body(data: unknown, contentType: string | undefined): Record<string, un
   const bytes = bytesOf(data);
   if (bytes) return { datacontenttype: contentType, data_base64: bytes.toString("base64") };
   if (typeof data !== "string") return { datacontenttype: contentType ?? "application/json", data };
-  return { datacontenttype: contentType ?? "text/plain; charset=utf-8", data: isJsonType(contentType) ? new JsonText(data) : data };
+  return {
+    datacontenttype: contentType ?? "text/plain; charset=utf-8",
+    data: isJsonType(contentType) ? new JsonText(data) : data,
+  };
 }
 
 /** Whether a content type is one of JSON. */
@@ -168,7 +189,8 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
     const event = { ...given<Partial<NewEvent>>(options, FIELDS), channel, data };
     const { json } = encodeFor(event, toJson);
     const total = bytes + Buffer.byteLength(json);
-    if (encoded.length === EVENTS_MAX || total > REQUEST_BYTES_MAX) throw new RangeError("a job can publish at most 1,000 events and 16 MiB; split it");
+    if (encoded.length === EVENTS_MAX || total > REQUEST_BYTES_MAX)
+      throw new RangeError("a job can publish at most 1,000 events and 16 MiB; split it");
     bytes = total;
     published.push(event);
     encoded.push(json);
@@ -189,10 +211,29 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
  */
 export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Job<T> {
   const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
-    "id", "source", "type", "subject", "key", "attributes", "seq", "delivery", "maybeRedelivered", "fencing", "signal", "acceptedAt",
+    "id",
+    "source",
+    "type",
+    "subject",
+    "key",
+    "attributes",
+    "seq",
+    "delivery",
+    "maybeRedelivered",
+    "fencing",
+    "signal",
+    "acceptedAt",
   ]);
-  const event = parse<Listed["event"]>(encode(data, { id, source, type, subject, key, attributes }, undefined, false).json);
-  const delivery = { ...readEvent<T>({ seq: 1, event }), body: storedBody(data), delivery: 1, maybeRedelivered: false, ...rest };
+  const event = parse<Listed["event"]>(
+    encode(data, { id, source, type, subject, key, attributes }, undefined, false).json,
+  );
+  const delivery = {
+    ...readEvent<T>({ seq: 1, event }),
+    body: storedBody(data),
+    delivery: 1,
+    maybeRedelivered: false,
+    ...rest,
+  };
   // It has no client, so it publishes any type that a `toJson` could convert.
   return openJob(delivery, String).job;
 }

@@ -54,20 +54,34 @@ const outsideCalls = new AsyncResource("AqueductRequest");
 const observers = ["request.created", "request.start", "response.finish"].map((name) => channel(`http.client.${name}`));
 const isNode = !process.versions.bun && !process.versions.deno;
 /** The functions of Node.js itself, unless something has replaced them before this package was loaded. A wrapper may have their name. */
-const ownRequests = [http.request, https.request].filter((request) => isNode && request.name === "request" && /\bClientRequest\b/.test(String(request)));
+const ownRequests = [http.request, https.request].filter(
+  (request) => isNode && request.name === "request" && /\bClientRequest\b/.test(String(request)),
+);
 
 /**
  * Sends a request, and gives it up after `limitMs` without progress in either direction.
  * A short one is written to a socket, because `node:http` would take more processor time than all the rest of a call.
  */
-export function exchange(address: Address, pool: Pool, message: Message, limitMs: number, cancellation: Cancellation): Promise<Answer | Broken> {
+export function exchange(
+  address: Address,
+  pool: Pool,
+  message: Message,
+  limitMs: number,
+  cancellation: Cancellation,
+): Promise<Answer | Broken> {
   const text = isHttpIntercepted() ? undefined : shortRequest(address, message);
-  return text ? overSocket(pool, text, limitMs, cancellation) : overHttp(address, pool.agent, message, limitMs, cancellation);
+  return text
+    ? overSocket(pool, text, limitMs, cancellation)
+    : overHttp(address, pool.agent, message, limitMs, cancellation);
 }
 
 /** Whether a mock, a proxy's agent or a tracer expects to see the requests. */
 function isHttpIntercepted(): boolean {
-  return http.request !== ownRequests[0] || https.request !== ownRequests[1] || observers.some((observer) => observer.hasSubscribers);
+  return (
+    http.request !== ownRequests[0] ||
+    https.request !== ownRequests[1] ||
+    observers.some((observer) => observer.hasSubscribers)
+  );
 }
 
 /** Behind a TCP load balancer, only a new connection reaches another node. */
@@ -143,9 +157,17 @@ function overHttp(address: Address, agent: http.Agent, message: Message, limitMs
   return new Promise<Answer | Broken>((resolve) => {
     const body = Buffer.from(message.body ?? "");
     const isSecure = address.target.protocol === "https:";
-    const headers = { "content-type": "application/json", "content-length": body.length, ...address.headers, ...message.headers };
+    const headers = {
+      "content-type": "application/json",
+      "content-length": body.length,
+      ...address.headers,
+      ...message.headers,
+    };
     const path = address.prefix + message.path;
-    const open = () => untraced(() => (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers }));
+    const open = () =>
+      untraced(() =>
+        (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers }),
+      );
     const request = message.isShared ? outsideCalls.runInAsyncScope(open) : open();
     // Other tracers than OpenTelemetry add this header too, and a node would give it to all of the events.
     if (message.isShared && !request.headersSent) request.removeHeader("traceparent");
@@ -170,7 +192,11 @@ function overHttp(address: Address, agent: http.Agent, message: Message, limitMs
       const { statusCode: status = 0, socket } = response;
       silence.reset();
       response.on("error", fail);
-      if (status === 200 && message.headers?.accept === EVENT_STREAM && response.headers["content-type"]?.startsWith(EVENT_STREAM)) {
+      if (
+        status === 200 &&
+        message.headers?.accept === EVENT_STREAM &&
+        response.headers["content-type"]?.startsWith(EVENT_STREAM)
+      ) {
         return finish({ status, text: "", stream: response, silenceMs: silence.longestMs });
       }
       const parts: Buffer[] = [];
@@ -183,7 +209,12 @@ function overHttp(address: Address, agent: http.Agent, message: Message, limitMs
       });
       response.on("end", () => {
         if (needsOtherNode(status) || !request.writableEnded) socket.destroy();
-        finish({ status, text: Buffer.concat(parts).toString(), repeated: "aqueduct-repeated" in response.headers, silenceMs: silence.longestMs });
+        finish({
+          status,
+          text: Buffer.concat(parts).toString(),
+          repeated: "aqueduct-repeated" in response.headers,
+          silenceMs: silence.longestMs,
+        });
       });
     }
 

@@ -32,7 +32,10 @@ export class GeneratorError extends TypeError {
 class Watched extends Promise<unknown> {
   isAwaited = false;
 
-  override then<A, B>(onValue?: ((value: unknown) => A | PromiseLike<A>) | null, onError?: ((error: unknown) => B | PromiseLike<B>) | null) {
+  override then<A, B>(
+    onValue?: ((value: unknown) => A | PromiseLike<A>) | null,
+    onError?: ((error: unknown) => B | PromiseLike<B>) | null,
+  ) {
     this.isAwaited = true;
     return super.then(onValue, onError);
   }
@@ -47,17 +50,20 @@ function isGenerator(value: unknown): boolean {
 function checkFunction(what: string, value: unknown): void {
   if (typeof value !== "function") throw new TypeError(`${what} must be a function, not of type ${typeName(value)}`);
   if (typeName(value).endsWith("GeneratorFunction")) throw new GeneratorError();
-  if (/^class[\s{]/.test(Function.prototype.toString.call(value))) throw new TypeError(`${what} must be a function, not a class`);
+  if (/^class[\s{]/.test(Function.prototype.toString.call(value)))
+    throw new TypeError(`${what} must be a function, not a class`);
 }
 
 function byType(handlers: Handlers): JobHandler {
   // An event's type must not find what an object inherits, such as `toString`.
   const known = new Map(Object.entries(handlers));
-  if (known.size === 0) throw new TypeError("the handler must be a function, or an object with a function for each type");
+  if (known.size === 0)
+    throw new TypeError("the handler must be a function, or an object with a function for each type");
   known.forEach((handler, type) => checkFunction(`the handler of '${type}'`, handler));
   return (job) => {
     const handler = known.get(job.type);
-    if (!handler) throw new Error(`no handler for the type '${job.type}'; this worker has '${[...known.keys()].join("', '")}'`);
+    if (!handler)
+      throw new Error(`no handler for the type '${job.type}'; this worker has '${[...known.keys()].join("', '")}'`);
     return handler.call(handlers, job);
   };
 }
@@ -79,9 +85,12 @@ function wrap(inner: JobHandler, middleware: Middleware): JobHandler {
 
 /** Checks the handlers, and wraps them in the middleware, of which the first is the outermost. */
 export function compose(handlers: JobHandler | Handlers, middleware: readonly Middleware[] = []): JobHandler {
-  const handler = ["Object", "Module"].includes(typeName(handlers)) ? byType(handlers as Handlers) : (handlers as JobHandler);
+  const handler = ["Object", "Module"].includes(typeName(handlers))
+    ? byType(handlers as Handlers)
+    : (handlers as JobHandler);
   checkFunction("the handler", handler);
-  if (!Array.isArray(middleware)) throw new TypeError(`middleware must be an array, not of type ${typeName(middleware)}`);
+  if (!Array.isArray(middleware))
+    throw new TypeError(`middleware must be an array, not of type ${typeName(middleware)}`);
   return middleware.reduceRight<JobHandler>(wrap, async (job) => {
     const value = await handler(job);
     if (isGenerator(value)) throw new GeneratorError();

@@ -27,7 +27,9 @@ export class HostName {
 
   /** Says so if new connections are waiting for the name server. */
   get delay(): string | undefined {
-    return this.#running && this.#found.length === 0 ? `the DNS lookup of ${this.host} has not ended in time` : undefined;
+    return this.#running && this.#found.length === 0
+      ? `the DNS lookup of ${this.host} has not ended in time`
+      : undefined;
   }
 
   /** Begins the first lookup, so that a failover to this host need not wait for one. */
@@ -39,7 +41,13 @@ export class HostName {
   readonly lookup: LookupFunction = (_, { all }, answer) => {
     void this.#begin().then(() => {
       const [first] = this.#found;
-      if (!first) answer(Object.assign(new Error(`the DNS lookup of ${this.host} has failed: ${this.#error?.message}`), { code: this.#error?.code }), "");
+      if (!first)
+        answer(
+          Object.assign(new Error(`the DNS lookup of ${this.host} has failed: ${this.#error?.message}`), {
+            code: this.#error?.code,
+          }),
+          "",
+        );
       else if (all) answer(null, this.#found);
       else answer(null, first.address, first.family);
     });

@@ -3,7 +3,17 @@
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
 export { AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze } from "./errors.js";
-export type { Accepted, AddressedEvent, Delivery, Event, EventOptions, Gap, Job, NewEvent, Position } from "./events.js";
+export type {
+  Accepted,
+  AddressedEvent,
+  Delivery,
+  Event,
+  EventOptions,
+  Gap,
+  Job,
+  NewEvent,
+  Position,
+} from "./events.js";
 export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
 export type { JobFields } from "./log.js";

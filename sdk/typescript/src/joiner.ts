@@ -57,7 +57,13 @@ export class Joiner<T> {
 
   /** Makes one attempt for `text`, together with others of the same key. */
   attempt(key: string, text: string, cancellation: Cancellation): Promise<Outcome<T>> {
-    const queue = this.#queues.get(key) ?? { key, waiting: new Set(), waitingBytes: 0, requests: 0, isPreparing: false };
+    const queue = this.#queues.get(key) ?? {
+      key,
+      waiting: new Set(),
+      waitingBytes: 0,
+      requests: 0,
+      isPreparing: false,
+    };
     this.#queues.set(key, queue);
     return new Promise((resolve) => {
       const part = new Part(text, cancellation, resolve);

@@ -66,7 +66,8 @@ function checkKeys(map: ReadonlyMap<unknown, unknown>, result: object): void {
   if (Object.keys(result).length >= map.size) return;
   const names = new Set<string>();
   for (const name of Array.from(map.keys(), String)) {
-    if (names.has(name)) throw new TypeError(`two keys are both ${JSON.stringify(name)} in JSON, so one would be lost; rename one`);
+    if (names.has(name))
+      throw new TypeError(`two keys are both ${JSON.stringify(name)} in JSON, so one would be lost; rename one`);
     if (Object.hasOwn(result, name)) names.add(name);
   }
 }

@@ -123,7 +123,9 @@ export class Leases {
    * It carries no other verdict, because a stop cuts a pull short, and a node refuses a repeated nack.
    * Resolves without an outcome if a plain pull is to follow at once.
    */
-  async settleWith(pull: (settlement: object) => Promise<Outcome<PullAnswer>>): Promise<Outcome<PullAnswer> | undefined> {
+  async settleWith(
+    pull: (settlement: object) => Promise<Outcome<PullAnswer>>,
+  ): Promise<Outcome<PullAnswer> | undefined> {
     if (now() < this.#separateUntil) {
       // The settlement leaves first, which an older node works through faster.
       await nextTurn();
@@ -207,7 +209,10 @@ export class Leases {
     if (running <= 0) return;
     this.#checkedAt = now();
     // It is not pinned, because the pin may have no idle connection.
-    void this.#renew(Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX), this.#closed.signal);
+    void this.#renew(
+      Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX),
+      this.#closed.signal,
+    );
   }
 
   /** Earlier renewals stay open beside the next, because the cluster may only be slow. */
@@ -230,7 +235,11 @@ export class Leases {
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
       // A renewal takes effect also if its answer is not awaited.
-      const request = { ...this.#request({ touch, lease_ms: leaseMs, consumer: this.worker }, ["consumer"]), pin, isImpatient: true };
+      const request = {
+        ...this.#request({ touch, lease_ms: leaseMs, consumer: this.worker }, ["consumer"]),
+        pin,
+        isImpatient: true,
+      };
       try {
         const answer = await repeat(this.nodes, this.#attempts(request), { signal, isEndless: true });
         if (!answer) return false;
@@ -240,7 +249,8 @@ export class Leases {
         }
       } catch (error) {
         if (signal.aborted) return false;
-        if (error instanceof AqueductError && error.code !== "bad_answer") touch.forEach((token) => this.#lose(token, error));
+        if (error instanceof AqueductError && error.code !== "bad_answer")
+          touch.forEach((token) => this.#lose(token, error));
         else return this.#warnUnrenewed(error as Error);
       }
     }
@@ -272,20 +282,26 @@ export class Leases {
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
     const attempt = ({ action, ...options }: Verdict) => {
-      const request = this.#request({ [action]: parts.map((part) => part.text), ...options }, action === "nack" ? ["reason"] : []);
+      const request = this.#request(
+        { [action]: parts.map((part) => part.text), ...options },
+        action === "nack" ? ["reason"] : [],
+      );
       return this.nodes.attempt<Settled>(request, cancellation);
     };
     const verdict = JSON.parse(key) as Verdict;
     let outcome = await attempt(verdict);
-    if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message)) outcome = await attempt(this.#forOlderNode(verdict));
+    if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message))
+      outcome = await attempt(this.#forOlderNode(verdict));
     if ("value" in outcome) finishEach(parts, outcome.value.results);
     else parts.forEach((part) => part.finish(outcome));
   }
 
   #forOlderNode(verdict: Extract<Verdict, { delay_ms: number }>): Verdict {
     const hint = "upgrade all nodes to release 0.4.0";
-    if (verdict.action === "snooze") this.nodes.log.warn({ message: "a snooze counts as a failed attempt at this node", hint });
-    if (verdict.delay_ms > OLDER_DELAY_MS_MAX) this.nodes.log.warn({ message: "a job comes again in an hour, the longest delay at this node", hint });
+    if (verdict.action === "snooze")
+      this.nodes.log.warn({ message: "a snooze counts as a failed attempt at this node", hint });
+    if (verdict.delay_ms > OLDER_DELAY_MS_MAX)
+      this.nodes.log.warn({ message: "a job comes again in an hour, the longest delay at this node", hint });
     const reason = verdict.action === "snooze" ? "the handler asked for a snooze" : verdict.reason;
     return { action: "nack", delay_ms: Math.min(verdict.delay_ms, OLDER_DELAY_MS_MAX), reason };
   }
@@ -293,6 +309,13 @@ export class Leases {
   #request(body: object, newerFields: string[]): Request {
     // A load balancer may pick a node that hangs several times before the lease ends.
     const silenceMs = Math.max(this.#periodMs / 2, 500);
-    return { method: "POST", path: `${this.path}/settle`, body: JSON.stringify(body), expects: "results", silenceMs, newerFields };
+    return {
+      method: "POST",
+      path: `${this.path}/settle`,
+      body: JSON.stringify(body),
+      expects: "results",
+      silenceMs,
+      newerFields,
+    };
   }
 }

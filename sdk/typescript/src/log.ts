@@ -38,7 +38,9 @@ export class Log {
   /** Logs a message. If the log throws or rejects, the console gets it. */
   write(...parts: Parameters<Write>): void {
     const attempt = async () => this.#write(...parts);
-    attempt().catch((error: unknown) => toConsole(...parts, "(the option log has failed)", error)).catch(() => {});
+    attempt()
+      .catch((error: unknown) => toConsole(...parts, "(the option log has failed)", error))
+      .catch(() => {});
   }
 
   /** Logs a warning, unless it was logged within the last minute. */

@@ -1,7 +1,17 @@
 // The channels and proxies of `MemoryClient`.
 
 import type { Pulled } from "./cloud-events.js";
-import { backOffMs, bodyOf, DEFAULTS, lack, matchesType, readTime, refuse, type Properties, type Sent } from "./memory-rules.js";
+import {
+  backOffMs,
+  bodyOf,
+  DEFAULTS,
+  lack,
+  matchesType,
+  readTime,
+  refuse,
+  type Properties,
+  type Sent,
+} from "./memory-rules.js";
 import type { Backlog } from "./settings.js";
 import { now, wallClock } from "./timers.js";
 
@@ -52,7 +62,14 @@ export class MemoryChannel {
     // The start time is on the real clock, which `advance` does not move.
     const dueAt = time + Math.max(Number(event.aqstartms ?? 0) - wallClock(), 0);
     const accepted_us = 1_000 * (wallClock() + Math.round(time - now()));
-    const stored = { seq: this.events.length + 1, event, accepted_us, acceptedAt: time, dueAt, expiresAt: time + Number(event.aqtimeoutms ?? Infinity) };
+    const stored = {
+      seq: this.events.length + 1,
+      event,
+      accepted_us,
+      acceptedAt: time,
+      dueAt,
+      expiresAt: time + Number(event.aqtimeoutms ?? Infinity),
+    };
     this.events.push(stored);
     this.#byId.set(id, stored);
     if (event.subject && this.qos.keep_last) this.#bySubject.set(event.subject, stored);
@@ -64,7 +81,8 @@ export class MemoryChannel {
   eventsFrom(start: string): Stored[] {
     if (start === "new" || start === "all") return start === "all" ? this.events : [];
     if (/^\d+$/.test(start)) return this.events.filter(({ seq }) => seq >= Number(start));
-    if (/^last:\d+$/.test(start)) return this.events.filter(({ seq }) => seq > this.events.length - Number(start.slice("last:".length)));
+    if (/^last:\d+$/.test(start))
+      return this.events.filter(({ seq }) => seq > this.events.length - Number(start.slice("last:".length)));
     const agoMs = /^-.*[a-z]$/.test(start) ? readTime(start.slice(1), Infinity) : undefined;
     const since = this.clock() - (agoMs ?? lack(`the start '${start}'`));
     return this.events.filter(({ acceptedAt }) => acceptedAt >= since);
@@ -72,9 +90,17 @@ export class MemoryChannel {
 
   /** A subject's last event, if its sequence is above `after`. */
   last(subject: string, after: number): Stored | undefined {
-    if (!this.qos.keep_last) refuse(400, "bad_request", `channel '${this.name}' does not keep the last event of each subject`, "give it keep_last");
+    if (!this.qos.keep_last)
+      refuse(
+        400,
+        "bad_request",
+        `channel '${this.name}' does not keep the last event of each subject`,
+        "give it keep_last",
+      );
     const stored = this.#bySubject.get(subject);
-    return stored && stored.seq > after && this.clock() - stored.acceptedAt < (this.qos.keep_last_age || Infinity) ? stored : undefined;
+    return stored && stored.seq > after && this.clock() - stored.acceptedAt < (this.qos.keep_last_age || Infinity)
+      ? stored
+      : undefined;
   }
 }
 
@@ -107,7 +133,8 @@ export class MemoryProxy {
   pending(): Entry[] {
     const time = this.channel.clock();
     for (const entry of this.#pending) {
-      if (entry.state === "waiting" && entry.expiresAt <= time) Object.assign(entry, { state: "expired", reason: "The event expired." });
+      if (entry.state === "waiting" && entry.expiresAt <= time)
+        Object.assign(entry, { state: "expired", reason: "The event expired." });
     }
     this.#pending = this.#pending.filter(({ state }) => state === "waiting" || state === "in_flight");
     return this.#pending;
@@ -116,12 +143,18 @@ export class MemoryProxy {
   /** The events that wait for nothing but their time and a worker, in their order. */
   unblocked(time = this.channel.clock()): Entry[] {
     const { order_by_key, order_policy } = this.properties;
-    const entries = this.pending().toSorted((a, b) => (order_policy === "priority" ? (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0) : 0));
+    const entries = this.pending().toSorted((a, b) =>
+      order_policy === "priority" ? (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0) : 0,
+    );
     // A key belongs to the event that has been delivered, or else to its first that is due.
-    const claims = order_by_key ? [...entries.filter(({ deliveries }) => deliveries > 0), ...entries.filter(({ dueAt }) => dueAt <= time)] : [];
+    const claims = order_by_key
+      ? [...entries.filter(({ deliveries }) => deliveries > 0), ...entries.filter(({ dueAt }) => dueAt <= time)]
+      : [];
     const holders = new Map(claims.reverse().map((entry) => [entry.event.partitionkey, entry]));
     holders.delete(undefined);
-    return entries.filter((entry) => entry.state === "waiting" && (holders.get(entry.event.partitionkey) ?? entry) === entry);
+    return entries.filter(
+      (entry) => entry.state === "waiting" && (holders.get(entry.event.partitionkey) ?? entry) === entry,
+    );
   }
 
   /** What has become of an event, if the proxy has taken it. */
@@ -143,18 +176,30 @@ export class MemoryProxy {
   /** Leases the next events that are due. */
   pull(max: number): Pulled[] {
     const time = this.channel.clock();
-    return this.unblocked(time).filter(({ dueAt }) => dueAt <= time).slice(0, max).map((entry) => {
-      entry.state = "in_flight";
-      entry.deliveries++;
-      const { seq, event, accepted_us, deliveries: delivery } = entry;
-      return { seq, event, accepted_us, token: String(seq), delivery, maybe_redelivered: delivery > 1, body_base64: bodyOf(event).toString("base64") };
-    });
+    return this.unblocked(time)
+      .filter(({ dueAt }) => dueAt <= time)
+      .slice(0, max)
+      .map((entry) => {
+        entry.state = "in_flight";
+        entry.deliveries++;
+        const { seq, event, accepted_us, deliveries: delivery } = entry;
+        return {
+          seq,
+          event,
+          accepted_us,
+          token: String(seq),
+          delivery,
+          maybe_redelivered: delivery > 1,
+          body_base64: bodyOf(event).toString("base64"),
+        };
+      });
   }
 
   /** Carries out an action of a settle request. */
   settle(action: string, token: string, { delay_ms = 0, reason = "", back_off = false } = {}): void {
     if (action === "touch") return;
-    const entry = this.#entries.get(Number(token)) ?? refuse(400, "bad_request", `'${token}' is no token of proxy '${this.name}'`);
+    const entry =
+      this.#entries.get(Number(token)) ?? refuse(400, "bad_request", `'${token}' is no token of proxy '${this.name}'`);
     const limit = this.properties.max_deliveries || Infinity;
     if (action === "nack") entry.failures++;
     entry.state = action === "ack" ? "acked" : "waiting";

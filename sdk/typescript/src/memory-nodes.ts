@@ -48,8 +48,12 @@ export class MemoryNodes extends Nodes {
 
   /** The channel of a name, which must exist. */
   channel(name: string): MemoryChannel {
-    if (name.endsWith(".dead")) refuse(400, "bad_request", `MemoryClient does not support the channel '${name}'; call deadLetters`);
-    return this.#channels.get(name) ?? refuse(404, "unknown_channel", `there is no channel '${name}'`, "create it with ensureChannel");
+    if (name.endsWith(".dead"))
+      refuse(400, "bad_request", `MemoryClient does not support the channel '${name}'; call deadLetters`);
+    return (
+      this.#channels.get(name) ??
+      refuse(404, "unknown_channel", `there is no channel '${name}'`, "create it with ensureChannel")
+    );
   }
 
   override async attempt<T>(request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
@@ -65,7 +69,9 @@ export class MemoryNodes extends Nodes {
   }
 
   override skipDelay(paths: string[]): boolean {
-    const [next] = paths.flatMap((path) => this.#proxies.get(path)?.unblocked() ?? []).sort((a, b) => a.dueAt - b.dueAt);
+    const [next] = paths
+      .flatMap((path) => this.#proxies.get(path)?.unblocked() ?? [])
+      .sort((a, b) => a.dueAt - b.dueAt);
     if (!next) return false;
     this.aheadMs += Math.max(Math.min(next.dueAt, next.expiresAt) - this.#clock(), 0);
     return true;
@@ -85,7 +91,10 @@ export class MemoryNodes extends Nodes {
       case "PATCH qos":
         return Object.assign(this.channel(name).qos, readQos(parse(body), "channel"));
       case "POST events":
-        return this.#transact({ ack: [], publish: [parse<Sent | Sent[]>(body)].flat().map((event) => ({ channel: name, event })) });
+        return this.#transact({
+          ack: [],
+          publish: [parse<Sent | Sent[]>(body)].flat().map((event) => ({ channel: name, event })),
+        });
       case "GET events *":
         return { event: this.channel(name).events[Number(item) - 1].event };
       case "GET explain":
@@ -125,18 +134,27 @@ export class MemoryNodes extends Nodes {
   }
 
   #proxy(channel: string, name: string): MemoryProxy {
-    return this.channel(channel).proxies.get(name) ?? refuse(404, "unknown_proxy", `channel '${channel}' has no proxy '${name}'`, "create it with ensureProxy");
+    return (
+      this.channel(channel).proxies.get(name) ??
+      refuse(404, "unknown_proxy", `channel '${channel}' has no proxy '${name}'`, "create it with ensureProxy")
+    );
   }
 
   #ensureChannel(name: string, settings: { qos: Qos }): object {
     checkName(name);
     const qos = readQos(settings.qos, "channel");
-    if (!this.#channels.has(name)) this.#channels.set(name, Object.assign(new MemoryChannel(name, this.#clock), { qos }));
-    if (differs(qos, this.channel(name).properties)) refuse(409, "channel_exists", `channel '${name}' exists with other properties`);
+    if (!this.#channels.has(name))
+      this.#channels.set(name, Object.assign(new MemoryChannel(name, this.#clock), { qos }));
+    if (differs(qos, this.channel(name).properties))
+      refuse(409, "channel_exists", `channel '${name}' exists with other properties`);
     return {};
   }
 
-  #ensureProxy(channel: MemoryChannel, name: string, settings: { qos: Qos; from?: string | number; types: string[]; filter?: string }): object {
+  #ensureProxy(
+    channel: MemoryChannel,
+    name: string,
+    settings: { qos: Qos; from?: string | number; types: string[]; filter?: string },
+  ): object {
     const { from = "new", types, filter } = settings;
     checkName(name);
     if (filter) lack("filters");
@@ -145,7 +163,9 @@ export class MemoryNodes extends Nodes {
     const found = channel.proxies.get(name);
     if (found) {
       const hasOtherTypes = types.length > 0 && String(types.toSorted()) !== String(found.types.toSorted());
-      return hasOtherTypes || differs(qos, found.properties) ? refuse(409, "proxy_exists", `proxy '${name}' exists with other settings`) : {};
+      return hasOtherTypes || differs(qos, found.properties)
+        ? refuse(409, "proxy_exists", `proxy '${name}' exists with other settings`)
+        : {};
     }
     const proxy = Object.assign(new MemoryProxy(name, channel), { qos, types });
     channel.proxies.set(name, proxy);
@@ -174,7 +194,10 @@ export class MemoryNodes extends Nodes {
   #pull(proxy: MemoryProxy, max: number): object[] {
     const limit = DELIVERIES_MAX + proxy.properties.max_deliveries;
     const endless = proxy.pending().find(({ state, deliveries }) => state === "waiting" && deliveries > limit);
-    if (endless) throw new Error(`event ${endless.seq} was put off over ${limit} times (${endless.reason || "snoozed"}); let it end, or set max_deliveries`);
+    if (endless)
+      throw new Error(
+        `event ${endless.seq} was put off over ${limit} times (${endless.reason || "snoozed"}); let it end, or set max_deliveries`,
+      );
     return proxy.pull(max);
   }
 

@@ -6,7 +6,12 @@ import { stringify } from "./json.js";
 import type { Qos } from "./settings.js";
 
 /** A CloudEvent as the client has sent it. */
-export type Sent = Listed["event"] & { datacontenttype?: string; aqpriority?: number; aqstartms?: string; aqtimeoutms?: number | string };
+export type Sent = Listed["event"] & {
+  datacontenttype?: string;
+  aqpriority?: number;
+  aqstartms?: string;
+  aqtimeoutms?: number | string;
+};
 
 /** The properties that exist here, with their defaults. */
 export const DEFAULTS = {
@@ -70,15 +75,20 @@ export function readTime(text: string, maxMs: number): number | undefined {
 export function readQos(qos: Qos, level: "channel" | "proxy"): Partial<Properties> {
   const entries = Object.entries(qos).map(([name, value]) => {
     if (!Object.hasOwn(READERS, name)) lack(`the property '${name}'`);
-    if (level === "proxy" && ONLY_OF_CHANNELS.includes(name)) refuse(400, "invalid_qos", `${name} is not set on a proxy; set it on a channel`);
-    return [name, READERS[name as keyof Properties](String(value)) ?? refuse(400, "invalid_qos", `${name} cannot be '${value}'`)];
+    if (level === "proxy" && ONLY_OF_CHANNELS.includes(name))
+      refuse(400, "invalid_qos", `${name} is not set on a proxy; set it on a channel`);
+    return [
+      name,
+      READERS[name as keyof Properties](String(value)) ?? refuse(400, "invalid_qos", `${name} cannot be '${value}'`),
+    ];
   });
   return Object.fromEntries(entries);
 }
 
 /** Refuses a name that no channel or proxy can have. */
 export function checkName(name: string): void {
-  if (!/^[\w.-]+$/.test(name)) refuse(400, "bad_request", `the name '${name}' is not valid: use letters, digits, '.', '_' or '-'`);
+  if (!/^[\w.-]+$/.test(name))
+    refuse(400, "bad_request", `the name '${name}' is not valid: use letters, digits, '.', '_' or '-'`);
 }
 
 /** The bytes of an event's data. */
@@ -91,13 +101,18 @@ export function bodyOf({ data, data_base64, datacontenttype }: Sent): Buffer {
 export function checkEvent(event: Sent): void {
   for (const [name, value] of Object.entries(event)) {
     if (["data", "data_base64", "aqtimeoutms"].includes(name)) continue;
-    const demand = (holds: boolean, what: string) => holds || refuse(400, "bad_request", `the attribute '${name}' must ${what}`);
+    const demand = (holds: boolean, what: string) =>
+      holds || refuse(400, "bad_request", `the attribute '${name}' must ${what}`);
     demand(/^[a-z\d]+$/.test(name), "have a name of lower-case letters and digits");
-    demand(typeof value === "string" || typeof value === "boolean" || value === (Number(value) | 0), "be text, a boolean or a whole number of 32 bits");
+    demand(
+      typeof value === "string" || typeof value === "boolean" || value === (Number(value) | 0),
+      "be text, a boolean or a whole number of 32 bits",
+    );
     demand(!TEXTS.includes(name) || (typeof value === "string" && value !== ""), "be text that is not empty");
     demand(name !== "aqpriority" || Math.abs(Number(value)) <= 32_767, "be a number up to 32767");
   }
-  if (bodyOf(event).length > EVENT_BYTES_MAX) refuse(413, "event_too_large", `the event has more than ${EVENT_BYTES_MAX} bytes`);
+  if (bodyOf(event).length > EVENT_BYTES_MAX)
+    refuse(413, "event_too_large", `the event has more than ${EVENT_BYTES_MAX} bytes`);
 }
 
 /** Whether a type fits a pattern. Both may have a domain before `::`. */

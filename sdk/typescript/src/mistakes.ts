@@ -10,17 +10,26 @@ const TELLING = ["delayMs", "expiresInMs", "zone", "noOverlap", "deadlineMs"];
 export const workerLogs = new Map<object, Log>();
 
 /** Warns if a call has no options, and its data consists of some of the `known` ones. */
-export function warnOfOptionsAsData(log: Log, data: unknown, options: object | undefined, known: readonly string[]): void {
+export function warnOfOptionsAsData(
+  log: Log,
+  data: unknown,
+  options: object | undefined,
+  known: readonly string[],
+): void {
   if (typeName(data) !== "Object" || Object.keys(options ?? {}).length > 0) return;
   const names = Object.keys(data as object);
   if (!names.every((name) => name === "data" || known.includes(name))) return;
   if (names.some((name) => TELLING.includes(name)) || (names.includes("data") && names.length > 1)) {
-    log.warn({ message: `the data looks like options (${names.join(", ")}), but is published as data`, hint: "give options in the argument after the data" });
+    log.warn({
+      message: `the data looks like options (${names.join(", ")}), but is published as data`,
+      hint: "give options in the argument after the data",
+    });
   }
 }
 
 /** Warns of a publish on a hand-made delivery, unless no worker runs, as in the test of a handler. */
 export function warnOfUnsentPublish(channel: string): void {
   const message = `the event for '${channel}' is not sent, because its delivery comes from makeDelivery`;
-  for (const log of workerLogs.values()) log.warn({ message, hint: "publish on the delivery that the worker gave to the handler" });
+  for (const log of workerLogs.values())
+    log.warn({ message, hint: "publish on the delivery that the worker gave to the handler" });
 }

@@ -87,7 +87,10 @@ export class Nodes {
   /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
   noteSilence(address: Address, limitMs: number): void {
     this.#raisedMs = Math.min(Math.max(2 * limitMs, this.#raisedMs), FLOOR_MS_MAX);
-    this.log.warn({ message: this.slowLookup(address)?.message ?? `${address.name}: no answer in time`, hint: "trying again" });
+    this.log.warn({
+      message: this.slowLookup(address)?.message ?? `${address.name}: no answer in time`,
+      hint: "trying again",
+    });
     this.leave(address);
   }
 
@@ -112,7 +115,9 @@ export class Nodes {
         this.leave(address);
         if (target) pin?.noteFailure(target);
       }
-      return request.isUnrepeatable && "problem" in outcome && outcome.mayHaveEffect ? { ...outcome, isFinal: true } : outcome;
+      return request.isUnrepeatable && "problem" in outcome && outcome.mayHaveEffect
+        ? { ...outcome, isFinal: true }
+        : outcome;
     }
   }
 
@@ -124,10 +129,16 @@ export class Nodes {
     const { newerFields = [] } = request;
     if (newerFields.length === 0 || now() > (this.#olderUntil.get(address) ?? -Infinity)) {
       const outcome = await this.#sendTo<T>(address, pool, request, cancellation);
-      if ("value" in outcome || !newerFields.some((name) => outcome.problem.message.includes(`unknown field \`${name}\``))) return outcome;
+      if (
+        "value" in outcome ||
+        !newerFields.some((name) => outcome.problem.message.includes(`unknown field \`${name}\``))
+      )
+        return outcome;
       this.#olderUntil.set(address, now() + OLDER_MS);
     }
-    const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) => (newerFields.includes(name) ? undefined : value));
+    const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) =>
+      newerFields.includes(name) ? undefined : value,
+    );
     return this.#sendTo<T>(address, pool, { ...request, body }, cancellation);
   }
 

@@ -35,7 +35,8 @@ export function ofAnswer<T>(url: string, { status, text, stream, repeated }: Ans
   if (stream) return { value: stream as T };
   const json = parseIfJson(text);
   const isSuccess = status >= 200 && status < 300;
-  if (isSuccess && expects && json?.[expects] !== undefined) return { value: (repeated ? { ...json, repeated } : json) as T };
+  if (isSuccess && expects && json?.[expects] !== undefined)
+    return { value: (repeated ? { ...json, repeated } : json) as T };
   if (!isSuccess && isProblem(json?.error)) {
     const isFinal = status < 500 && ![408, 421, 429].includes(status);
     const results = Array.isArray(json.results) ? json.results : undefined;
@@ -65,5 +66,7 @@ function parseIfJson(text: string): Record<string, unknown> | undefined {
 }
 
 function isProblem(error: unknown): error is Problem {
-  return (["code", "message", "hint"] as const).every((field) => typeof (error as Problem | undefined)?.[field] === "string");
+  return (["code", "message", "hint"] as const).every(
+    (field) => typeof (error as Problem | undefined)?.[field] === "string",
+  );
 }

@@ -35,7 +35,14 @@ export class Pool {
   readonly #agent: http.Agent;
   readonly #authority?: Authority;
   readonly #isSecure: boolean;
-  readonly #options: { host: string; port: number; servername?: string; lookup: net.LookupFunction; ca?: string; session?: Buffer };
+  readonly #options: {
+    host: string;
+    port: number;
+    servername?: string;
+    lookup: net.LookupFunction;
+    ca?: string;
+    session?: Buffer;
+  };
   readonly #idle: Connection[] = [];
   #isClosed = false;
 
@@ -46,7 +53,12 @@ export class Pool {
     const { lookup } = this.hostName;
     const options = { keepAlive: true, timeout: IDLE_MS_MAX, maxFreeSockets: IDLE_CONNECTIONS_MAX, lookup };
     this.#isSecure = protocol === "https:";
-    this.#options = { host, port: Number(port ?? (this.#isSecure ? 443 : 80)), servername: net.isIP(host) ? undefined : host, lookup };
+    this.#options = {
+      host,
+      port: Number(port ?? (this.#isSecure ? 443 : 80)),
+      servername: net.isIP(host) ? undefined : host,
+      lookup,
+    };
     this.#agent = this.#isSecure ? new https.Agent(options) : new http.Agent(options);
   }
 
@@ -84,7 +96,10 @@ export class Pool {
     socket.on("session", (session: Buffer) => (this.#options.session = session));
     socket.on("data", (bytes) => (connection.user ? connection.user.onData(bytes) : end()));
     socket.on("timeout", () => connection.user ?? end());
-    socket.on("error", end).on("end", end).on("close", () => end());
+    socket
+      .on("error", end)
+      .on("end", end)
+      .on("close", () => end());
     return connection;
   }
 
@@ -101,7 +116,9 @@ export class Pool {
   /** Closes the idle connections, each of which may lead to a node that has failed. */
   closeIdle(): void {
     this.#idle.splice(0).forEach(({ socket }) => socket.destroy());
-    Object.values(this.#agent.freeSockets).flat().forEach((socket) => socket?.destroy());
+    Object.values(this.#agent.freeSockets)
+      .flat()
+      .forEach((socket) => socket?.destroy());
   }
 
   /** Keeps no connection any more. */

@@ -30,7 +30,9 @@ export class Publisher {
   /** Publishes an event to the channel at `path`. */
   async publish(path: string, { id, json }: Encoded): Promise<Accepted> {
     try {
-      const { seq, duplicate } = await repeat(this.nodes, (cancellation) => this.#joiner.attempt(path, json, cancellation));
+      const { seq, duplicate } = await repeat(this.nodes, (cancellation) =>
+        this.#joiner.attempt(path, json, cancellation),
+      );
       return { id, seq, duplicate };
     } catch (error) {
       throw withIds(error, [id]);
@@ -38,8 +40,20 @@ export class Publisher {
   }
 
   /** Publishes events in a request of their own, which `send` repeats. */
-  async publishBatch(path: string, events: Encoded[], send: (request: Request) => Promise<Published>): Promise<Accepted[]> {
-    return await acceptedOf(events, send(batchRequest(path, events.map((event) => event.json))));
+  async publishBatch(
+    path: string,
+    events: Encoded[],
+    send: (request: Request) => Promise<Published>,
+  ): Promise<Accepted[]> {
+    return await acceptedOf(
+      events,
+      send(
+        batchRequest(
+          path,
+          events.map((event) => event.json),
+        ),
+      ),
+    );
   }
 
   /** Gives each event its own outcome. Only events that were certainly not taken are sent a second time. */
@@ -50,14 +64,16 @@ export class Publisher {
     const request = parts.length === 1 ? eventsRequest(path, "cloudevents", texts[0]) : batchRequest(path, texts);
     request.isShared = true;
     const outcome: Outcome<Published> = await this.nodes.attempt(request, cancellation);
-    if ("value" in outcome) return parts.forEach((part, index) => part.finish({ value: outcome.value.accepted[index] }));
+    if ("value" in outcome)
+      return parts.forEach((part, index) => part.finish({ value: outcome.value.accepted[index] }));
     const results = outcome.results as (Stored | { error: Problem })[] | undefined;
     const hasResults = results?.length === parts.length;
     const mayBlameOne = outcome.isFinal && REFUSALS_OF_ONE.includes(outcome.status ?? 0);
     if (parts.length === 1 || !(hasResults || mayBlameOne)) return parts.forEach((part) => part.finish(outcome));
     for (const [index, result] of (hasResults ? results : []).entries()) {
       if (!("error" in result)) parts[index].finish({ value: result });
-      else if (result.error.code === "unknown") parts[index].finish({ ...outcome, problem: result.error, results: [result] });
+      else if (result.error.code === "unknown")
+        parts[index].finish({ ...outcome, problem: result.error, results: [result] });
     }
     if (hasResults && parts.some((part) => part.isOver)) return this.#send(path, parts, cancellation);
     const middle = Math.ceil(parts.length / 2);
@@ -67,17 +83,33 @@ export class Publisher {
 }
 
 /** Adds the ids of the events to the outcome of their request. */
-export async function acceptedOf(events: Encoded[], answer: Promise<Published & { repeated?: true }>): Promise<Accepted[]> {
+export async function acceptedOf(
+  events: Encoded[],
+  answer: Promise<Published & { repeated?: true }>,
+): Promise<Accepted[]> {
   try {
     const { accepted, repeated } = await answer;
-    return accepted.map(({ seq, duplicate }, index) => ({ id: events[index].id, seq, duplicate: repeated ?? duplicate }));
+    return accepted.map(({ seq, duplicate }, index) => ({
+      id: events[index].id,
+      seq,
+      duplicate: repeated ?? duplicate,
+    }));
   } catch (error) {
-    throw withIds(error, events.map((event) => event.id));
+    throw withIds(
+      error,
+      events.map((event) => event.id),
+    );
   }
 }
 
 function eventsRequest(path: string, media: string, body: string): Request {
-  return { method: "POST", path: `${path}/events`, headers: { "content-type": `application/${media}+json` }, body, expects: "accepted" };
+  return {
+    method: "POST",
+    path: `${path}/events`,
+    headers: { "content-type": `application/${media}+json` },
+    body,
+    expects: "accepted",
+  };
 }
 
 function batchRequest(path: string, events: string[]): Request {

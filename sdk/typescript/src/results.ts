@@ -53,7 +53,11 @@ export function acceptedIn(channel: string, accepted: Accepted): Accepted {
 }
 
 function explainRequest(channel: string, event: { seq: string } | { id: string }, proxy?: string): Request {
-  return { method: "GET", path: `${channelPath(channel)}/explain?${new URLSearchParams({ ...event, ...(proxy && { proxy }) })}`, expects: "proxies" };
+  return {
+    method: "GET",
+    path: `${channelPath(channel)}/explain?${new URLSearchParams({ ...event, ...(proxy && { proxy }) })}`,
+    expects: "proxies",
+  };
 }
 
 /** Why a job has failed, if it has, and no proxy may still run it. */
@@ -92,13 +96,16 @@ export class ResultWriter {
 
   /** Publishes the job's failure if it has become a dead letter. Only the cluster knows, since a snooze is a delivery too. */
   async publishFailure(job: JobFields): Promise<void> {
-    const explain = async () => (await call<Explained>(this.nodes, explainRequest(job.channel, { seq: String(job.seq) }, job.proxy))).proxies;
+    const explain = async () =>
+      (await call<Explained>(this.nodes, explainRequest(job.channel, { seq: String(job.seq) }, job.proxy))).proxies;
     const end = now() + this.nodes.timeoutMs;
     try {
       let fates = await explain();
-      while (fates.some(({ cause }) => cause === "settling" || cause === "changed") && now() < end) fates = await pause(SETTLING_PAUSE_MS).then(explain);
+      while (fates.some(({ cause }) => cause === "settling" || cause === "changed") && now() < end)
+        fates = await pause(SETTLING_PAUSE_MS).then(explain);
       const reason = failureOf(fates);
-      if (reason !== undefined) await this.publisher.publish(channelPath(this.channel), encode({ reason }, { type: FAILURE, subject: job.id }));
+      if (reason !== undefined)
+        await this.publisher.publish(channelPath(this.channel), encode({ reason }, { type: FAILURE, subject: job.id }));
     } catch (error) {
       this.nodes.log.write(`the failure of event ${job.seq} could not be kept as its result`, error, job);
     }
@@ -106,9 +113,20 @@ export class ResultWriter {
 }
 
 /** The result of a job in the channel at `path`, as soon as it has one. */
-export async function result<T>(nodes: Nodes, send: Send, path: string, job: Accepted | string, options?: ResultOptions): Promise<T> {
+export async function result<T>(
+  nodes: Nodes,
+  send: Send,
+  path: string,
+  job: Accepted | string,
+  options?: ResultOptions,
+): Promise<T> {
   const accepted = typeof job === "object" && job !== null && "id" in job ? job : undefined;
-  const { waitMs = 0, channel = accepted && channels.get(accepted), proxy, signal } = given(options, ["waitMs", "channel", "proxy", "signal"]);
+  const {
+    waitMs = 0,
+    channel = accepted && channels.get(accepted),
+    proxy,
+    signal,
+  } = given(options, ["waitMs", "channel", "proxy", "signal"]);
   checkType("waitMs", waitMs, "number");
   const end = now() + waitMs;
   let id = distinctText("the job's id", accepted?.id ?? job);
@@ -135,7 +153,9 @@ export async function result<T>(nodes: Nodes, send: Send, path: string, job: Acc
 
   // Under `keep_first`, the job that runs is an earlier one with another id.
   if (accepted?.duplicate && channel && seq) {
-    id = (await ask<Listed>({ method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" }))?.event.id ?? id;
+    id =
+      (await ask<Listed>({ method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" }))?.event
+        .id ?? id;
   }
   do {
     let event = await last(nodes, send, path, id, { waitMs: Math.min(end - now(), EXPLAIN_MS), signal });

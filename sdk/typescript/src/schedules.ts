@@ -47,16 +47,37 @@ interface Definition {
   event?: Record<string, unknown>;
 }
 
-type Report = Definition & Pick<Schedule, "name" | "zone" | "paused" | "fired" | "missed" | "overlapped"> & { next: string[]; last_seq: number | null };
+type Report = Definition &
+  Pick<Schedule, "name" | "zone" | "paused" | "fired" | "missed" | "overlapped"> & {
+    next: string[];
+    last_seq: number | null;
+  };
 
 /** The names in `ScheduleOptions`. */
 export const SCHEDULE_OPTIONS = [
-  "zone", "noOverlap", "deadlineMs", "type", "source", "subject", "key", "priority", "expiresInMs", "contentType", "attributes",
+  "zone",
+  "noOverlap",
+  "deadlineMs",
+  "type",
+  "source",
+  "subject",
+  "key",
+  "priority",
+  "expiresInMs",
+  "contentType",
+  "attributes",
 ] as const;
 const feature = "schedules";
 
 /** Creates or replaces the schedule at `path`. A caller who may not do so succeeds if it exists as described. */
-export async function ensureSchedule(send: Send, path: string, schedule: string, data: unknown, options?: ScheduleOptions, toJson?: ToJson): Promise<void> {
+export async function ensureSchedule(
+  send: Send,
+  path: string,
+  schedule: string,
+  data: unknown,
+  options?: ScheduleOptions,
+  toJson?: ToJson,
+): Promise<void> {
   const { zone, noOverlap, deadlineMs, ...fields } = given(options, SCHEDULE_OPTIONS);
   checkType("deadlineMs", deadlineMs, "number");
   // The events of the years to come are no part of the caller's trace.
@@ -66,10 +87,14 @@ export async function ensureSchedule(send: Send, path: string, schedule: string,
     await send({ ...change("PUT", path, { ...settings, event: new JsonText(json) }), feature });
   } catch (error) {
     if (error instanceof AqueductError && error.message.includes("unknown field `deadline_ms`")) {
-      throw new AqueductError({ code: "version_mismatch", message: "a schedule's deadline needs release 0.4.0", hint: "upgrade all nodes" }, error.status);
+      throw new AqueductError(
+        { code: "version_mismatch", message: "a schedule's deadline needs release 0.4.0", hint: "upgrade all nodes" },
+        error.status,
+      );
     }
     const found = await readIfRefused<Definition>(send, path, error);
-    if (!found || !isDeepStrictEqual(comparable(found), comparable({ ...settings, event: found.event && parse(json) }))) throw error;
+    if (!found || !isDeepStrictEqual(comparable(found), comparable({ ...settings, event: found.event && parse(json) })))
+      throw error;
   }
 }
 
@@ -77,9 +102,23 @@ export async function ensureSchedule(send: Send, path: string, schedule: string,
 function comparable({ schedule, zone, no_overlap, deadline_ms, event = {} }: Definition): unknown[] {
   const words = schedule.trim().split(/\s+/);
   const prefix = /^(?:CRON_)?TZ=(.*)/.exec(words[0]);
-  const source = event.source === DEFAULT_SOURCE || String(event.source).startsWith("/clusters/") ? undefined : event.source;
-  const fields = { ...event, id: "", time: "", source, aqpriority: Number(event.aqpriority ?? 0), aqtimeoutms: Number(event.aqtimeoutms ?? 0) };
-  return [words.slice(prefix ? 1 : 0), (zone ?? prefix?.[1] ?? "UTC").toLowerCase(), no_overlap ?? false, deadline_ms ?? null, fields];
+  const source =
+    event.source === DEFAULT_SOURCE || String(event.source).startsWith("/clusters/") ? undefined : event.source;
+  const fields = {
+    ...event,
+    id: "",
+    time: "",
+    source,
+    aqpriority: Number(event.aqpriority ?? 0),
+    aqtimeoutms: Number(event.aqtimeoutms ?? 0),
+  };
+  return [
+    words.slice(prefix ? 1 : 0),
+    (zone ?? prefix?.[1] ?? "UTC").toLowerCase(),
+    no_overlap ?? false,
+    deadline_ms ?? null,
+    fields,
+  ];
 }
 
 /** Removes the schedule at `path` if it exists. */
@@ -93,11 +132,38 @@ export async function removeSchedule(send: Send, path: string): Promise<void> {
 
 /** The schedules of the channel at `path`. */
 export async function schedules(send: Send, path: string): Promise<Schedule[]> {
-  const answer = await send<{ schedules: Report[] }>({ method: "GET", path: `${path}/schedules`, expects: "schedules", feature });
+  const answer = await send<{ schedules: Report[] }>({
+    method: "GET",
+    path: `${path}/schedules`,
+    expects: "schedules",
+    feature,
+  });
   return answer.schedules.map((report) => {
-    const { name, schedule, zone, no_overlap: noOverlap = false, paused, fired, missed, overlapped, last_seq: lastSeq } = report;
+    const {
+      name,
+      schedule,
+      zone,
+      no_overlap: noOverlap = false,
+      paused,
+      fired,
+      missed,
+      overlapped,
+      last_seq: lastSeq,
+    } = report;
     const next = report.next.map((time) => new Date(time));
-    return { name, schedule, zone, noOverlap, deadlineMs: report.deadline_ms ?? undefined, paused, next, fired, missed, overlapped, lastSeq };
+    return {
+      name,
+      schedule,
+      zone,
+      noOverlap,
+      deadlineMs: report.deadline_ms ?? undefined,
+      paused,
+      next,
+      fired,
+      missed,
+      overlapped,
+      lastSeq,
+    };
   });
 }
 
@@ -110,6 +176,11 @@ export async function switchSchedule(send: Send, path: string, action: "pause" |
 export async function runSchedule(send: Send, path: string): Promise<number> {
   // The run is not repeated, so a request that can be finds a node that answers.
   await send({ method: "GET", path, expects: "answered_by", feature });
-  const request = { ...change("POST", `${path}/run`), feature: "manual runs of schedules", release: "0.4.0", isUnrepeatable: true };
+  const request = {
+    ...change("POST", `${path}/run`),
+    feature: "manual runs of schedules",
+    release: "0.4.0",
+    isUnrepeatable: true,
+  };
   return (await send<{ last_run_seq: number }>(request)).last_run_seq;
 }

@@ -21,7 +21,8 @@ interface Scopes {
 }
 
 const SHARED_SCOPE = {
-  message: "Sentry has one scope for all jobs, so failures are reported without your user, tags, extras and breadcrumbs",
+  message:
+    "Sentry has one scope for all jobs, so failures are reported without your user, tags, extras and breadcrumbs",
   hint: "register OpenTelemetry with { contextManager: new Sentry.SentryContextManager() }, or use @sentry/node 11 or later",
 };
 
@@ -35,7 +36,8 @@ function isolates(sentry: Scopes): boolean {
   return sentry.withIsolationScope((scope) => scope) !== sentry.getIsolationScope();
 }
 
-const tagsOf = (fields: JobFields): object => Object.fromEntries(Object.entries(fields).map(([name, value]) => [`aqueduct.${name}`, value]));
+const tagsOf = (fields: JobFields): object =>
+  Object.fromEntries(Object.entries(fields).map(([name, value]) => [`aqueduct.${name}`, value]));
 
 /**
  * Sentry drops an error that equals the previous one, even if that was another job's. The mark tells them apart.
@@ -72,7 +74,13 @@ export function reportToSentry(thrown: unknown, fields: JobFields, log: Log): vo
     scope = scope.clone();
     markReports(scope, fields);
     // Any other job or web request may have set these.
-    const unknown = { user: undefined, extra: undefined, breadcrumbs: undefined, request: undefined, transaction: undefined };
+    const unknown = {
+      user: undefined,
+      extra: undefined,
+      breadcrumbs: undefined,
+      request: undefined,
+      transaction: undefined,
+    };
     scope.addEventProcessor((event) => ({ ...event, ...unknown, tags: tagsOf(fields) }));
   }
   scope.captureException(thrown, { mechanism: { type: "aqueduct", handled: false } });

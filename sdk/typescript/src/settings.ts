@@ -67,17 +67,28 @@ export async function ensureProxy(send: Send, path: string, options?: ProxyOptio
   checkType("filter", filter, "string");
   const properties = givenEntries("qos", qos);
   const add = typeList(types);
-  const isOther = await differs(send, path, { qos: properties, from: start, types: add, filter: filter || undefined }, update);
+  const isOther = await differs(
+    send,
+    path,
+    { qos: properties, from: start, types: add, filter: filter || undefined },
+    update,
+  );
   // A node does not compare what the request leaves empty.
   const clears = filter === "" || (types !== undefined && add.length === 0);
   if (!isOther && !(update && clears)) return;
   const current = await send<ProxyReport>(reportRequest(path));
   // A change needs the right `manage` even if it changes nothing.
-  if (!isOther && !(filter === "" && current.filter) && !(types !== undefined && add.length === 0 && current.types.length > 0)) return;
+  if (
+    !isOther &&
+    !(filter === "" && current.filter) &&
+    !(types !== undefined && add.length === 0 && current.types.length > 0)
+  )
+    return;
   await changeQos(send, path, properties);
   // A node removes before it adds, in one step.
   if (types !== undefined) await send(change("PATCH", `${path}/types`, { add, remove: current.types }));
-  if (filter !== undefined) await send(filter ? change("PUT", `${path}/filter`, { filter }) : change("DELETE", `${path}/filter`));
+  if (filter !== undefined)
+    await send(filter ? change("PUT", `${path}/filter`, { filter }) : change("DELETE", `${path}/filter`));
 }
 
 /** Creates what is missing. Returns whether it exists with other settings, which without `update` is an error. */
@@ -99,7 +110,9 @@ async function differs(send: Send, path: string, settings: Described, update?: b
 function isAsDescribed(found: Described, { qos, types = [], filter }: Described): boolean {
   const textOf = (patterns: string[] = []) => String(patterns.map((pattern) => pattern.replace(/^\*::/, "")).sort());
   const hasQos = Object.entries(qos).every(([name, value]) => String(found.qos[name]) === String(value));
-  return hasQos && (types.length === 0 || textOf(types) === textOf(found.types)) && (!filter || filter === found.filter);
+  return (
+    hasQos && (types.length === 0 || textOf(types) === textOf(found.types)) && (!filter || filter === found.filter)
+  );
 }
 
 /** What exists at `path`, if `error` says that the caller may not change it, and the caller may read it. */

@@ -19,7 +19,8 @@ const actionsBySignal = new WeakMap<AbortSignal, Set<() => void>>();
 /** Calls `action` at the abort, and returns what cancels that. A signal gets one listener, since Node.js warns of many. */
 export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
   if (!signal) return () => {};
-  if (typeof signal.addEventListener !== "function") throw new TypeError("signal must be an AbortSignal, such as an AbortController's signal");
+  if (typeof signal.addEventListener !== "function")
+    throw new TypeError("signal must be an AbortSignal, such as an AbortController's signal");
   const actions = actionsBySignal.get(signal) ?? new Set();
   if (!actionsBySignal.has(signal)) {
     actionsBySignal.set(signal, actions);

@@ -63,7 +63,8 @@ export class Source {
     this.#adopt(proxy);
   }
 
-  readonly #report = (cancellation: Cancellation) => this.nodes.attempt<ProxyReport>(reportRequest(this.path), cancellation);
+  readonly #report = (cancellation: Cancellation) =>
+    this.nodes.attempt<ProxyReport>(reportRequest(this.path), cancellation);
 
   #adopt(proxy: ProxyReport): void {
     const values = propertiesOf(proxy);
@@ -81,11 +82,13 @@ export class Source {
 
   /** Pulls events, and begins to renew their leases. If jobs have just succeeded, it acks them too, and does not wait. */
   async pull(max: number, waitMs: number): Promise<Task[]> {
-    if (now() - this.#readAt >= SETTINGS_MS) this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
+    if (now() - this.#readAt >= SETTINGS_MS)
+      this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
     const id = randomUUID();
     let attempts = 0;
     const answer = await this.#call(async (cancellation) => {
-      const attempt = (settle?: object) => this.nodes.attempt<PullAnswer>(this.#pullRequest(id, max, settle ? 0 : waitMs, settle), cancellation);
+      const attempt = (settle?: object) =>
+        this.nodes.attempt<PullAnswer>(this.#pullRequest(id, max, settle ? 0 : waitMs, settle), cancellation);
       const joined = attempts++ === 0 ? await this.leases.settleWith(attempt) : undefined;
       return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
     });
@@ -97,7 +100,16 @@ export class Source {
   }
 
   #pullRequest(id: string, max: number, waitMs: number, settle?: object): Request {
-    const body = { id, max, wait_ms: waitMs, lease_ms: this.leases.leaseMs, commit_lease: true, consumer: this.worker, body_base64: true, settle };
+    const body = {
+      id,
+      max,
+      wait_ms: waitMs,
+      lease_ms: this.leases.leaseMs,
+      commit_lease: true,
+      consumer: this.worker,
+      body_base64: true,
+      settle,
+    };
     return {
       method: "POST",
       path: `${this.path}/pull`,

@@ -48,7 +48,13 @@ interface Target {
 
 /** Checks the options, and returns the events of the channel at `path` and what is missing among them. */
 export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): AsyncGenerator<Event<T> | Gap> {
-  const { start = "new", until = "", types, filter = "", signal } = given(options, ["start", "until", "types", "filter", "signal"]);
+  const {
+    start = "new",
+    until = "",
+    types,
+    filter = "",
+    signal,
+  } = given(options, ["start", "until", "types", "filter", "signal"]);
   const from = positionText("start", start);
   const query = new URLSearchParams({ from, filter });
   typeList(types).forEach((type) => query.append("type", type));
@@ -78,9 +84,14 @@ async function* read<T>(
   }
 }
 
-async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until, takesStartGap }: Target, signal: AbortSignal): AsyncGenerator<Event<T> | Gap> {
+async function* readUntil<T>(
+  nodes: Nodes,
+  { path, eventsPath, until, takesStartGap }: Target,
+  signal: AbortSignal,
+): AsyncGenerator<Event<T> | Gap> {
   const patience = { signal, isEndless: true };
-  const currentId = async () => (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
+  const currentId = async () =>
+    (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
   let channelId: number | undefined;
   let position = "";
   // What `until` came to at the node. Unlike `now`, it stays the same on the next connection.
@@ -102,20 +113,28 @@ async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until, takesStart
       // A node's first message has the position. Until then, start and end are both open.
       const ending = until && `&${new URLSearchParams({ until: position ? end : until })}`;
       let address = nodes.current;
-      response = await repeat<IncomingMessage>(nodes, (cancellation) => {
-        address = nodes.current;
-        return nodes.attempt({ method: "GET", path: eventsPath + ending, headers }, cancellation);
-      }, patience);
+      response = await repeat<IncomingMessage>(
+        nodes,
+        (cancellation) => {
+          address = nodes.current;
+          return nodes.attempt({ method: "GET", path: eventsPath + ending, headers }, cancellation);
+        },
+        patience,
+      );
       end = String(response.headers["aqueduct-until"] ?? "");
       if (until && !end) throw new AqueductError(UNTIL_IS_UNKNOWN);
       if ((await currentId()) !== channelId) continue;
-      const silenceMs = response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
-      for await (const { event, id, data } of messages(response, silenceMs, () => nodes.noteSilence(address, nodes.limitMs()))) {
+      const silenceMs =
+        response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
+      for await (const { event, id, data } of messages(response, silenceMs, () =>
+        nodes.noteSilence(address, nodes.limitMs()),
+      )) {
         if (event === "end" && !("error" in parse<object>(data))) return;
         if (event === "end" || signal.aborted) break;
         position = id ?? position;
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
-        if (event === "gap") yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
+        if (event === "gap")
+          yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
         if (event === "start_gap" && takesStartGap) yield { kind: "gap", channelRemade: false };
         if (event === "warning") nodes.log.warn(parse<Warning>(data));
         if (event === "filter_errors") {
@@ -136,7 +155,11 @@ async function* readUntil<T>(nodes: Nodes, { path, eventsPath, until, takesStart
 }
 
 /** The fields of each complete message, until the connection ends, is silent or sends too much. A node writes `data` as one line. */
-async function* messages(response: IncomingMessage, silenceMs: number, onSilence: () => void): AsyncGenerator<Record<string, string>> {
+async function* messages(
+  response: IncomingMessage,
+  silenceMs: number,
+  onSilence: () => void,
+): AsyncGenerator<Record<string, string>> {
   const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
   let rest = "";
   let length = 0;

@@ -54,23 +54,40 @@ const feature = "subjects";
 
 function subjectPath(path: string, subject: string): string {
   if (!Number.isInteger(subject)) checkType("a subject", subject ?? null, "string");
-  if (["", ".", ".."].includes(subject)) throw new TypeError(`the subject '${subject}' cannot be part of a URL; choose another`);
+  if (["", ".", ".."].includes(subject))
+    throw new TypeError(`the subject '${subject}' cannot be part of a URL; choose another`);
   return `${path}/subjects/${encodeURIComponent(subject)}`;
 }
 
 /** Cancels a subject's delayed event in the channel at `path`, and forgets its last one. */
-export async function cancel(send: Send, path: string, subject: string, options?: CancelOptions): Promise<Cancellation> {
+export async function cancel(
+  send: Send,
+  path: string,
+  subject: string,
+  options?: CancelOptions,
+): Promise<Cancellation> {
   const { pending } = given(options, ["pending"]);
   checkType("pending", pending, "boolean");
   const body = pending ? { body: JSON.stringify({ pending }) } : {};
   const request = { method: "DELETE", path: subjectPath(path, subject), expects: "cancelled", feature, ...body };
   const answer = await send<Omit<Cancellation, "mayHaveBeenDelivered"> & { may_have_been_delivered: boolean }>(request);
   const left = answer.pending?.length ? { pending: answer.pending } : {};
-  return { cancelled: answer.cancelled, forgotten: answer.forgotten, mayHaveBeenDelivered: answer.may_have_been_delivered, ...left };
+  return {
+    cancelled: answer.cancelled,
+    forgotten: answer.forgotten,
+    mayHaveBeenDelivered: answer.may_have_been_delivered,
+    ...left,
+  };
 }
 
 /** A subject's last event in the channel at `path`, as soon as it has one. */
-export async function last<T>(nodes: Nodes, send: Send, path: string, subject: string, options?: LastOptions): Promise<Event<T> | undefined> {
+export async function last<T>(
+  nodes: Nodes,
+  send: Send,
+  path: string,
+  subject: string,
+  options?: LastOptions,
+): Promise<Event<T> | undefined> {
   const { waitMs: totalMs = 0, after = 0, signal } = given(options, ["waitMs", "after", "signal"]);
   checkType("waitMs", totalMs, "number");
   checkType("after", after, "number");
@@ -78,10 +95,18 @@ export async function last<T>(nodes: Nodes, send: Send, path: string, subject: s
   const end = now() + totalMs;
   do {
     const waitMs = Math.ceil(Math.max(Math.min(end - now(), WAIT_MS_MAX, nodes.timeoutMs / 4), 0));
-    const request = { method: "GET", path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`, expects: "event", waitMs, feature };
+    const request = {
+      method: "GET",
+      path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,
+      expects: "event",
+      waitMs,
+      feature,
+    };
     try {
       // Callers that wait must not take the connections of those that publish their results.
-      return readEvent<T>(await (waitMs > 0 ? call<Listed>(nodes, request, { signal }) : send<Listed>(request, signal)));
+      return readEvent<T>(
+        await (waitMs > 0 ? call<Listed>(nodes, request, { signal }) : send<Listed>(request, signal)),
+      );
     } catch (error) {
       if (!(error instanceof AqueductError && error.code === "not_found")) throw error;
     }
@@ -89,16 +114,26 @@ export async function last<T>(nodes: Nodes, send: Send, path: string, subject: s
 }
 
 /** The last event of each subject in the channel at `path`. */
-export async function* subjects<T>(nodes: Nodes, send: Send, path: string, options?: SubjectsOptions): AsyncGenerator<Event<T>> {
+export async function* subjects<T>(
+  nodes: Nodes,
+  send: Send,
+  path: string,
+  options?: SubjectsOptions,
+): AsyncGenerator<Event<T>> {
   const { types, filter = "" } = given(options, ["types", "filter"]);
   const query = new URLSearchParams({ max: String(EVENTS_MAX), filter });
   typeList(types).forEach((type) => query.append("type", type));
   for (;;) {
     const page = await send<Page>({ method: "GET", path: `${path}/subjects?${query}`, expects: "events", feature });
     if (page.unreadable?.length) {
-      throw new AqueductError({ code: "storage_failed", message: `event ${page.unreadable[0]} is damaged`, hint: "try again after its repair" });
+      throw new AqueductError({
+        code: "storage_failed",
+        message: `event ${page.unreadable[0]} is damaged`,
+        hint: "try again after its repair",
+      });
     }
-    if (page.filter_errors) nodes.log.warn({ message: "the filter has failed for some subjects", hint: "they are not listed" });
+    if (page.filter_errors)
+      nodes.log.warn({ message: "the filter has failed for some subjects", hint: "they are not listed" });
     yield* page.events.map(readEvent<T>);
     if (page.next >= page.end) return;
     query.set("from", String(page.next));

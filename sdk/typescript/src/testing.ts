@@ -54,7 +54,9 @@ export class MemoryClient extends Client {
 
   /** The events of a channel that have failed for good. */
   deadLetters<T = unknown>(channel: string): DeadLetter<T>[] {
-    return this.#nodes.channel(channel).deadLetters.map((letter) => ({ event: copyOf<T>(letter), proxy: letter.proxy, reason: letter.reason }));
+    return this.#nodes
+      .channel(channel)
+      .deadLetters.map((letter) => ({ event: copyOf<T>(letter), proxy: letter.proxy, reason: letter.reason }));
   }
 
   override async transact(events: Iterable<AddressedEvent>, options?: TransactionOptions): Promise<Accepted[]> {

@@ -50,7 +50,9 @@ export function traceAttributes(): { traceparent: string; tracestate?: string } 
   const span = activeSpan()?.spanContext();
   if (!span) return undefined;
   const traceparent = `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`;
-  return TRACEPARENT.test(traceparent) ? { traceparent, tracestate: span.traceState?.serialize() || undefined } : undefined;
+  return TRACEPARENT.test(traceparent)
+    ? { traceparent, tracestate: span.traceState?.serialize() || undefined }
+    : undefined;
 }
 
 /** Hides a request from the HTTP instrumentation, which would make a trace of each pull. */
@@ -65,9 +67,17 @@ export function inSendSpan<T>(channel: string | undefined, action: (span?: Span)
 }
 
 /** Runs a job in a span that continues its event's trace, or else begins one. */
-export function inJobSpan<T>(delivery: Delivery, { channel, proxy, id, type, attempt }: JobFields, action: () => Promise<T>): Promise<T> {
+export function inJobSpan<T>(
+  delivery: Delivery,
+  { channel, proxy, id, type, attempt }: JobFields,
+  action: () => Promise<T>,
+): Promise<T> {
   if (!registered().trace) return action();
-  const attributes = { "messaging.consumer.group.name": proxy, "messaging.aqueduct.attempt": attempt, ...eventAttributes(id, type) };
+  const attributes = {
+    "messaging.consumer.group.name": proxy,
+    "messaging.aqueduct.attempt": attempt,
+    ...eventAttributes(id, type),
+  };
   return inSpan("process", channel, attributes, (active) => parentOf(delivery, active.deleteValue(SPAN)), action);
 }
 
@@ -92,7 +102,10 @@ function parentOf({ attributes: { traceparent, tracestate } }: Delivery, root: C
   const extracted = registered().propagation?.extract(root, { traceparent, tracestate }, GETTER);
   if (extracted?.getValue(SPAN)) return extracted;
   // The program's propagator reads another format, such as B3.
-  return root.setValue(SPAN, { spanContext: () => ({ traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true }), isRecording: () => false });
+  return root.setValue(SPAN, {
+    spanContext: () => ({ traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true }),
+    isRecording: () => false,
+  });
 }
 
 function inSpan<T>(

@@ -61,7 +61,12 @@ function eventId(scope: string, position: number): string {
 }
 
 /** Sends a program's own transaction. */
-export async function transact(send: Send, events: Iterable<AddressedEvent>, options?: TransactionOptions, toJson?: ToJson): Promise<Accepted[]> {
+export async function transact(
+  send: Send,
+  events: Iterable<AddressedEvent>,
+  options?: TransactionOptions,
+  toJson?: ToJson,
+): Promise<Accepted[]> {
   const { ack = [], id: chosenId } = given(options, ["ack", "id"]);
   const id = distinctText("id", chosenId ?? randomUUID());
   const listed = [...events];
@@ -81,11 +86,19 @@ export async function transact(send: Send, events: Iterable<AddressedEvent>, opt
       return { id: derived, json: event.json.replace(event.id, derived) };
     });
   }
-  const answer = send<Committed>(transaction(id, ack, encoded.map((event) => event.json)));
+  const answer = send<Committed>(
+    transaction(
+      id,
+      ack,
+      encoded.map((event) => event.json),
+    ),
+  );
   const accepted = await acceptedOf(encoded, answer);
   if (chosenId === undefined) return accepted;
   // An earlier call may have given the events other ids.
-  return (await answer).accepted.map(({ id }, index) => (id === undefined ? accepted[index] : { ...accepted[index], id: id ?? "" }));
+  return (await answer).accepted.map(({ id }, index) =>
+    id === undefined ? accepted[index] : { ...accepted[index], id: id ?? "" },
+  );
 }
 
 /** Commits a worker's steps. Those that end during one transaction share the next. */
@@ -156,7 +169,11 @@ export class Steps {
   /** Repeats one transaction until the cluster answers, and returns its refusal. */
   async #call(steps: Step[]): Promise<Failure | undefined> {
     const id = steps.length === 1 ? steps[0].id : randomUUID();
-    const request = transaction(id, steps.map((step) => step.ack), steps.flatMap((step) => step.events));
+    const request = transaction(
+      id,
+      steps.map((step) => step.ack),
+      steps.flatMap((step) => step.events),
+    );
     try {
       return await repeat<Failure | undefined>(this.nodes, async (cancellation) => {
         const outcome = await this.nodes.attempt<Committed>({ ...request, isShared: true }, cancellation);
@@ -165,7 +182,9 @@ export class Steps {
         return { value: undefined };
       });
     } catch (error) {
-      steps.forEach(({ seq }) => this.nodes.log.write(`event ${seq} could not be settled: ${(error as Error).message}`));
+      steps.forEach(({ seq }) =>
+        this.nodes.log.write(`event ${seq} could not be settled: ${(error as Error).message}`),
+      );
     }
   }
 
@@ -174,7 +193,9 @@ export class Steps {
     sent.forEach(({ seq, json }, index) => {
       if (!accepted[index]?.duplicate) return;
       const { channel, event } = JSON.parse(json) as { channel: string; event: { id: string } };
-      this.nodes.log.write(`event ${seq} has published '${event.id}' to '${channel}', where it is left out as a duplicate of event ${accepted[index].seq}`);
+      this.nodes.log.write(
+        `event ${seq} has published '${event.id}' to '${channel}', where it is left out as a duplicate of event ${accepted[index].seq}`,
+      );
     });
   }
 }

@@ -56,7 +56,11 @@ const PULL_MAX = 1_000;
 
 /** A worker's name: its machine, its process, and a part that no other worker has. */
 function newName(): string {
-  const host = hostname().match(/[A-Za-z0-9]+/g)?.join("-").slice(0, 64) ?? "worker";
+  const host =
+    hostname()
+      .match(/[A-Za-z0-9]+/g)
+      ?.join("-")
+      .slice(0, 64) ?? "worker";
   return `${host}-${process.pid}-${randomUUID().slice(0, 8)}`;
 }
 
@@ -91,14 +95,20 @@ export class Worker {
     options?: WorkOptions,
     toJson?: ToJson,
   ) {
-    this.#options = { concurrency: 1, ...given(options, ["concurrency", "signal", "jobTimeoutMs", "untilEmpty", "middleware", "results"]) };
+    this.#options = {
+      concurrency: 1,
+      ...given(options, ["concurrency", "signal", "jobTimeoutMs", "untilEmpty", "middleware", "results"]),
+    };
     const { concurrency, jobTimeoutMs, untilEmpty, middleware, results } = this.#options;
     const name = newName();
     const listed = [...sources];
     if (listed.length === 0 || listed.length > SOURCES_MAX || !listed.every(Array.isArray)) {
       throw new TypeError(`give 1 to ${SOURCES_MAX} sources, each as [channel, proxy, handler]`);
     }
-    this.#sources = listed.map(([channel, proxy, handler]) => new Source(nodes, channel, proxy, compose(handler, middleware), name, this.#stop.signal));
+    this.#sources = listed.map(
+      ([channel, proxy, handler]) =>
+        new Source(nodes, channel, proxy, compose(handler, middleware), name, this.#stop.signal),
+    );
     if (new Set(this.#sources.map((source) => source.path)).size < listed.length) {
       throw new TypeError("a proxy is listed twice; list it once, with a handler for each type");
     }
@@ -108,8 +118,10 @@ export class Worker {
     checkType("untilEmpty", untilEmpty, "boolean");
     checkType("jobTimeoutMs", jobTimeoutMs, "number");
     checkType("results", results, "string");
-    if (jobTimeoutMs !== undefined && !(jobTimeoutMs > 0)) throw new RangeError(`jobTimeoutMs must be above 0, not ${jobTimeoutMs}`);
-    if (listed.some(([channel]) => channel === results)) throw new TypeError("results need a channel of their own, or each would be taken for a job");
+    if (jobTimeoutMs !== undefined && !(jobTimeoutMs > 0))
+      throw new RangeError(`jobTimeoutMs must be above 0, not ${jobTimeoutMs}`);
+    if (listed.some(([channel]) => channel === results))
+      throw new TypeError("results need a channel of their own, or each would be taken for a job");
     this.#suspects = new Suspects(nodes.log);
     this.#shared = {
       log: nodes.log,
@@ -153,7 +165,9 @@ export class Worker {
     let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
     while (!this.#stop.signal.aborted) {
       const next = this.#suspects.decide(this.#held, [...this.#jobs]);
-      const stale = this.#take(({ pulled, since }) => (pulled.suspect ? next === "go on" && now() - since >= SUSPECT_HELD_MS : now() - since >= HELD_MS));
+      const stale = this.#take(({ pulled, since }) =>
+        pulled.suspect ? next === "go on" && now() - since >= SUSPECT_HELD_MS : now() - since >= HELD_MS,
+      );
       if (stale.length > 0) {
         await release(stale);
       } else if (next === "wait" || this.#freeSlots() <= 0) {
@@ -163,7 +177,9 @@ export class Worker {
       } else if (next !== "go on") {
         await this.#startSuspect(next);
       } else {
-        const tasks = await (this.#sources.length === 1 ? this.#sources[0].pull(this.#freeSlots(), waitMs) : this.#pullFirst(waitMs));
+        const tasks = await (this.#sources.length === 1
+          ? this.#sources[0].pull(this.#freeSlots(), waitMs)
+          : this.#pullFirst(waitMs));
         if (tasks[0]?.pulled.suspect) this.#held.push(...tasks);
         else await this.#start(tasks);
         if (!untilEmpty) continue;
@@ -178,7 +194,9 @@ export class Worker {
   #freeSlots(): number {
     const { concurrency } = this.#options;
     // A pull does not await the last acks, so that it can carry them or share their commit.
-    return this.#overdue >= OVERDUE_MAX ? 0 : Math.min(concurrency - this.#running, 2 * concurrency - this.#jobs.size, PULL_MAX);
+    return this.#overdue >= OVERDUE_MAX
+      ? 0
+      : Math.min(concurrency - this.#running, 2 * concurrency - this.#jobs.size, PULL_MAX);
   }
 
   /** The events of the first source that has any. If none has, it waits for a change unless `waitMs` is 0. */
@@ -199,7 +217,10 @@ export class Worker {
 
   /** Waits for one event of an empty source. By then, another source may have taken the slot. */
   async #watch(source: Source): Promise<void> {
-    await source.pull(1, PULL_WAIT_MS).then((tasks) => this.#held.push(...tasks), (error) => this.#fail(error));
+    await source.pull(1, PULL_WAIT_MS).then(
+      (tasks) => this.#held.push(...tasks),
+      (error) => this.#fail(error),
+    );
     this.#watches.delete(source);
     this.#onChange();
   }
@@ -272,7 +293,9 @@ export class Worker {
 
   async #countOverdue(ended: Promise<void>): Promise<void> {
     if (++this.#overdue === OVERDUE_MAX) {
-      this.nodes.log.write(`${OVERDUE_MAX} handlers still run beyond their time limit; the worker pulls no more until one ends`);
+      this.nodes.log.write(
+        `${OVERDUE_MAX} handlers still run beyond their time limit; the worker pulls no more until one ends`,
+      );
     }
     await ended;
     this.#overdue--;

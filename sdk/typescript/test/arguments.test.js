@@ -24,11 +24,18 @@ test("null means absent for every option", async () => {
   await client.ensureProxy(channel, "q", nulls("qos start types filter update"));
   await client.ensureProxy(channel, "p", { qos: { ack_wait: null }, update: true });
   assert.equal((await api("GET", `${channel}/proxies/p`)).ack_wait_ms, 2000);
-  await client.publish(channel, 1, nulls("type id source subject key priority delayMs at expiresInMs contentType attributes"));
+  await client.publish(
+    channel,
+    1,
+    nulls("type id source subject key priority delayMs at expiresInMs contentType attributes"),
+  );
   await client.publish(channel, 2, { id: null, attributes: { id: null, region: undefined } });
   await client.publish(channel, 3, null);
   const got = [];
-  await client.work(channel, "q", ({ data }) => got.push(data), { ...nulls("concurrency signal jobTimeoutMs"), untilEmpty: true });
+  await client.work(channel, "q", ({ data }) => got.push(data), {
+    ...nulls("concurrency signal jobTimeoutMs"),
+    untilEmpty: true,
+  });
   assert.deepEqual(got, [1, 2, 3]);
   const stream = client.stream(channel, { ...nulls("types filter signal"), start: "all" });
   assert.equal((await stream.next()).value.data, 1);
@@ -37,7 +44,13 @@ test("null means absent for every option", async () => {
 
 test("ids and keys that have a text of their own keep it", async (context) => {
   const { sent } = await recorder(context);
-  for (const [value, text] of [[17, "17"], [0, "0"], [17n, "17"], [{ toString: () => "o-1" }, "o-1"], [["a", 1], "a,1"]]) {
+  for (const [value, text] of [
+    [17, "17"],
+    [0, "0"],
+    [17n, "17"],
+    [{ toString: () => "o-1" }, "o-1"],
+    [["a", 1], "a,1"],
+  ]) {
     const { id, partitionkey } = await sent(1, { id: value, key: value });
     assert.deepEqual([id, partitionkey], [text, text]);
   }
@@ -53,7 +66,18 @@ test("a method is left out of the data, a key may be a boolean, and a timeout te
 test("what would lose or change an event is refused before anything is sent", async (context) => {
   const { node, client } = await recorder(context);
   const later = new Date(Date.now() + 60_000);
-  const collapsing = [{}, [{}], Object.create(null), () => 1, Promise.resolve(1), NaN, new Date(1), ["a", new Date(1)], ["a", () => 1], Buffer.from([255])];
+  const collapsing = [
+    {},
+    [{}],
+    Object.create(null),
+    () => 1,
+    Promise.resolve(1),
+    NaN,
+    new Date(1),
+    ["a", new Date(1)],
+    ["a", () => 1],
+    Buffer.from([255]),
+  ];
   const options = [
     ...collapsing.flatMap((value) => [{ id: value }, { key: value }]),
     ...["1000", NaN, Infinity, Date.now()].map((delayMs) => ({ delayMs })),
@@ -68,14 +92,32 @@ test("what would lose or change an event is refused before anything is sent", as
     "order.placed",
   ];
   const isRefusal = (error) => error instanceof TypeError || error instanceof RangeError;
-  for (const [index, option] of options.entries()) await assert.rejects(client.publish("c", 1, option), isRefusal, `option ${index}`);
+  for (const [index, option] of options.entries())
+    await assert.rejects(client.publish("c", 1, option), isRefusal, `option ${index}`);
   const hidden = new (class {
     get total() {
       return 1;
     }
   })();
-  const lost = [Promise.resolve(1), () => 1, Symbol(), new Set([1]), /a/, new Error("e"), new URLSearchParams("a=1"), hidden];
-  for (const value of [...lost, [1].values(), { then() {} }, Object(NaN), Infinity, new Date(NaN), ...runInNewContext("[new Map(), Promise.resolve()]")]) {
+  const lost = [
+    Promise.resolve(1),
+    () => 1,
+    Symbol(),
+    new Set([1]),
+    /a/,
+    new Error("e"),
+    new URLSearchParams("a=1"),
+    hidden,
+  ];
+  for (const value of [
+    ...lost,
+    [1].values(),
+    { then() {} },
+    Object(NaN),
+    Infinity,
+    new Date(NaN),
+    ...runInNewContext("[new Map(), Promise.resolve()]"),
+  ]) {
     await assert.rejects(client.publish("c", value), TypeError);
     await assert.rejects(client.publishBatch("c", [{ data: { in: [value] } }]), TypeError);
   }
@@ -83,9 +125,16 @@ test("what would lose or change an event is refused before anything is sent", as
     await assert.rejects(client.work("c", "p", handler), TypeError);
   }
   const controller = new AbortController();
-  await assert.rejects(client.work("c", "p", () => {}, { signal: controller }), /must be an AbortSignal/);
+  await assert.rejects(
+    client.work("c", "p", () => {}, { signal: controller }),
+    /must be an AbortSignal/,
+  );
   await assert.rejects(client.stream("c", { signal: controller }).next(), /must be an AbortSignal/);
-  for (const jobTimeoutMs of [0, NaN, "5"]) await assert.rejects(client.work("c", "p", () => {}, { jobTimeoutMs }), isRefusal);
+  for (const jobTimeoutMs of [0, NaN, "5"])
+    await assert.rejects(
+      client.work("c", "p", () => {}, { jobTimeoutMs }),
+      isRefusal,
+    );
   await assert.rejects(client.publish(undefined, 1), TypeError);
   await assert.rejects(client.ensureProxy("c", undefined), TypeError);
   assert.throws(() => new Client(node.url, { timeoutMs: "soon" }), RangeError);
@@ -99,7 +148,12 @@ test("dates, classes and values of another realm are published, and other types 
     total = 42;
   })();
   const foreign = runInNewContext("({ date: new Date(0), plain: {}, bytes: new Uint8Array([1, 2]).buffer })");
-  const { data } = await sent({ order, own: { toJSON: () => "own" }, set: new Set([new Date(0)]), plain: foreign.plain });
+  const { data } = await sent({
+    order,
+    own: { toJSON: () => "own" },
+    set: new Set([new Date(0)]),
+    plain: foreign.plain,
+  });
   assert.deepEqual(data, { order: { total: 42 }, own: "own", set: ["1970-01-01T00:00:00.000Z"], plain: {} });
   const event = await sent(foreign.bytes, { at: foreign.date, attributes: foreign.plain });
   assert.deepEqual([event.data_base64, event.aqstartms], ["AQI=", "1"]);
@@ -107,14 +161,36 @@ test("dates, classes and values of another realm are published, and other types 
 });
 
 test("toJson hides neither a lost key nor a forgotten await", async (context) => {
-  const { sent } = await recorder(context, { toJson: (value) => (value instanceof Map ? Object.fromEntries(value) : String(value)) });
-  await assert.rejects(sent(new Map([[1, "a"], ["1", "b"]])), /two keys are both "1"/);
+  const { sent } = await recorder(context, {
+    toJson: (value) => (value instanceof Map ? Object.fromEntries(value) : String(value)),
+  });
+  await assert.rejects(
+    sent(
+      new Map([
+        [1, "a"],
+        ["1", "b"],
+      ]),
+    ),
+    /two keys are both "1"/,
+  );
   await assert.rejects(sent({ user: Promise.resolve(1) }), /await it/);
-  assert.deepEqual((await sent(new Map([[1, "a"], ["2", "b"]]))).data, { 1: "a", 2: "b" });
+  assert.deepEqual(
+    (
+      await sent(
+        new Map([
+          [1, "a"],
+          ["2", "b"],
+        ]),
+      )
+    ).data,
+    { 1: "a", 2: "b" },
+  );
 });
 
 test("an Error with a code is published with its message, or refused", async (context) => {
-  const errors = [new Error("no file"), runInNewContext("new Error('no file')")].map((error) => Object.assign(error, { code: "ENOENT" }));
+  const errors = [new Error("no file"), runInNewContext("new Error('no file')")].map((error) =>
+    Object.assign(error, { code: "ENOENT" }),
+  );
   const { sent } = await recorder(context);
   const hooked = await recorder(context, { toJson: ({ code, message }) => ({ code, message }) });
   const expected = { code: "ENOENT", message: "no file" };
@@ -129,13 +205,19 @@ test("numbers keep their value", async () => {
   const { client, channel } = await setUp();
   const amounts = ["99999999999999.99", "987654321.12345678", "1e-400", "3e-324"].map((text) => new LongNumber(text));
   const floats = [0.1 + 0.2, 1e21, 5e-324, Number.MAX_VALUE, Number.MAX_SAFE_INTEGER];
-  await client.publishBatch(channel, [...amounts, ...floats, 2 ** 60].map((data) => ({ data })));
+  await client.publishBatch(
+    channel,
+    [...amounts, ...floats, 2 ** 60].map((data) => ({ data })),
+  );
   const expected = [...amounts, ...floats, 2n ** 60n];
   const got = [];
   await client.work(channel, "p", ({ data }) => got.push(data), { untilEmpty: true });
   assert.deepEqual(got, expected);
   const stream = client.stream(channel, { start: "all" });
-  assert.deepEqual((await take(stream, expected.length)).map((event) => event.data), expected);
+  assert.deepEqual(
+    (await take(stream, expected.length)).map((event) => event.data),
+    expected,
+  );
   await stream.return();
 });
 
@@ -143,7 +225,10 @@ test("makeDelivery gives what a worker gives", async () => {
   const { client, channel } = await setUp();
   const fields = { type: "t", key: "k", subject: "s", attributes: { region: "eu" } };
   const values = [{ when: new Date(0), n: 2n ** 70n }, "text", Buffer.from([0, 255]), null, undefined];
-  await client.publishBatch(channel, values.map((data, n) => ({ data, id: `${n}`, ...fields })));
+  await client.publishBatch(
+    channel,
+    values.map((data, n) => ({ data, id: `${n}`, ...fields })),
+  );
   const got = [];
   await client.work(channel, "p", (delivery) => got.push(delivery), { untilEmpty: true });
   for (const [n, data] of values.entries()) {

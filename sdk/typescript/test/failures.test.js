@@ -9,7 +9,8 @@ import { access, api, events, gate, order, setUp, until } from "./cluster.js";
 import { forward, problem, refuseField, reply, serve } from "./servers.js";
 
 const clientOf = ({ url }) => new Client(url, { token: access.token, log: () => {} });
-const bodies = ({ requests }, end) => requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
+const bodies = ({ requests }, end) =>
+  requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
 
 test("a lost answer costs no attempt", async (context) => {
   const { client, channel } = await setUp();
@@ -49,10 +50,15 @@ for (const isStopped of [false, true]) {
   test(isStopped ? "a stop releases a suspect that waits" : "a suspect runs alone", async (context) => {
     const waiting = ["before", "suspect", "after"];
     const node = await serve(context, ({ url, body }, response) => {
-      if (url.endsWith("/settle")) return reply(response, 200, { results: Object.values(JSON.parse(body))[0].map((token) => ({ token })) });
-      if (!url.endsWith("/pull")) return reply(response, 200, { answered_by: 1, properties: [{ property: "ack_wait", effective: 400 }] });
+      if (url.endsWith("/settle"))
+        return reply(response, 200, { results: Object.values(JSON.parse(body))[0].map((token) => ({ token })) });
+      if (!url.endsWith("/pull"))
+        return reply(response, 200, { answered_by: 1, properties: [{ property: "ack_wait", effective: 400 }] });
       const token = waiting.shift();
-      if (token) reply(response, 200, { deliveries: [{ token, event: { data: token }, body_base64: "", suspect: token === "suspect" }] });
+      if (token)
+        reply(response, 200, {
+          deliveries: [{ token, event: { data: token }, body_base64: "", suspect: token === "suspect" }],
+        });
     });
     const hasSent = (action, token) => bodies(node, "/settle").some((body) => body[action]?.includes(token));
     const steps = [];
@@ -75,7 +81,10 @@ for (const isStopped of [false, true]) {
     }
     first.open();
     await worker;
-    assert.deepEqual(steps, isStopped ? ["before", "before"] : ["before", "before", "suspect", "suspect", "after", "after"]);
+    assert.deepEqual(
+      steps,
+      isStopped ? ["before", "before"] : ["before", "before", "suspect", "suspect", "after", "after"],
+    );
   });
 }
 
@@ -91,7 +100,12 @@ test("an older node gets no newer fields", async (context) => {
   const got = [];
   await clientOf(gateway).work(channel, "p", ({ delivery }) => got.push(delivery), { untilEmpty: true });
   assert.deepEqual(got, [1]);
-  assert.deepEqual(bodies(gateway, "/pull").slice(0, 3).map((body) => "id" in body), [true, false, false]);
+  assert.deepEqual(
+    bodies(gateway, "/pull")
+      .slice(0, 3)
+      .map((body) => "id" in body),
+    [true, false, false],
+  );
 });
 
 test("an older node gets a plain nack of at most an hour for a snooze, a long retry and a back-off", async (context) => {
@@ -103,15 +117,21 @@ test("an older node gets a plain nack of at most an hour for a snooze, a long re
     const body = JSON.parse(request.body || "{}");
     const field = ["settle", "snooze", "back_off"].find((name) => name in body);
     const message = field ? `unknown field \`${field}\`` : `delay_ms cannot be ${body.delay_ms}`;
-    if (field || body.delay_ms > 3_600_000) return reply(response, 400, { error: { ...problem("bad_request"), message } });
+    if (field || body.delay_ms > 3_600_000)
+      return reply(response, 400, { error: { ...problem("bad_request"), message } });
     if (body.nack) delays.add(body.delay_ms);
     forward(leader, request, response);
   });
   const stop = new AbortController();
-  await clientOf(gateway).work(channel, "p", ({ data }) => {
-    if (data === 2) stop.abort();
-    throw [new Snooze(900_000), new Retry(86_400_000), new Error()][data];
-  }, { signal: stop.signal });
+  await clientOf(gateway).work(
+    channel,
+    "p",
+    ({ data }) => {
+      if (data === 2) stop.abort();
+      throw [new Snooze(900_000), new Retry(86_400_000), new Error()][data];
+    },
+    { signal: stop.signal },
+  );
   assert.deepEqual(delays, new Set([900_000, 3_600_000, 1000]));
 });
 

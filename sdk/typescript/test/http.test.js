@@ -57,7 +57,10 @@ for (const [fault, text, closes] of [
   ["an early end", `${OK}Content-Length: 99\r\n\r\n${BODY}`, true],
 ]) {
   test(`a bad answer fails its attempt at once: ${fault}`, async (context) => {
-    assert.deepEqual(await publishTwice(context, (socket) => (closes ? socket.end(text) : socket.write(text))), [1, 2, 2]);
+    assert.deepEqual(
+      await publishTwice(context, (socket) => (closes ? socket.end(text) : socket.write(text))),
+      [1, 2, 2],
+    );
   });
 }
 
@@ -66,8 +69,14 @@ test("a surplus answer is not taken for the next", async (context) => {
 });
 
 test("an idle connection is dropped when the server ends it, writes to it, or is about to end it", async (context) => {
-  for (const [seconds, act] of [[99, (socket) => socket.end()], [99, (socket) => socket.write(OK + SIZED)], [2, () => {}]]) {
-    const node = await serve(context, (request, response) => accept(request, response.setHeader("keep-alive", `timeout=${seconds}`)));
+  for (const [seconds, act] of [
+    [99, (socket) => socket.end()],
+    [99, (socket) => socket.write(OK + SIZED)],
+    [2, () => {}],
+  ]) {
+    const node = await serve(context, (request, response) =>
+      accept(request, response.setHeader("keep-alive", `timeout=${seconds}`)),
+    );
     node.server.keepAliveTimeout = 0;
     const client = new Client(node.url);
     await client.publish("c", 1);
@@ -89,13 +98,16 @@ test("a program sees the requests if it observes or replaces those of node:http"
 
 test("a program may replace http.request before it loads the package", async (context) => {
   const { url } = await serve(context, accept);
-  const program = runProgram(context, `
+  const program = runProgram(
+    context,
+    `
     import http from "node:http";
     const { request } = http;
     http.request = (options) => (console.log(options.path), request(options));
     Object.defineProperty(http.request, "name", { value: "request" });
     const { Client } = await import("aqueduct-client");
-    await new Client("${url}").publish("c", 1);`);
+    await new Client("${url}").publish("c", 1);`,
+  );
   assert.deepEqual([await program.ended, program.output], [[0, null], "/v1/channels/c/events\n"]);
 });
 
@@ -107,11 +119,14 @@ test("a short request does without node:http", async (context) => {
 
 test("an idle connection to a host's second address does not keep the process alive", async (context) => {
   const { url } = await serve(context, accept);
-  const program = runProgram(context, `
+  const program = runProgram(
+    context,
+    `
     import dns from "node:dns";
     import { Client } from "aqueduct-client";
     dns.lookup = (host, options, found) => setImmediate(found, null, [{ address: "::1", family: 6 }, { address: "127.0.0.1", family: 4 }]);
     await new Client("${url.replace("127.0.0.1", "localhost")}").publish("c", 1);
-    console.log(String(process.getActiveResourcesInfo().includes("TCPSocketWrap")));`);
+    console.log(String(process.getActiveResourcesInfo().includes("TCPSocketWrap")));`,
+  );
   assert.deepEqual([await program.ended, program.output], [[0, null], "false\n"]);
 });

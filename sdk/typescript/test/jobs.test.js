@@ -5,7 +5,8 @@ import { Client, GiveUp, Retry } from "aqueduct-client";
 import { access, api, block, events, gate, order, runProgram, setUp, until, WITH_CLIENT } from "./cluster.js";
 import { forward, refuseField, serve } from "./servers.js";
 
-const settlements = (front) => front.requests.filter(({ url }) => url.endsWith("/settle")).map(({ body }) => JSON.parse(body));
+const settlements = (front) =>
+  front.requests.filter(({ url }) => url.endsWith("/settle")).map(({ body }) => JSON.parse(body));
 
 test("while acks are slow, a worker holds twice its concurrency and renews those leases", async (context) => {
   const { client, channel } = await setUp();
@@ -40,9 +41,14 @@ test("settlements share a request only if their action, delay and reason agree",
     await all.opened;
     if (data % 5 > 0) throw [new Retry(60_000), new Retry(70_000), new GiveUp("a"), new GiveUp("b")][(data % 5) - 1];
   };
-  await new Client(front.url, { ...access, log: () => {} }).work(channel, "p", handle, { concurrency: 10, signal: stop.signal });
+  await new Client(front.url, { ...access, log: () => {} }).work(channel, "p", handle, {
+    concurrency: 10,
+    signal: stop.signal,
+  });
   const sent = settlements(front).filter(({ touch }) => !touch);
-  const summary = sent.map(({ ack, nack, give_up, delay_ms, reason }) => `${(ack ?? nack ?? give_up).length} ${delay_ms ?? reason ?? "ack"}`);
+  const summary = sent.map(
+    ({ ack, nack, give_up, delay_ms, reason }) => `${(ack ?? nack ?? give_up).length} ${delay_ms ?? reason ?? "ack"}`,
+  );
   assert.deepEqual(summary.sort(), ["2 60000", "2 70000", "2 a", "2 ack", "2 b"]);
 });
 
@@ -75,7 +81,10 @@ test("a job that exceeds its time limit fails, frees its slot and is told", asyn
   const end = gate();
   const handle = ({ signal }) => signals.push(signal) === 1 && end.opened.then(() => signal.throwIfAborted());
   await client.work(channel, "p", handle, { jobTimeoutMs: 200, untilEmpty: true });
-  assert.deepEqual(signals.map((signal) => signal.reason?.name), ["TimeoutError", undefined]);
+  assert.deepEqual(
+    signals.map((signal) => signal.reason?.name),
+    ["TimeoutError", undefined],
+  );
   assert.match(logged.join(), /delivery 1 of event 1 .* still runs/);
   end.open();
   await until(() => /has thrown after its time limit/.test(logged.join()));
@@ -87,7 +96,10 @@ test("a worker pulls no more while 100 handlers run beyond their time limit", as
   await client.publishBatch(channel, events(Array(101).keys()));
   const end = gate();
   let started = 0;
-  const working = client.work(channel, "p", () => ++started <= 100 && end.opened, { jobTimeoutMs: 1, untilEmpty: true });
+  const working = client.work(channel, "p", () => ++started <= 100 && end.opened, {
+    jobTimeoutMs: 1,
+    untilEmpty: true,
+  });
   await until(async () => (await api("GET", `${channel}/proxies/p`)).dead_lettered === 100);
   const backlog = await client.backlog(channel, "p");
   end.open();
@@ -98,10 +110,15 @@ test("a worker pulls no more while 100 handlers run beyond their time limit", as
 
 test("untilEmpty waits for delayed events, retries and the leases of others", async () => {
   const { client, channel } = await setUp();
-  await client.publishBatch(channel, [{ data: "leased" }, { data: "retried" }, { data: "later", at: new Date(Date.now() + 500) }]);
+  await client.publishBatch(channel, [
+    { data: "leased" },
+    { data: "retried" },
+    { data: "later", at: new Date(Date.now() + 500) },
+  ]);
   await api("POST", `${channel}/proxies/p/pull`, '{"max": 1, "wait_ms": 20000, "lease_ms": 1000}');
   const done = [];
-  const handle = ({ data, delivery }) => (data === "retried" && delivery === 1 ? Promise.reject(new Retry(300)) : done.push(data));
+  const handle = ({ data, delivery }) =>
+    data === "retried" && delivery === 1 ? Promise.reject(new Retry(300)) : done.push(data);
   await client.work(channel, "p", handle, { untilEmpty: true });
   assert.deepEqual(done.sort(), ["later", "leased", "retried"]);
 });
@@ -110,10 +127,16 @@ test("a handler that returns a generator ends the worker, and its job is release
   const { client, channel } = await setUp();
   await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m", max_deliveries: 1 }, update: true });
   await client.publishBatch(channel, events([1, 2]));
-  await assert.rejects(client.work(channel, "p", () => (function* () {})()), /generator/);
+  await assert.rejects(
+    client.work(channel, "p", () => (function* () {})()),
+    /generator/,
+  );
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 2, leased: 0, delayed: 0 });
   const compiled = { next() {}, throw() {}, [Symbol.asyncIterator]() {} };
-  await assert.rejects(client.work(channel, "p", () => compiled, { untilEmpty: true }), /generator/);
+  await assert.rejects(
+    client.work(channel, "p", () => compiled, { untilEmpty: true }),
+    /generator/,
+  );
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 2, leased: 0, delayed: 0 });
 });
 
@@ -122,7 +145,9 @@ for (const [how, log] of Object.entries({ throws: () => assert.fail(), rejects: 
     const warn = context.mock.method(console, "warn", () => {});
     const { client, channel } = await setUp({ log });
     await client.publishBatch(channel, events([1, 2]));
-    await client.work(channel, "p", ({ data }) => data === 1 && Promise.reject(new GiveUp("why")), { untilEmpty: true });
+    await client.work(channel, "p", ({ data }) => data === 1 && Promise.reject(new GiveUp("why")), {
+      untilEmpty: true,
+    });
     const { acked, dead_lettered } = await api("GET", `${channel}/proxies/p`);
     assert.deepEqual([acked, dead_lettered], [1, 1]);
     assert.ok(warn.mock.calls.some((call) => /given up/.test(call.arguments[1])));
@@ -131,13 +156,16 @@ for (const [how, log] of Object.entries({ throws: () => assert.fail(), rejects: 
 
 test("many workers and streams cause no warning, and the program's own signal handler still runs", async (context) => {
   const { channel } = await setUp();
-  const program = runProgram(context, `${WITH_CLIENT}
+  const program = runProgram(
+    context,
+    `${WITH_CLIENT}
     const stop = new AbortController();
     const { signal } = stop;
     process.on("SIGTERM", () => stop.abort());
     const work = (options) => client.work("${channel}", "p", () => {}, options);
     await Promise.all(Array.from({ length: 12 }, () => [work(), work({ signal }), client.stream("${channel}", { signal }).next()]).flat());
-    console.log(process.listenerCount("SIGTERM"), process.listenerCount("SIGINT"));`);
+    console.log(process.listenerCount("SIGTERM"), process.listenerCount("SIGINT"));`,
+  );
   await until(async () => (await api("GET", `${channel}/proxies/p`)).clients >= 24);
   program.child.kill("SIGTERM");
   assert.deepEqual([await program.ended, program.output], [[0, null], "1 0\n"]);

@@ -12,8 +12,16 @@ test("concurrent publishes share requests, and each gets its own result", async 
   const node = await serve(context, accept);
   const client = new Client(node.url);
   const accepted = await Promise.all(numbers(2500).map((n) => client.publish("c", n)));
-  assert.deepEqual(accepted.map((one) => one.seq), numbers(2500));
-  assert.deepEqual(dataOf(node).map((data) => data.length).sort((a, b) => a - b), [500, 1000, 1000]);
+  assert.deepEqual(
+    accepted.map((one) => one.seq),
+    numbers(2500),
+  );
+  assert.deepEqual(
+    dataOf(node)
+      .map((data) => data.length)
+      .sort((a, b) => a - b),
+    [500, 1000, 1000],
+  );
   await client.publish("c", 1);
   assert.equal(node.requests.at(-1).headers["content-type"], "application/cloudevents+json");
 });
@@ -22,7 +30,10 @@ test("a joined request has at most 512 KiB of events", async (context) => {
   const node = await serve(context, accept);
   const client = new Client(node.url);
   await Promise.all(numbers(6).map(() => client.publish("c", "é".repeat(100_000))));
-  assert.deepEqual(dataOf(node).map((data) => data.length), [2, 2, 2]);
+  assert.deepEqual(
+    dataOf(node).map((data) => data.length),
+    [2, 2, 2],
+  );
 });
 
 test("short calls use 64 connections however many channels there are, and a worker does not wait for them", async (context) => {
@@ -33,9 +44,14 @@ test("short calls use 64 connections however many channels there are, and a work
     accept(request, response);
   });
   const client = new Client(node.url);
-  const publishing = numbers(300).map((n) => (n % 2 ? client.publish(`c${n}`, n) : client.publishBatch(`c${n}`, [{ data: n }])));
+  const publishing = numbers(300).map((n) =>
+    n % 2 ? client.publish(`c${n}`, n) : client.publishBatch(`c${n}`, [{ data: n }]),
+  );
   await until(() => node.requests.length === 64);
-  await assert.rejects(client.work("c", "p", () => {}), { code: "unknown_proxy" });
+  await assert.rejects(
+    client.work("c", "p", () => {}),
+    { code: "unknown_proxy" },
+  );
   release.open();
   await Promise.all(publishing);
   assert.equal(node.connections, 64 + 1);
@@ -46,7 +62,11 @@ test("a refused or oversized event neither fails nor repeats its neighbours", as
   const faults = { 7: [1, { priority: "high" }], 20: [1, { subject: "x".repeat(70_000) }], 33: ["x".repeat(1 << 20)] };
   const results = await Promise.allSettled(numbers(50).map((n) => client.publish(channel, ...(faults[n] ?? [n]))));
   const refused = results.flatMap(({ reason }, n) => (reason ? [[n, reason.name, reason.status]] : []));
-  assert.deepEqual(refused, [[7, "AqueductError", 400], [20, "AqueductError", 413], [33, "AqueductError", 413]]);
+  assert.deepEqual(refused, [
+    [7, "AqueductError", 400],
+    [20, "AqueductError", 413],
+    [33, "AqueductError", 413],
+  ]);
   assert.ok(results.every(({ value }) => !value?.duplicate));
   assert.equal((await api("GET", channel)).accepted, 47);
 });
@@ -58,7 +78,9 @@ test("after a partial answer, each event has its own outcome", async (context) =
     else reply(response, 400, { error: problem("bad_request") });
   });
   const client = new Client(node.url, quiet);
-  const [taken, unknown, refused] = await Promise.allSettled(numbers(3).map((n) => client.publish("c", n, { id: `id${n}` })));
+  const [taken, unknown, refused] = await Promise.allSettled(
+    numbers(3).map((n) => client.publish("c", n, { id: `id${n}` })),
+  );
   assert.equal(taken.value.seq, 1);
   assert.deepEqual([unknown.reason.name, unknown.reason.ids], ["OutcomeUnknown", ["id1"]]);
   assert.deepEqual([refused.reason.name, refused.reason.code], ["AqueductError", "bad_request"]);
@@ -73,7 +95,10 @@ test("a gateway's limit on size fails only the event that exceeds it", async (co
   const client = new Client(node.url);
   const results = await Promise.allSettled([...numbers(20), "x".repeat(1000)].map((data) => client.publish("c", data)));
   assert.equal(results.pop().reason.status, 413);
-  assert.deepEqual(results.map(({ value }) => value.seq), numbers(20));
+  assert.deepEqual(
+    results.map(({ value }) => value.seq),
+    numbers(20),
+  );
 });
 
 test("a caller whose time is up does not fail a later one in the same request", async (context) => {
@@ -107,7 +132,10 @@ test("no event is lost or stored twice when the leader hangs at full rate", asyn
   const { channel } = await setUp();
   const [leader, ...followers] = (await order("urls")).split(",");
   // The second client keeps the channel busy while the first waits for the leader.
-  const clients = [[leader, ...followers], [...followers, leader]].map((urls) => new Client(urls, { ...access, ...quiet }));
+  const clients = [
+    [leader, ...followers],
+    [...followers, leader],
+  ].map((urls) => new Client(urls, { ...access, ...quiet }));
   const counts = [0, 0];
   let isDone = false;
   const publishing = numbers(512).map(async (n) => {

@@ -20,7 +20,9 @@ test("untilEmpty skips delays and retries, and each attempt gets the data as it 
   await client.work("default", "p", ({ data }) => seen.push(data.pop()) && fail(), { untilEmpty: true });
   const [event] = client.events("default");
   assert.deepEqual([seen, event.data], [[1, 1, 1], [1]]);
-  assert.deepEqual(client.deadLetters("default"), [{ event, proxy: "p", reason: "max deliveries (3) reached: Error: down" }]);
+  assert.deepEqual(client.deadLetters("default"), [
+    { event, proxy: "p", reason: "max deliveries (3) reached: Error: down" },
+  ]);
 });
 
 test("advance ends a back-off that doubles up to its limit", async () => {
@@ -74,7 +76,12 @@ test("a proxy starts at a time or with the last events", async () => {
     client.advance(HOUR_MS);
     await client.publish("default", data);
   }
-  for (const [start, expected] of [["-90m", "bc"], ["last:1", "c"], ["last:9", "abc"], ["last:0", ""]]) {
+  for (const [start, expected] of [
+    ["-90m", "bc"],
+    ["last:1", "c"],
+    ["last:9", "abc"],
+    ["last:0", ""],
+  ]) {
     let got = "";
     const name = "p" + start.replace(":", "");
     await client.ensureProxy("default", name, { start });

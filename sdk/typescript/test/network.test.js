@@ -13,9 +13,15 @@ const nodeUrls = async () => (await order("urls")).split(",");
 
 test("calls with a short timeout leave a node that hangs, and only that one", async (context) => {
   const nodes = [await serve(context, () => {}), await serve(context, accept), await serve(context, accept)];
-  const client = new Client(nodes.map((node) => node.url), { timeoutMs: 2000, ...quiet });
+  const client = new Client(
+    nodes.map((node) => node.url),
+    { timeoutMs: 2000, ...quiet },
+  );
   await Promise.all(["a", "b", "c", "d", "e"].map((channel) => client.publish(channel, 1)));
-  assert.deepEqual(nodes.map((node) => node.requests.length), [5, 5, 0]);
+  assert.deepEqual(
+    nodes.map((node) => node.requests.length),
+    [5, 5, 0],
+  );
 });
 
 test("a node that is slower than the first limit gets more time", async (context) => {
@@ -51,7 +57,10 @@ test("a blocked event loop is not taken for a silent node", async (context) => {
     block(1600);
     forward(leader, request, response);
   });
-  await new Client(front.url, { ...access, timeoutMs: 3000, log: (message) => logged.push(message) }).publish(channel, 1);
+  await new Client(front.url, { ...access, timeoutMs: 3000, log: (message) => logged.push(message) }).publish(
+    channel,
+    1,
+  );
   assert.deepEqual([front.requests.length, logged], [1, []]);
 });
 
@@ -80,9 +89,13 @@ test("a stream leaves a node that hangs", async (context) => {
   const [leader] = await nodeUrls();
   const hanging = await serve(context, (request, response) => {
     if (!request.url.includes("/events")) return forward(leader, request, response);
-    response.writeHead(200, { "content-type": "text/event-stream", "preference-applied": request.headers.prefer }).write(": keep-alive\n");
+    response
+      .writeHead(200, { "content-type": "text/event-stream", "preference-applied": request.headers.prefer })
+      .write(": keep-alive\n");
   });
-  const stream = new Client([hanging.url, leader], { ...access, timeoutMs: 1000, ...quiet }).stream(channel, { start: "all" });
+  const stream = new Client([hanging.url, leader], { ...access, timeoutMs: 1000, ...quiet }).stream(channel, {
+    start: "all",
+  });
   const began = Date.now();
   assert.equal((await stream.next()).value.data, 1);
   assert.ok(Date.now() - began < 30_000);
@@ -93,7 +106,13 @@ test("a stream leaves a node that hangs", async (context) => {
 test("calls, workers and streams outlast a gateway's pages", async (context) => {
   const { channel } = await setUp();
   const [leader] = await nodeUrls();
-  const pages = [[404, "no route"], [200, "{}"], [403, '{"error": {"code": "Denied", "message": "m"}}'], [302, ""], [502, "<html>"]];
+  const pages = [
+    [404, "no route"],
+    [200, "{}"],
+    [403, '{"error": {"code": "Denied", "message": "m"}}'],
+    [302, ""],
+    [502, "<html>"],
+  ];
   // Every other request of each kind gets a page.
   const counts = new Map();
   let served = 0;
@@ -125,7 +144,9 @@ test("pages end a call early only if no node has ever answered", async (context)
   const publishing = known.publish("c", 2);
   const client = new Client(wrong.url, quiet);
   const calls = [client.publish("c", 1), client.work("c", "p", () => {}), client.stream("c").next()];
-  await Promise.all(calls.map((call) => assert.rejects(call, { name: "AqueductError", code: "bad_answer", status: 404 })));
+  await Promise.all(
+    calls.map((call) => assert.rejects(call, { name: "AqueductError", code: "bad_answer", status: 404 })),
+  );
   const seen = front.requests.length;
   await until(() => front.requests.length > seen);
   hasEnded = true;
@@ -145,14 +166,23 @@ for (const status of [200, 503]) {
 /** Balancers that take the nodes in turn, for each request or for each connection. */
 const balancers = {
   async HTTP(context, urls) {
-    const front = await serve(context, (request, response) => forward(urls[front.requests.length % urls.length], request, response));
+    const front = await serve(context, (request, response) =>
+      forward(urls[front.requests.length % urls.length], request, response),
+    );
     return front.url;
   },
   async TCP(context, urls) {
     const sockets = [];
     const server = createServer((socket) => {
       const node = connect(new URL(urls[sockets.push(socket) % urls.length]).port, "127.0.0.1");
-      for (const [from, to] of [[socket, node], [node, socket]]) from.on("error", () => {}).on("close", () => to.destroy()).pipe(to);
+      for (const [from, to] of [
+        [socket, node],
+        [node, socket],
+      ])
+        from
+          .on("error", () => {})
+          .on("close", () => to.destroy())
+          .pipe(to);
     });
     await once(server.listen(0, "127.0.0.1"), "listening");
     context.after(() => server.close() && sockets.forEach((socket) => socket.destroy()));
@@ -166,7 +196,10 @@ for (const [kind, start] of Object.entries(balancers)) {
     await client.ensureProxy(channel, "only", { qos: { exclusive_consumer: true, ack_wait: "2s" } });
     await client.publishBatch(channel, events(Array(30).keys()));
     const logged = [];
-    const balanced = new Client(await start(context, await nodeUrls()), { ...access, log: (message) => logged.push(message) });
+    const balanced = new Client(await start(context, await nodeUrls()), {
+      ...access,
+      log: (message) => logged.push(message),
+    });
     const got = [];
     const handle = async ({ data, fencing }) => {
       got.push([data, fencing]);
@@ -187,21 +220,34 @@ test("a worker gives up an instance that no node is any more", async (context) =
     reply(response, 200, { deliveries: [], instance: "gone" });
   });
   const logged = [];
-  await new Client(node.url, { log: (message) => logged.push(message) }).work("c", "p", () => {}, { signal: stop.signal });
-  const pinnedPulls = node.requests.filter(({ headers, body }) => headers["aqueduct-instance"] && !body.includes("leave"));
+  await new Client(node.url, { log: (message) => logged.push(message) }).work("c", "p", () => {}, {
+    signal: stop.signal,
+  });
+  const pinnedPulls = node.requests.filter(
+    ({ headers, body }) => headers["aqueduct-instance"] && !body.includes("leave"),
+  );
   assert.deepEqual([pinnedPulls.length, logged], [64, []]);
 });
 
 test("credentials go to their node, and into no log or error", async (context) => {
-  const node = await serve(context, (_, response) => (node.requests.length % 2 ? response.destroy() : response.writeHead(502).end()));
+  const node = await serve(context, (_, response) =>
+    node.requests.length % 2 ? response.destroy() : response.writeHead(502).end(),
+  );
   const seen = [];
   const options = { timeoutMs: 1000, log: (...parts) => seen.push(parts) };
   const client = new Client(node.url.replace("//", "//shop:sesame%2F1@"), options);
   await client.publish("c", 1).catch((error) => seen.push(error, client));
   assert.equal(node.requests[0].headers.authorization, `Basic ${Buffer.from("shop:sesame/1").toString("base64")}`);
-  const malformed = [["ftp://shop:sesame@127.0.0.1"], ["http://shop:sesame,1@127.0.0.1"], ["http://shop:1/sesame@127.0.0.1"]];
+  const malformed = [
+    ["ftp://shop:sesame@127.0.0.1"],
+    ["http://shop:sesame,1@127.0.0.1"],
+    ["http://shop:1/sesame@127.0.0.1"],
+  ];
   for (const parts of [...malformed, [node.url, { token: "sesame\nsesame" }], [node.url, { token: "sesame€" }]]) {
-    assert.throws(() => new Client(...parts), (error) => seen.push(error) > 0);
+    assert.throws(
+      () => new Client(...parts),
+      (error) => seen.push(error) > 0,
+    );
   }
   assert.doesNotMatch(inspect(seen, { depth: null, showHidden: true }), /sesame/);
 });
@@ -227,7 +273,10 @@ test("a lease outlasts renewals that reach a hung node", async (context) => {
     if (!request.body.includes("touch") || hangs-- <= 0) forward(leader, request, response);
   });
   const takenMeanwhile = [];
-  const handle = async () => takenMeanwhile.push(...(await api("POST", `${channel}/proxies/long/pull`, JSON.stringify({ wait_ms: 9000 }))).deliveries);
+  const handle = async () =>
+    takenMeanwhile.push(
+      ...(await api("POST", `${channel}/proxies/long/pull`, JSON.stringify({ wait_ms: 9000 }))).deliveries,
+    );
   await new Client(gateway.url, { token: access.token, ...quiet }).work(channel, "long", handle, { untilEmpty: true });
   assert.deepEqual(takenMeanwhile, []);
 });

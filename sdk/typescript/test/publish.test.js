@@ -9,7 +9,9 @@ import { access, api, events, order, setUp, take } from "./cluster.js";
 test("each event is taken once through leader kills", async () => {
   const { client, channel } = await setUp();
   let isDone = false;
-  const kills = order("kill").then(() => order("kill")).finally(() => (isDone = true));
+  const kills = order("kill")
+    .then(() => order("kill"))
+    .finally(() => (isDone = true));
   const ids = [];
   while (!isDone) {
     ids.push((await client.publish(channel, ids.length)).id);
@@ -18,7 +20,10 @@ test("each event is taken once through leader kills", async () => {
   assert.equal(await kills, "done");
   assert.equal((await api("GET", channel)).accepted, ids.length);
   const stream = client.stream(channel, { start: "all" });
-  assert.deepEqual((await take(stream, ids.length)).map((event) => event.id), ids);
+  assert.deepEqual(
+    (await take(stream, ids.length)).map((event) => event.id),
+    ids,
+  );
   await stream.return();
 });
 

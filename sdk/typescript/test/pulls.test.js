@@ -8,7 +8,8 @@ import { Client, Snooze } from "aqueduct-client";
 import { access, api, events, gate, order, setUp, until } from "./cluster.js";
 import { forward, problem, refuseField, reply, serve } from "./servers.js";
 
-const bodies = ({ requests }, end) => requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
+const bodies = ({ requests }, end) =>
+  requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
 
 test("a job costs one request", async (context) => {
   const { client, channel } = await setUp();
@@ -17,7 +18,9 @@ test("a job costs one request", async (context) => {
   const [leader] = (await order("urls")).split(",");
   const front = await serve(context, (request, response) => forward(leader, request, response));
   const got = [];
-  await new Client(front.url, access).work(channel, "q", ({ data }) => got.push(data) % 2 && sleep(1), { untilEmpty: true });
+  await new Client(front.url, access).work(channel, "q", ({ data }) => got.push(data) % 2 && sleep(1), {
+    untilEmpty: true,
+  });
   assert.deepEqual([got, (await api("GET", `${channel}/proxies/q`)).acked], [[...Array(30).keys()], 30]);
   assert.equal(bodies(front, "/pull").filter(({ settle }) => settle).length, 30);
   // Beside the first pull, there is room for a few repeats.
@@ -30,7 +33,8 @@ test("a job costs one request", async (context) => {
  */
 async function start(context, tokens, handler, { onJoined, concurrency } = {}) {
   const node = await serve(context, ({ method, url, body }, response) => {
-    if (method === "GET") return reply(response, 200, { properties: [{ property: "ack_wait", effective: node.ackWait }] });
+    if (method === "GET")
+      return reply(response, 200, { properties: [{ property: "ack_wait", effective: node.ackWait }] });
     const resultsOf = (settlement) => Object.values(settlement)[0].map((token) => ({ token }));
     if (url.endsWith("/settle")) return reply(response, 200, { results: resultsOf(JSON.parse(body)) });
     const { max, settle } = JSON.parse(body);
@@ -41,7 +45,10 @@ async function start(context, tokens, handler, { onJoined, concurrency } = {}) {
   const stop = new AbortController();
   const logged = [];
   node.ackWait = 3_600_000;
-  const working = new Client(node.url, { log: (message) => logged.push(message) }).work("c", "p", handler, { concurrency, signal: stop.signal });
+  const working = new Client(node.url, { log: (message) => logged.push(message) }).work("c", "p", handler, {
+    concurrency,
+    signal: stop.signal,
+  });
   context.after(() => stop.abort());
   node.stopAfter = async (pulls) => {
     await until(() => bodies(node, "/pull").length >= pulls);
@@ -56,8 +63,15 @@ async function start(context, tokens, handler, { onJoined, concurrency } = {}) {
 test("a pull carries an ack and no other verdict, and only a pull without one waits", async (context) => {
   const node = await start(context, ["a", "b"], ({ data }) => data === "b" && Promise.reject(new Snooze(5)));
   const { pulls, settlements } = await node.stopAfter(3);
-  const expected = [[undefined, true], [{ ack: ["a"] }, false], [undefined, true]];
-  assert.deepEqual([pulls.map(({ settle, wait_ms }) => [settle, wait_ms > 0]), settlements], [expected, [{ snooze: ["b"], delay_ms: 5 }]]);
+  const expected = [
+    [undefined, true],
+    [{ ack: ["a"] }, false],
+    [undefined, true],
+  ];
+  assert.deepEqual(
+    [pulls.map(({ settle, wait_ms }) => [settle, wait_ms > 0]), settlements],
+    [expected, [{ snooze: ["b"], delay_ms: 5 }]],
+  );
 });
 
 test("jobs that end together are settled by one pull", async (context) => {
@@ -81,7 +95,11 @@ for (const [fault, onJoined, expected = [{ ack: ["a"] }]] of [
   ["a lost answer", (response) => response.destroy()],
   ["a node that hangs", () => {}],
   ["a node without a leader", (response) => reply(response, 503, { error: problem("no_leader") })],
-  ["a failure of the pull alone", (response) => reply(response, 200, { deliveries: [], results: [{}], pull_error: problem("overloaded") }), []],
+  [
+    "a failure of the pull alone",
+    (response) => reply(response, 200, { deliveries: [], results: [{}], pull_error: problem("overloaded") }),
+    [],
+  ],
 ]) {
   test(`a job is settled, and the pull is repeated under its id, after ${fault}`, async (context) => {
     const { pulls, settlements } = await (await start(context, ["a"], () => {}, { onJoined })).stopAfter(3);
@@ -95,9 +113,14 @@ test("a stop settles the job whose pull hangs", async (context) => {
 });
 
 test("an older node gets settlements and pulls apart", async (context) => {
-  const node = await start(context, ["a", "b", "c"], () => {}, { onJoined: (response) => refuseField(response, "settle") });
+  const node = await start(context, ["a", "b", "c"], () => {}, {
+    onJoined: (response) => refuseField(response, "settle"),
+  });
   const { pulls, settlements } = await node.stopAfter(5);
-  assert.deepEqual([pulls.filter(({ settle }) => settle).length, settlements.flatMap(({ ack }) => ack).sort()], [1, ["a", "b", "c"]]);
+  assert.deepEqual(
+    [pulls.filter(({ settle }) => settle).length, settlements.flatMap(({ ack }) => ack).sort()],
+    [1, ["a", "b", "c"]],
+  );
 });
 
 test("a running worker follows a changed ack_wait", async (context) => {
@@ -110,5 +133,8 @@ test("a running worker follows a changed ack_wait", async (context) => {
     aheadMs += 60_000;
   });
   const { pulls } = await node.stopAfter(5);
-  assert.deepEqual([0, 2, 4].map((index) => pulls[index].lease_ms), [3_600_000, 400, 7_200_000]);
+  assert.deepEqual(
+    [0, 2, 4].map((index) => pulls[index].lease_ms),
+    [3_600_000, 400, 7_200_000],
+  );
 });

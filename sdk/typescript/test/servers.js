@@ -28,7 +28,8 @@ export const reply = (response, status, json) => response.writeHead(status).end(
 export const problem = (code) => ({ code, message: code, hint: "", retryable: false });
 
 /** Answers as a node does that is older than a field. */
-export const refuseField = (response, name) => reply(response, 400, { error: { ...problem("bad_request"), message: `unknown field \`${name}\`` } });
+export const refuseField = (response, name) =>
+  reply(response, 400, { error: { ...problem("bad_request"), message: `unknown field \`${name}\`` } });
 
 /** The events of a publish request. */
 export const eventsOf = (request) => [JSON.parse(request.body)].flat();
@@ -43,7 +44,9 @@ const agent = new Agent({ keepAlive: true, ca: readFileSync(access.ca) });
 /** Passes a request on to a node of the cluster, and its answer back. Without `passesClose`, the request outlasts its client. */
 export function forward(url, { method, url: path, headers, body }, response, { passesClose = true } = {}) {
   const options = { method, agent, headers: { ...headers, host: new URL(url).host } };
-  const passed = request(url + path, options, (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)));
+  const passed = request(url + path, options, (answer) =>
+    answer.pipe(response.writeHead(answer.statusCode, answer.headers)),
+  );
   passed.on("error", () => response.destroy()).end(body);
   if (passesClose) response.on("close", () => response.writableFinished || passed.destroy());
 }

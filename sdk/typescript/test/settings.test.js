@@ -21,7 +21,10 @@ test("update changes the settings that the call gives, and no others", async () 
 
 test("the backlog counts ready, leased and delayed events", async () => {
   const { client, channel } = await setUp();
-  await client.publishBatch(channel, [{ data: 1, at: new Date(Date.now() + 3_600_000) }, ...Array(5).fill({ data: 2 })]);
+  await client.publishBatch(channel, [
+    { data: 1, at: new Date(Date.now() + 3_600_000) },
+    ...Array(5).fill({ data: 2 }),
+  ]);
   await api("POST", `${channel}/proxies/p/pull`, '{"max": 2, "wait_ms": 20000, "lease_ms": 60000}');
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 3, leased: 2, delayed: 1 });
 });

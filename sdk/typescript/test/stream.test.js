@@ -28,7 +28,10 @@ test("a stream resumes after a leader kill, and ends at its signal", async () =>
   const stop = new AbortController();
   const stream = client.stream(channel, { start: "all", types: "a", filter: "data.n > 0", signal: stop.signal });
   for (const n of [1, 2, 3]) {
-    const unwanted = [{ data: { n }, type: "b" }, { data: { n: 0 }, type: "a" }];
+    const unwanted = [
+      { data: { n }, type: "b" },
+      { data: { n: 0 }, type: "a" },
+    ];
     await client.publishBatch(channel, [...unwanted, { data: { n }, type: "a" }]);
     assert.deepEqual((await stream.next()).value.data, { n });
     if (n < 3) assert.equal(await order("kill"), "done");
@@ -94,11 +97,18 @@ test("a stream keeps its start and its end when it reconnects", async (context) 
     ["seq:9", "event: end\ndata: {}\n\n"],
   ]);
   assert.deepEqual(await dataOf(client.stream("c", { start: "last:5", until: "now" })), []);
-  assert.deepEqual(asked, [["now", ""], ["now", ""], ["seq:9", "4"], ["seq:9", "4"]]);
+  assert.deepEqual(asked, [
+    ["now", ""],
+    ["now", ""],
+    ["seq:9", "4"],
+    ["seq:9", "4"],
+  ]);
 });
 
 test("a stream that arrives whole is read once", async (context) => {
-  const { client, asked } = await nodeWith(context, [["seq:2", 'event: gap\nid: 2\ndata: {"first":1,"last":2}\n\nevent: end\ndata: {}\n\n']]);
+  const { client, asked } = await nodeWith(context, [
+    ["seq:2", 'event: gap\nid: 2\ndata: {"first":1,"last":2}\n\nevent: end\ndata: {}\n\n'],
+  ]);
   const items = await take(client.stream("c", { start: 1, until: "now" }), 2);
   assert.deepEqual([items, asked.length], [[{ kind: "gap", first: 1, last: 2, channelRemade: false }, undefined], 1]);
 });
@@ -109,12 +119,19 @@ test("a start by time before the history gives a gap", async () => {
   await client.publishBatch("trimmed", events([1, 2, 3, 4, 5]));
   await until(async () => (await api("GET", "trimmed")).first_retained === 4);
   const stream = client.stream("trimmed", { start: "-2h", until: "now" });
-  assert.deepEqual([(await stream.next()).value, await dataOf(stream)], [{ kind: "gap", channelRemade: false }, [4, 5]]);
+  assert.deepEqual(
+    [(await stream.next()).value, await dataOf(stream)],
+    [{ kind: "gap", channelRemade: false }, [4, 5]],
+  );
 });
 
 test("only a stream that release 0.4 lacked gets a gap without sequences", async (context) => {
   const body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n';
-  for (const [options, range] of [[{ start: "-2h" }], [{ start: "time:-2h", until: "now" }], [{ start: "time:-2h" }, { first: 8, last: 9 }]]) {
+  for (const [options, range] of [
+    [{ start: "-2h" }],
+    [{ start: "time:-2h", until: "now" }],
+    [{ start: "time:-2h" }, { first: 8, last: 9 }],
+  ]) {
     const { client } = await nodeWith(context, [["seq:9", body]]);
     const stream = client.stream("c", options);
     assert.deepEqual((await stream.next()).value, { kind: "gap", ...range, channelRemade: false });
@@ -148,5 +165,8 @@ test("received events have their time", async () => {
   assert.ok(Math.abs(acceptedAt - Date.now()) < 300_000);
   const others = [await client.last(channel, "s")];
   await client.work(channel, "p", (job) => void others.push(job), { untilEmpty: true });
-  assert.deepEqual(others.map((event) => event.acceptedAt), [acceptedAt, acceptedAt]);
+  assert.deepEqual(
+    others.map((event) => event.acceptedAt),
+    [acceptedAt, acceptedAt],
+  );
 });

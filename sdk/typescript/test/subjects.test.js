@@ -21,7 +21,10 @@ test("a subject is read, replaced and cancelled", async () => {
   assert.equal(await client.last(channel, subject, { waitMs: 100, after: 2 }), undefined);
   assert.deepEqual(await client.cancel(channel, subject), { cancelled: 2, forgotten: 2, mayHaveBeenDelivered: false });
   assert.equal((await client.cancel(channel, subject)).cancelled, null);
-  await assert.rejects(client.last(channel, subject, { waitMs: Infinity, signal: globalThis.AbortSignal.timeout(100) }), { name: "TimeoutError" });
+  await assert.rejects(
+    client.last(channel, subject, { waitMs: Infinity, signal: globalThis.AbortSignal.timeout(100) }),
+    { name: "TimeoutError" },
+  );
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 0, leased: 0, delayed: 0 });
 });
 
@@ -35,8 +38,14 @@ test("a due event is cancelled only with pending", async () => {
 test("subjects are listed across pages", async () => {
   const { client, channel } = await setUpSubjects();
   const numbers = [...Array(1000).keys()];
-  await client.publishBatch(channel, numbers.map((data) => ({ data, subject: `${data}` })));
-  await client.publishBatch(channel, [1000, 0].map((data) => ({ data, subject: `${data}`, type: "late" })));
+  await client.publishBatch(
+    channel,
+    numbers.map((data) => ({ data, subject: `${data}` })),
+  );
+  await client.publishBatch(
+    channel,
+    [1000, 0].map((data) => ({ data, subject: `${data}`, type: "late" })),
+  );
   const list = async (options) => {
     const listed = [];
     for await (const { data } of client.subjects(channel, options)) listed.push(data);

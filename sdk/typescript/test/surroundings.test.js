@@ -41,7 +41,11 @@ test("a running client follows its CA file", async (context) => {
   const logged = [];
   const got = [];
   writeFileSync(file, rootCertificates[0]);
-  const own = new Client(`127.0.0.1:${front.address().port}`, { token: access.token, ca: file, log: (message) => logged.push(message) });
+  const own = new Client(`127.0.0.1:${front.address().port}`, {
+    token: access.token,
+    ca: file,
+    log: (message) => logged.push(message),
+  });
   const arrives = async (data) => {
     await own.publish(channel, data);
     // A long request goes through `node:https`.
@@ -95,9 +99,13 @@ test("a slow name server holds up neither a failover nor renewals", async (conte
   const leader = await leaderUrl();
   const names = nameServer(context);
   let failed;
-  const answer = (request, response) => (request.headers.host === failed ? response.writeHead(502).end() : forward(leader, request, response));
+  const answer = (request, response) =>
+    request.headers.host === failed ? response.writeHead(502).end() : forward(leader, request, response);
   const fronts = [await serve(context, answer), await serve(context, answer)];
-  const client = new Client(fronts.map(({ url }, index) => url.replace("127.0.0.1", `n${index}.test`)), { timeoutMs: 4000, ...quiet });
+  const client = new Client(
+    fronts.map(({ url }, index) => url.replace("127.0.0.1", `n${index}.test`)),
+    { timeoutMs: 4000, ...quiet },
+  );
   // The first lookups outlast an attempt.
   setTimeout(names.quick.open, 1200);
   await client.publish(channel, 1);
@@ -105,7 +113,10 @@ test("a slow name server holds up neither a failover nor renewals", async (conte
   const handle = async ({ delivery }) => {
     names.quick = gate();
     failed = fronts.flatMap((front) => front.requests).find((request) => request.url.endsWith("/pull")).headers.host;
-    runs.push([delivery, (await api("POST", `${channel}/proxies/p/pull`, JSON.stringify({ wait_ms: 3000 }))).deliveries]);
+    runs.push([
+      delivery,
+      (await api("POST", `${channel}/proxies/p/pull`, JSON.stringify({ wait_ms: 3000 }))).deliveries,
+    ]);
   };
   await client.work(channel, "p", handle, { untilEmpty: true });
   assert.deepEqual(runs, [[1, []]]);
@@ -128,7 +139,10 @@ for (const hangs of [false, true]) {
       reply(response, 503, {});
     });
     await new Client(front.url, quiet).work(channel, "long", () => back.opened, { untilEmpty: true });
-    assert.ok(times.every((time, index) => index === 0 || time - times[index - 1] < 2000), String(times));
+    assert.ok(
+      times.every((time, index) => index === 0 || time - times[index - 1] < 2000),
+      String(times),
+    );
   });
 }
 
@@ -138,11 +152,15 @@ test("a job that ends during a long outage is acknowledged after it", async (con
   await client.publish(channel, 1);
   const leader = await leaderUrl();
   let back = 0;
-  const front = await serve(context, (request, response) => (Date.now() < back ? reply(response, 503, {}) : forward(leader, request, response)));
+  const front = await serve(context, (request, response) =>
+    Date.now() < back ? reply(response, 503, {}) : forward(leader, request, response),
+  );
   const stop = new AbortController();
   context.after(() => stop.abort());
   const handle = () => void (back = Date.now() + 2000);
-  const working = new Client(front.url, { timeoutMs: 500, ...quiet }).work(channel, "long", handle, { signal: stop.signal });
+  const working = new Client(front.url, { timeoutMs: 500, ...quiet }).work(channel, "long", handle, {
+    signal: stop.signal,
+  });
   await until(async () => (await api("GET", `${channel}/proxies/long`)).acked === 1);
   stop.abort();
   await working;

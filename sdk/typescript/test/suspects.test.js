@@ -18,7 +18,10 @@ test("a hung job and a suspect stop no other job, and the suspect is given back 
     if (!response.destroyed) forward(leader, request, response);
   });
   const handle = ({ data }) => started.push(data) && data === "hung" && end.opened;
-  const working = new Client(gateway.url, { token: access.token, log: () => {} }).work(channel, "q", handle, { concurrency: 8, untilEmpty: true });
+  const working = new Client(gateway.url, { token: access.token, log: () => {} }).work(channel, "q", handle, {
+    concurrency: 8,
+    untilEmpty: true,
+  });
   try {
     await until(() => started.length > 0);
     await client.publish(channel, "suspect");
@@ -36,19 +39,32 @@ test("a hung job and a suspect stop no other job, and the suspect is given back 
 });
 
 test("a suspect runs at last beside hung jobs, but not beside a young job or another suspect", () => {
-  const task = (since, suspect) => ({ since, pulled: { seq: 1, suspect }, source: { path: "p", leases: { leaseMs: 30_000 } } });
+  const task = (since, suspect) => ({
+    since,
+    pulled: { seq: 1, suspect },
+    source: { path: "p", leases: { leaseMs: 30_000 } },
+  });
   const suspects = new Suspects({ warn() {} });
   const [hung, suspect] = [task(0, false), task(0, true)];
-  assert.deepEqual([4_999, 5_000, 64_999, 65_000].map((time) => suspects.decide([suspect], [hung], time)), ["wait", "go on", "go on", suspect]);
+  assert.deepEqual(
+    [4_999, 5_000, 64_999, 65_000].map((time) => suspects.decide([suspect], [hung], time)),
+    ["wait", "go on", "go on", suspect],
+  );
   assert.equal(suspects.decide([suspect], [hung, task(60_000, false)], 65_000), "wait");
   assert.equal(suspects.decide([suspect], [task(0, true)], 65_000), "go on");
-  assert.deepEqual([9_999, 10_000].map((time) => suspects.decide([], [suspect], time)), ["wait", "go on"]);
+  assert.deepEqual(
+    [9_999, 10_000].map((time) => suspects.decide([], [suspect], time)),
+    ["wait", "go on"],
+  );
 });
 
 test("a suspect waits five minutes for a hung suspect, and names it once", () => {
   const [hung, suspect] = [1, 2].map((seq) => ({ since: 0, pulled: { seq, suspect: true }, source: { path: "p" } }));
   const logged = [];
   const suspects = new Suspects({ warn: ({ message }) => logged.push(message) });
-  assert.deepEqual([10_000, 299_999, 300_000].map((time) => suspects.decide([suspect], [hung], time)), ["go on", "go on", suspect]);
+  assert.deepEqual(
+    [10_000, 299_999, 300_000].map((time) => suspects.decide([suspect], [hung], time)),
+    ["go on", "go on", suspect],
+  );
   assert.deepEqual(logged, ["event 2 may have killed a worker, so it is put off while the job of event 1 runs"]);
 });

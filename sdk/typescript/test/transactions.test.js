@@ -8,7 +8,8 @@ import { access, api, events, gate, order, setUp, until } from "./cluster.js";
 import { forward, problem, reply, serve } from "./servers.js";
 
 const range = (count) => [...Array(count).keys()];
-const stored = async (channel) => (await api("GET", `${channel}/events?max=1000`)).events.map(({ event }) => event.data).sort((a, b) => a - b);
+const stored = async (channel) =>
+  (await api("GET", `${channel}/events?max=1000`)).events.map(({ event }) => event.data).sort((a, b) => a - b);
 const deadLetters = async (channel) => JSON.stringify(await api("GET", `${channel}.dead/events`));
 const isTransaction = (request) => request.url === "/v1/transactions";
 
@@ -50,8 +51,15 @@ test("jobs share transactions, and a lost answer is repeated under its id", asyn
     forward(leader, request, request === requests.find(isTransaction) ? lost : response);
   });
   const logged = [];
-  const client = new Client(url, { token: access.token, toJson: (set) => [...set][0], log: (message) => logged.push(message) });
-  await client.work(channel, "p", (job) => job.publish(out, new Set([job.data])), { concurrency: 64, untilEmpty: true });
+  const client = new Client(url, {
+    token: access.token,
+    toJson: (set) => [...set][0],
+    log: (message) => logged.push(message),
+  });
+  await client.work(channel, "p", (job) => job.publish(out, new Set([job.data])), {
+    concurrency: 64,
+    untilEmpty: true,
+  });
   const [first, second, ...others] = requests.filter(isTransaction);
   assert.equal(first.body, second.body);
   assert.ok(others.length < 16);
@@ -102,7 +110,10 @@ test("two deliveries of one event to one worker have one result", async (context
     if (job.delivery > 1) repeated.open();
     return repeated.opened;
   };
-  await new Client(url, { token: access.token, log() {} }).work(channel, "p", handle, { concurrency: 2, untilEmpty: true });
+  await new Client(url, { token: access.token, log() {} }).work(channel, "p", handle, {
+    concurrency: 2,
+    untilEmpty: true,
+  });
   assert.deepEqual(await stored(out), [0]);
   assert.ok(requests.filter(isTransaction).every(({ body }) => JSON.parse(body).ack.length === 1));
 });
@@ -119,7 +130,10 @@ test("a job keeps its lease while a channel is full, and delays no other", async
   };
   const stop = new AbortController();
   context.after(() => stop.abort());
-  const first = new Client(url, { token: access.token, timeoutMs: 2_000, log() {} }).work(channel, "p", handle, { concurrency: 2, signal: stop.signal });
+  const first = new Client(url, { token: access.token, timeoutMs: 2_000, log() {} }).work(channel, "p", handle, {
+    concurrency: 2,
+    signal: stop.signal,
+  });
   await until(() => requests.filter(({ body }) => body.includes('"touch"')).length > 4);
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 0, leased: 1, delayed: 0 });
   stop.abort();
@@ -137,7 +151,9 @@ test("a job that is given back does not go to the cancelled pull", async (contex
   const { client, channel, out, leader } = await setUpJobs(1, { max_queue_length: 1 });
   await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m" }, update: true });
   await client.publish(out, 1);
-  const { url, requests } = await serve(context, (request, response) => forward(leader, request, response, { passesClose: false }));
+  const { url, requests } = await serve(context, (request, response) =>
+    forward(leader, request, response, { passesClose: false }),
+  );
   const stop = new AbortController();
   context.after(() => stop.abort());
   const own = new Client(url, { token: access.token, timeoutMs: 4_000, log() {} });
@@ -150,14 +166,23 @@ test("a job that is given back does not go to the cancelled pull", async (contex
 
 test("a batch is accepted whole and once", async () => {
   const { client, channel, out } = await setUpJobs(1);
-  const batch = [{ channel, data: 1 }, { channel: out, data: 2, id: "b" }];
-  await assert.rejects(client.transact([...batch, { channel: "missing", data: 3 }]), { code: "unknown_channel", message: /publish\[2\]/ });
+  const batch = [
+    { channel, data: 1 },
+    { channel: out, data: 2, id: "b" },
+  ];
+  await assert.rejects(client.transact([...batch, { channel: "missing", data: 3 }]), {
+    code: "unknown_channel",
+    message: /publish\[2\]/,
+  });
   assert.deepEqual(await stored(out), []);
   assert.deepEqual(await client.transact([], { ack: null, id: null }), []);
   await assert.rejects(client.transact([{ channel }]), /publish\[0\]/);
   const first = await client.transact(batch, { id: channel });
   assert.deepEqual([first[0].duplicate, first[1].id], [false, "b"]);
-  assert.deepEqual(await client.transact(batch, { id: channel }), first.map((one) => ({ ...one, duplicate: true })));
+  assert.deepEqual(
+    await client.transact(batch, { id: channel }),
+    first.map((one) => ({ ...one, duplicate: true })),
+  );
   assert.deepEqual([await stored(channel), await stored(out)], [[0, 1], [2]]);
 });
 
@@ -185,7 +210,12 @@ test("a duplicate of another job is logged, and one within a job fails it", asyn
 
 test("two users with one transaction id both publish", async () => {
   const { client, channel, leader } = await setUpJobs(1);
-  const { token } = await api("POST", "../users", JSON.stringify({ name: "second-typescript", publish: [channel] }), 201);
+  const { token } = await api(
+    "POST",
+    "../users",
+    JSON.stringify({ name: "second-typescript", publish: [channel] }),
+    201,
+  );
   const other = new Client(leader, { ...access, token });
   for (const each of [client, other, other]) await each.transact([{ channel, data: 1 }], { id: channel });
   assert.deepEqual(await stored(channel), [0, 1, 1]);

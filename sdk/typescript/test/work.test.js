@@ -18,10 +18,16 @@ test("data comes through unchanged", async () => {
   const handle = (delivery) => got.push(delivery) === sent.length + 2 && stop.abort();
   await client.work(channel, "p", handle, { signal: stop.signal });
   assert.equal(got.pop().body.toString(), deep);
-  assert.deepEqual(got.map((delivery) => delivery.data), [...sent, { a: 1 }]);
+  assert.deepEqual(
+    got.map((delivery) => delivery.data),
+    [...sent, { a: 1 }],
+  );
   assert.deepEqual([got.at(-1).body.toString(), got.at(-1).key, got.at(-1).subject], ['{"a":\n1}', "k", "ü"]);
   const stream = client.stream(channel, { start: "all" });
-  assert.deepEqual((await take(stream, sent.length)).map((event) => event.data), sent);
+  assert.deepEqual(
+    (await take(stream, sent.length)).map((event) => event.data),
+    sent,
+  );
   await stream.return();
 });
 
@@ -61,7 +67,10 @@ test("failures back off and can be given up", async () => {
     throw [new Error(), "no error", new Retry(300), new GiveUp("no such card")][attempts.length - 1];
   };
   await client.work(channel, "p", handle, { signal: stop.signal });
-  assert.deepEqual(attempts.map((attempt) => attempt.delivery), [1, 2, 3, 4]);
+  assert.deepEqual(
+    attempts.map((attempt) => attempt.delivery),
+    [1, 2, 3, 4],
+  );
   assert.ok([1000, 2000, 300].every((least, n) => attempts[n + 1].time - attempts[n].time >= least * 0.9));
   assert.match((await api("GET", `${channel}.dead/events/1`)).dead_letter.reason, /no such card/);
   assert.equal(logged[0], "delivery 1 of event 1 has failed");
@@ -88,7 +97,10 @@ const [channel, concurrency] = process.argv.slice(1);
 await new Client(NODE_URLS, { token: TOKEN, ca: CA_FILE }).work(channel, "p", handle, { concurrency: +concurrency });
 `;
 
-for (const [count, concurrency] of [[5, 2], [2, 4]]) {
+for (const [count, concurrency] of [
+  [5, 2],
+  [2, 4],
+]) {
   test(`SIGTERM finishes what has begun and leaves the rest: ${count} events`, async (context) => {
     const { client, channel } = await setUp();
     await client.publishBatch(channel, events("x".repeat(count)));
@@ -105,7 +117,10 @@ for (const [count, concurrency] of [[5, 2], [2, 4]]) {
     assert.deepEqual([await once(worker, "close"), started], [[0, null], ".."]);
     assert.equal((await api("GET", `${channel}/proxies/p`)).acked, 2);
     const { deliveries } = await api("POST", `${channel}/proxies/p/pull`, '{"wait_ms": 5000}');
-    assert.deepEqual(deliveries.map((pulled) => pulled.delivery), Array(count - 1).fill(1));
+    assert.deepEqual(
+      deliveries.map((pulled) => pulled.delivery),
+      Array(count - 1).fill(1),
+    );
   });
 }
 
@@ -115,7 +130,10 @@ for (const fault of ["kill", "pause"]) {
     const results = `${channel}-results`;
     await client.ensureChannel(results, { qos: { keep_last: true } });
     const stop = new AbortController();
-    const working = client.workMany([channel, other].map((name) => [name, "p", ({ data }) => 2 * data]), { results, signal: stop.signal });
+    const working = client.workMany(
+      [channel, other].map((name) => [name, "p", ({ data }) => 2 * data]),
+      { results, signal: stop.signal },
+    );
     const double = async (name, n) => client.result(results, await client.publish(name, n), { waitMs: 60_000 });
     try {
       assert.equal(await double(other, 1), 2);
