@@ -41,7 +41,7 @@ browserTest("a hung worker's job is named to readers only, and goes to another w
   const { token } = await api("POST", "users", { name: "onlooker", role: "monitor" });
   const monitor = await open(proxy, { token });
   await monitor.row("running").waitFor();
-  assert.doesNotMatch(await monitor.page.locator("main").innerText(), /painter-7|Retry now/);
+  assert.doesNotMatch(await monitor.page.locator("main").innerText(), /painter-7|Retry now|Cancel/);
 
   const tab = await open(proxy);
   await tab.row("running").getByText("painter-7").waitFor();
@@ -86,6 +86,60 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   await tab.page.getByLabel("Filter", { exact: true }).fill("order-1");
   await tab.find("button", "Try").click();
   await tab.find("region", "Event 1").waitFor();
+});
+
+browserTest("a publisher cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
+  const proxy = await queue("unwanted", ["one", "two", "three"]);
+  await pull(proxy);
+  await api("POST", `${proxy}/settle`, { nack: [(await pull(proxy)).token], delay_ms: 600_000 });
+  const last = await pull(proxy);
+  const { token } = await api("POST", "users", { name: "canceller", publish: ["unwanted"] });
+  const tab = await open(proxy, { token });
+  const cancel = (seq) => tab.page.locator(`tr[data-key="${seq}"]`).getByRole("button", { name: "Cancel" }).click();
+
+  await cancel(1);
+  await tab.answer("Keep job");
+  assert.equal(await tab.find("button", "Give up").count(), 0);
+  await cancel(1);
+  await tab.answer("Cancel job");
+  await tab.page.getByText("Job 1 was running, and is cancelled.").waitFor();
+  await cancel(2);
+  await tab.answer("Cancel job");
+  await tab.page.getByText("Job 2 was waiting, and is cancelled.").waitFor();
+  await cancel(3);
+  await api("POST", `${proxy}/settle`, { ack: [last.token] });
+  await tab.answer("Cancel job");
+  await tab.page.getByText("Job 3 had already ended, so nothing was cancelled.").waitFor();
+  await tab.page.getByText("No jobs").waitFor();
+});
+
+browserTest("a running job shows its own progress as text, and a missing channel causes no refusal", async (open) => {
+  const proxy = await queue("exports", []);
+  const event = { specversion: "1.0", source: "/shop", type: "export" };
+  await api("POST", "channels/exports/events/batch", ["a/b?", "reused"].map((id) => ({ ...event, id })));
+  const tab = await open(proxy);
+  await tab.page.getByText("No jobs").waitFor();
+  const refused = [];
+  const record = (answer) => answer.status() >= 400 && refused.push(answer.url());
+  tab.page.on("response", record);
+  await pull(proxy);
+  await pull(proxy);
+  await until(() => tab.keys("Jobs"), ["1", "2"]);
+  tab.page.off("response", record);
+  assert.deepEqual(refused, []);
+
+  await api("PUT", "channels/exports.results", { qos: { keep_last: true } });
+  function report(id, seq, data) {
+    const attributes = { type: "aqueduct.progress", subject: `${id}.progress`, aqueductjob: `exports/${seq}` };
+    const progress = { ...event, ...attributes, id: crypto.randomUUID(), datacontenttype: "application/json", data };
+    return api("POST", "channels/exports.results/events/batch", [progress]);
+  }
+  const shown = () => tab.page.locator('td[data-title="Progress"]').allTextContents();
+  await report("reused", 1, 0.9);
+  await report("a/b?", 1, { step: ERROR });
+  await until(shown, [JSON.stringify({ step: ERROR }), "–"]);
+  await report("reused", 2, 0);
+  await until(async () => (await shown())[1], "0");
 });
 
 browserTest("only the dead letters with a chosen reason are dropped", async (open) => {

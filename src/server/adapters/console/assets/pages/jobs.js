@@ -1,7 +1,8 @@
-// A proxy's running, retrying and delayed jobs: look, retry, start, give up.
+// A proxy's running, retrying and delayed jobs: look, retry, start, give up, cancel.
 
 import { api } from "../lib/api.js";
 import { count, duration, plural, visible } from "../lib/format.js";
+import { readProgress } from "../lib/progress.js";
 import { may, mayConsumeProxy, mayReadDeadLetters } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
@@ -14,13 +15,19 @@ import { proxyPath } from "./proxy-actions.js";
 const STATES = ["running", "retrying", "delayed"];
 const TONES = { running: "accent", retrying: "warn" };
 const NOT_STOPPED = "The present worker is not stopped. If it hangs, restart it.";
+const CANCELLED = {
+  waiting: "was waiting, and is cancelled",
+  running: "was running, and is cancelled",
+  ended: "had already ended, so nothing was cancelled",
+};
 
 const chosenState = (query) => (STATES.includes(query.state) ? query.state : "");
 
-/** The page of jobs that `query` selects. */
-export function readJobs({ channel, name }, query) {
+/** The page of jobs that `query` selects, with their progress. */
+export async function readJobs({ channel, name }, query) {
   const selection = { state: chosenState(query), from: wholeNumber(query.from), max: PAGE_ROWS };
-  return api.get(`${proxyPath(channel, name)}/jobs`, selection);
+  const page = await api.get(`${proxyPath(channel, name)}/jobs`, selection);
+  return { ...page, progress: await readProgress(channel, page.jobs) };
 }
 
 /** The node answers 200 even if it has refused the job. */
@@ -72,6 +79,22 @@ function giveUp(proxy, { seq, state }) {
   });
 }
 
+function cancel({ channel, name }, { seq, state }) {
+  const text = "It is skipped: it is not delivered again, and does not become a dead letter.";
+  const handler = "Its handler is told only if the worker has the option interrupt, as those of a queue have.";
+  ask({
+    title: `Cancel job ${seq}?`,
+    text: state === "running" ? `${text} ${handler}` : text,
+    verb: "Cancel job",
+    dismiss: "Keep job",
+    danger: true,
+    async run() {
+      const { jobs } = await api.post(`${proxyPath(channel, name)}/jobs/cancel`, { seqs: [seq] });
+      return `Job ${seq} ${CANCELLED[jobs[0].was]}.`;
+    },
+  });
+}
+
 function jobState({ state, running_ms, next_try_us, waits_for_room }) {
   if (waits_for_room) return [badge(state, "warn"), detail("its output channel is full")];
   const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
@@ -88,16 +111,20 @@ function lastError({ last_error, suspect }) {
 function jobActions(proxy, job) {
   const about = `job ${job.seq}`;
   return actions(
-    job.state === "delayed"
-      ? button("Start now", () => start(proxy, job), { kind: "quiet small", about })
-      : button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
-    button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
+    may("manage", proxy.channel) && [
+      job.state === "delayed"
+        ? button("Start now", () => start(proxy, job), { kind: "quiet small", about })
+        : button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
+      button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
+    ],
+    button("Cancel", () => cancel(proxy, job), { kind: "quiet small danger", about }),
   );
 }
 
-export function jobsCard(proxy, { activity, jobs, next }, query) {
+export function jobsCard(proxy, { activity, jobs, next, progress }, query) {
   const { channel, name } = proxy;
   const mayRead = mayConsumeProxy(channel, name);
+  const mayCancel = may("publish", channel) || may("manage", channel);
   const from = wholeNumber(query.from);
   const states = [["", "All"], ...STATES.map((state) => [state, `${count(activity[state])} ${state}`])];
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
@@ -114,12 +141,13 @@ export function jobsCard(proxy, { activity, jobs, next }, query) {
         ["Job", event, "tight"],
         mayRead && ["Id", identity, "wrapped"],
         ["State", jobState, "tight"],
+        progress.size > 0 && ["Progress", ({ seq }) => progress.get(seq) ?? muted("–"), "wrapped"],
         mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
         ["Age", ({ age_ms }) => duration(age_ms), "number"],
         // `attempts` also counts snoozes and releases, which use up no attempt.
         ["Attempts", (job) => count(job.failed_attempts + (job.state === "running" ? 1 : 0)), "number"],
         mayRead && ["Last error", lastError, "wrapped"],
-        may("manage", channel) && ["Actions", (job) => jobActions(proxy, job), "buttons"],
+        mayCancel && ["Actions", (job) => jobActions(proxy, job), "buttons"],
       ],
     }),
     tableFoot(

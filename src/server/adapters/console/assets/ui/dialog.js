@@ -25,12 +25,12 @@ export function openDialog(title, content) {
 
 /**
  * Asks, and then calls `run` with the values of `fields`. What `run` returns is shown as a message. If
- * it fails, the dialog stays open with the reason. Without fields, the focus starts on Cancel.
+ * it fails, the dialog stays open with the reason. Without fields, the focus starts on `dismiss`.
  *
  * `forecast` returns the answers to dry runs. Their warnings are shown at once if it takes no values.
  * Otherwise they are shown at the first submit, and a second one makes the change.
  */
-export function ask({ title, text, fields, verb, danger = false, forecast, run }) {
+export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = false, forecast, run }) {
   const problem = h("div", { class: "problem" });
   const losses = h("div", { role: "status" });
   let shown = "";
@@ -82,7 +82,7 @@ export function ask({ title, text, fields, verb, danger = false, forecast, run }
       fields,
       losses,
       problem,
-      actions(button("Cancel", close), submit),
+      actions(button(dismiss, close), submit),
     ),
   );
 }
