@@ -30,6 +30,7 @@ mod drill;
 mod dump;
 mod erasure;
 mod exclusive;
+mod exec;
 mod explain;
 mod failed_attempts;
 mod failover;

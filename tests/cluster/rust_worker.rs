@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use aqueduct::cli::forwarder::Forwarder;
 use aqueduct::client::{
-    AdminClient, AdminOptions, Client, Job, JobError, LaneChoice, Options, PublishError,
-    SubscribeOptions,
+    AdminClient, AdminOptions, Client, Interruption, Job, JobError, LaneChoice, Options,
+    PublishError, SubscribeOptions,
 };
 use aqueduct::types::{Code, Event, Name, Start};
 use parking_lot::Mutex;
+use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -122,6 +123,92 @@ async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
     may_end.add_permits(2);
     soon(worker).await.unwrap().unwrap();
     assert_eq!(ledger(&cluster.status().await.unwrap())["acked"], 5);
+}
+
+/// What the handlers of [`reporting`] tell a test: a job that has started, or its interruption.
+type Report = (u64, Option<Interruption>);
+
+/// Publishes an event, and returns `Ok` once a clone of the job has seen an interruption.
+async fn reporting(job: Job, reports: mpsc::UnboundedSender<Report>) -> Result<(), JobError> {
+    job.publish(Name::default_channel(), &Event::of_body("next"))?;
+    reports.send((job.delivery.seq, job.interruption()))?;
+    let watcher = tokio::spawn(async move {
+        let why = job.cancelled().await;
+        assert_eq!(job.interruption(), Some(why));
+        let _ = reports.send((job.delivery.seq, Some(why)));
+    });
+    Ok(watcher.await?)
+}
+
+#[tokio::test]
+async fn a_cancellation_reaches_only_its_handler_after_a_kill_and_a_hang_of_the_leader() {
+    let mut cluster = cluster(3, &[]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "3"]).await;
+    let (report, mut reports) = mpsc::unbounded_channel();
+    let (stop, stopped) = oneshot::channel::<()>();
+    let worker = connect(&cluster).await.worker(Name::default_channel(), jobs()).concurrency(3);
+    let worker = worker.interrupt(true).stop_timeout(Duration::ZERO).until(stopped);
+    let worker = tokio::spawn(worker.run(move |job| reporting(job, report.clone())));
+    for _ in 0..3 {
+        assert_eq!(soon(reports.recv()).await.unwrap().1, None);
+    }
+    cluster.replace_leader().await;
+    cluster.lines(&["jobs", "cancel", "default", "w", "1"]).await;
+    assert_eq!(soon(reports.recv()).await, Some((1, Some(Interruption::Cancelled))));
+
+    let hung = cluster.leader().await;
+    cluster.local.node(hung).unwrap().signal(Signal::STOP).unwrap();
+    cluster.until("another leads", |s| s["leader"] != hung && s["leader"].is_u64()).await;
+    cluster.lines(&["jobs", "cancel", "default", "w", "2"]).await;
+    assert_eq!(soon(reports.recv()).await, Some((2, Some(Interruption::Cancelled))));
+    cluster.local.node(hung).unwrap().signal(Signal::CONT).unwrap();
+
+    drop(stop);
+    assert_eq!(soon(reports.recv()).await, Some((3, Some(Interruption::Stop))));
+    soon(worker).await.unwrap().unwrap();
+    let left: Vec<_> =
+        cluster.drain("default", "w", "1").await.iter().map(|of| of["seq"].clone()).collect();
+    assert_eq!(left, [3], "the stopped job is released, and no job has published");
+}
+
+#[tokio::test]
+async fn a_stop_releases_a_job_whose_handler_ignores_it_without_a_failed_attempt() {
+    let cluster = cluster(1, &[]).await;
+    let qos = "ack_wait=5m,max_deliveries=1";
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", qos]).await;
+    cluster.lines(&["pub", "default", "job"]).await;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let handler = move |_: Job| {
+        started.send(()).unwrap();
+        std::future::pending::<Result<(), JobError>>()
+    };
+    let worker = connect(&cluster).await.worker(Name::default_channel(), jobs());
+    let worker = worker.stop_timeout(Duration::ZERO).until(async move { starts.recv().await });
+    soon(worker.run(handler)).await.unwrap();
+    let again = cluster.lines(&["sub", "default", "--name", "w", "--max", "1"]).await;
+    assert_eq!(again[0]["seq"], 1);
+}
+
+#[tokio::test]
+async fn a_clone_of_a_job_sees_its_timeout_and_a_dropped_worker() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
+    let client = connect(&cluster).await;
+    for (name, limit, expected) in [
+        ("short", Duration::from_millis(50), Interruption::Timeout),
+        ("long", Duration::MAX, Interruption::Stop),
+    ] {
+        let (report, mut reports) = mpsc::unbounded_channel();
+        let options = SubscribeOptions::durable(Name::new(name).unwrap()).from(Start::All);
+        let worker = client.worker(Name::default_channel(), options).job_timeout(limit);
+        let worker = tokio::spawn(worker.run(move |job| reporting(job, report.clone())));
+        assert_eq!(soon(reports.recv()).await, Some((1, None)));
+        if expected == Interruption::Stop {
+            worker.abort();
+        }
+        assert_eq!(soon(reports.recv()).await, Some((1, Some(expected))));
+        worker.abort();
+    }
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::{Delivery, Transaction};
 use crate::types::{Code, Event, Name, Rejection};
@@ -21,9 +22,72 @@ pub struct Job {
     pub delivery: Delivery,
     /// What the handler has published. `None` once it has ended.
     pub(super) transaction: Arc<Mutex<Option<Transaction>>>,
+    pub(super) signal: Signal,
+}
+
+/// Why a handler is told to end. An interrupted job is never acknowledged, and publishes nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Interruption {
+    /// The job was cancelled, given up by an operator, or settled by another client. Needs
+    /// [`Worker::interrupt`](super::Worker::interrupt).
+    Cancelled,
+    /// The job's lease has ended, so another worker may have it. Needs
+    /// [`Worker::interrupt`](super::Worker::interrupt).
+    LeaseLost,
+    /// The handler has reached [`Worker::job_timeout`](super::Worker::job_timeout).
+    Timeout,
+    /// A stop has waited for [`Worker::stop_timeout`](super::Worker::stop_timeout), or the worker's
+    /// future was dropped.
+    Stop,
+}
+
+/// The first interruption of a job, shared by its clones.
+#[derive(Debug, Clone)]
+pub(super) struct Signal(Arc<watch::Sender<Option<Interruption>>>);
+
+impl Signal {
+    pub(super) fn new() -> Signal {
+        Signal(Arc::new(watch::channel(None).0))
+    }
+
+    /// Interrupts the job, and returns its first interruption.
+    pub(super) fn raise(&self, why: Interruption) -> Interruption {
+        let mut first = why;
+        self.0.send_modify(|known| first = *known.get_or_insert(why));
+        first
+    }
+
+    pub(super) fn get(&self) -> Option<Interruption> {
+        *self.0.borrow()
+    }
+
+    pub(super) async fn raised(&self) -> Interruption {
+        let mut changes = self.0.subscribe();
+        loop {
+            if let Some(why) = self.get() {
+                return why;
+            }
+            // This cannot fail, because `self` has the sender.
+            let _ = changes.changed().await;
+        }
+    }
 }
 
 impl Job {
+    /// Completes when the job is interrupted, and otherwise never. The handler then has 3 s to end
+    /// before its future is dropped. At its timeout it is dropped at once, so only a clone of the job
+    /// in another task sees that. Cancel-safe.
+    pub async fn cancelled(&self) -> Interruption {
+        self.signal.raised().await
+    }
+
+    /// Why the job is interrupted, if it is. Work in `spawn_blocking` outlives the handler's future, so
+    /// it should check this on a clone of the job.
+    pub fn interruption(&self) -> Option<Interruption> {
+        self.signal.get()
+    }
+
     /// Publishes an event in one [`Transaction`] with the job's acknowledgement, when the handler returns
     /// `Ok`. Nothing is published if the handler fails, or if another worker has finished the job. If the
     /// cluster refuses the event, or has no room for 30 s, the attempt fails. An event that the channel

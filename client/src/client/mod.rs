@@ -91,7 +91,7 @@ pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 #[doc(inline)]
 pub use conversation::{Settlements, Verdict};
-pub use job::{Job, JobError};
+pub use job::{Interruption, Job, JobError};
 use members::KnownMembers;
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};

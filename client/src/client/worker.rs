@@ -1,10 +1,11 @@
 //! [`Worker`]: runs a handler for each event of a durable consumer.
 
 mod ended;
+mod interrupts;
+mod rules;
 mod running;
 
 use std::any::Any;
-use std::error::Error;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -13,13 +14,16 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 
 use self::ended::{Ended, Ending};
-use self::running::{Running, Step, WAIT};
-use super::job::{Job, JobError, Reaction};
+use self::interrupts::Interrupts;
+use self::rules::{Limits, Step, WAIT};
+use self::running::Running;
+use super::job::{Job, JobError, Signal};
 use super::transaction::{Transaction, commit};
 use super::{
     Client, Delivery, DeliveryToken, LeaseGuard, LeaseTerms, Puller, Settler, SubscribeOptions,
@@ -46,6 +50,8 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 /// | returns [`JobError::give_up`] | becomes a dead letter |
 /// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay` and `redelivery_delay_max`. Without them, the delay doubles from 1 s to 60 s |
 ///
+/// A handler that is [interrupted](Job::cancelled) acknowledges nothing, whatever it returns.
+///
 /// A worker fetches only the events that it can start at once, and renews their leases while they run.
 /// A job's verdict and the next fetch share one round trip and one commit.
 /// The worker keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone, unless a
@@ -59,7 +65,8 @@ pub struct Worker {
     channel: Name,
     options: SubscribeOptions,
     concurrency: u32,
-    job_timeout: Duration,
+    limits: Limits,
+    interrupt: bool,
     stop: BoxFuture<'static, ()>,
 }
 
@@ -71,7 +78,8 @@ impl Client {
             channel,
             options,
             concurrency: 1,
-            job_timeout: Duration::MAX,
+            limits: Limits { job_timeout: Duration::MAX, stop_timeout: Duration::MAX },
+            interrupt: false,
             stop: std::future::pending().boxed(),
         }
     }
@@ -85,17 +93,30 @@ impl Worker {
 
     /// Cancels a handler that runs for this long, and fails its attempt. Default: no limit.
     pub fn job_timeout(self, limit: Duration) -> Worker {
-        Worker { job_timeout: limit, ..self }
+        Worker { limits: Limits { job_timeout: limit, ..self.limits }, ..self }
+    }
+
+    /// [Interrupts](Job::cancelled) a handler whose job is cancelled or has lost its lease. The worker
+    /// asks the cluster every 3 s. Default: off, so that such a handler runs to its end.
+    pub fn interrupt(self, interrupt: bool) -> Worker {
+        Worker { interrupt, ..self }
+    }
+
+    /// [Interrupts](Job::cancelled) the handlers that still run this long after a [stop](Worker::until).
+    /// Their events go to other workers, without a failed attempt. Default: no limit.
+    pub fn stop_timeout(self, limit: Duration) -> Worker {
+        Worker { limits: Limits { stop_timeout: limit, ..self.limits }, ..self }
     }
 
     /// Stops taking events when `stop` completes, such as `tokio::signal::ctrl_c()`. Running handlers
-    /// finish, and their events are settled.
+    /// finish within [`Worker::stop_timeout`], and their events are settled.
     pub fn until(self, stop: impl Future + Send + 'static) -> Worker {
         Worker { stop: stop.map(drop).boxed(), ..self }
     }
 
     /// Works until the worker is [stopped](Worker::until). Dropping the future cancels the running
-    /// handlers, whose events come again when their leases end.
+    /// handlers, whose events come again when their leases end. Clones of their jobs see
+    /// [`Interruption::Stop`](super::Interruption::Stop).
     ///
     /// # Errors
     /// After the running handlers have finished:
@@ -115,6 +136,12 @@ impl Worker {
     async fn work(mut self, handler: Arc<Handler>) -> Result<(), Rejection> {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
         let mut running = Running::default();
+        let interrupts = Arc::new(Interrupts::new(self.limits));
+        // Dropping the set ends its task.
+        let mut checks = JoinSet::new();
+        if self.interrupt {
+            checks.spawn(interrupts.clone().check_leases(self.client.clone()));
+        }
         // A suspect that waits for the other jobs to end.
         let mut suspect: Option<(Seq, BoxFuture<'static, Option<Ended>>)> = None;
         // The verdicts that go with the next fetch. Clearing the list queues them.
@@ -122,11 +149,12 @@ impl Worker {
         let ended = loop {
             let now = Instant::now();
             let version = self.client.server().map_or(0, |server| server.version);
-            if suspect.is_some() || running.is_reserved(now) {
+            let turn = running.turn(suspect.as_ref().map(|(seq, _)| *seq), now);
+            if suspect.is_some() || !turn.may_pull {
                 verdicts.clear();
             }
-            if let Some((seq, job)) = suspect.take() {
-                match running.step_for(seq, now) {
+            if let Some((step, (seq, job))) = turn.step.zip(suspect.take()) {
+                match step {
                     Step::Start => running.start_suspect(seq, job, now),
                     // An older leader would count an attempt.
                     Step::GiveBack if version >= Nack::SNOOZE_SINCE => {
@@ -141,7 +169,7 @@ impl Worker {
                     Step::GiveBack | Step::Wait => suspect = Some((seq, job)),
                 }
             }
-            let has_suspect = suspect.is_some() || running.is_reserved(now);
+            let has_suspect = suspect.is_some() || !turn.may_pull;
             let free = if has_suspect { 0 } else { self.concurrency - running.count() };
             let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
             let give = || verdicts.clear();
@@ -169,7 +197,7 @@ impl Worker {
                     delivery,
                     puller.settler(),
                     lease,
-                    self.job_timeout,
+                    interrupts.clone(),
                     span.clone(),
                 );
                 let job = job.instrument(span);
@@ -187,6 +215,7 @@ impl Worker {
             }
         };
         verdicts.clear();
+        interrupts.begin_stop();
         puller.attachment.leave();
         if let Some((seq, _)) = suspect.take() {
             let shared = &puller.attachment.client_guard.shared;
@@ -245,14 +274,6 @@ fn message_of(panic: &(dyn Any + Send)) -> &str {
     formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
-/// An error's text, followed by those of its causes that it does not contain.
-fn with_causes(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    causes.map(ToString::to_string).fold(error.to_string(), |text, cause| {
-        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
-    })
-}
-
 /// Acknowledges a job together with its events. `Ok` means that the job needs no further verdict.
 async fn commit_job(
     settler: &Settler,
@@ -280,30 +301,38 @@ async fn commit_job(
     }
 }
 
-/// Runs the handler for one delivery, and returns the verdict unless a transaction has given it.
+/// Runs the handler for one delivery, and returns the verdict if the event still needs one.
 async fn run_job(
     handler: Arc<Handler>,
     delivery: Delivery,
     settler: Settler,
     lease: LeaseGuard,
-    limit: Duration,
+    interrupts: Arc<Interrupts>,
     span: Span,
 ) -> Option<Ended> {
     let (seq, attempt) = (delivery.seq, delivery.delivery);
     let token = settler.token(&delivery);
     let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
+    let signal = Signal::new();
     let handled = async {
         let event = delivery.event.decode().map_err(JobError::give_up)?;
         span.record("type", event.event_type());
         span.record("id", event.id());
-        handler(Job { event, delivery: delivery.clone(), transaction: transaction.clone() }).await
-    };
-    let mut outcome =
-        match tokio::time::timeout(limit, AssertUnwindSafe(handled).catch_unwind()).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
-            Err(_) => Err(format!("the handler ran for {limit:?}").into()),
+        let job = Job {
+            event,
+            delivery: delivery.clone(),
+            transaction: transaction.clone(),
+            signal: signal.clone(),
         };
+        handler(job).await
+    };
+    let returned = interrupts.run(token, &signal, AssertUnwindSafe(handled).catch_unwind()).await;
+    let interruption = returned.as_ref().err().copied();
+    let mut outcome: Result<(), JobError> = match returned {
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
+        Err(_) => Err("the handler was interrupted".into()),
+    };
     let published = transaction.lock().take().filter(|published| !published.events.is_empty());
     if let (Ok(()), Some(published)) = (&outcome, published) {
         outcome = commit_job(&settler, token, published).await;
@@ -311,20 +340,16 @@ async fn run_job(
             return None;
         }
     }
-    let ending = match outcome.map_err(|error| error.0) {
-        Ok(()) => Ending::Ack,
-        Err(Reaction::Retry(delay)) => Ending::Retry(delay),
-        Err(Reaction::Snooze(delay)) => Ending::Snooze(delay),
-        Err(Reaction::GiveUp(reason)) => {
-            tracing::warn!(seq, ?reason, "a job is given up");
-            Ending::GiveUp { reason }
-        }
-        Err(Reaction::BackOff(error)) => {
-            let reason = with_causes(&*error);
+    let ending = interrupts.limits.verdict(attempt, outcome, interruption);
+    match (&ending, interruption) {
+        (Some(Ending::GiveUp { reason }), _) => tracing::warn!(seq, ?reason, "a job is given up"),
+        (Some(Ending::BackOff { reason, .. }), _) => {
             tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
-            Ending::BackOff { attempt, reason }
         }
-    };
+        (_, Some(why)) => tracing::info!(seq, ?why, "a job was interrupted"),
+        (_, None) => {}
+    }
+    let ending = ending?;
     let ended = Ended { settler, seq, ending, _lease: lease };
     ended.wait_for_room().await;
     Some(ended)

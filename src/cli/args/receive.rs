@@ -54,6 +54,14 @@ pub struct Subscribe {
     pub ack: SubAck,
     #[command(flatten)]
     pub handling: Handling,
+    /// End the command of --exec when its job is cancelled or has lost its lease; needs --name. The
+    /// command and its children get SIGTERM, and SIGKILL two seconds later.
+    #[arg(long, requires = "exec", requires = "name")]
+    pub interrupt: bool,
+    /// End the command of --exec in the same way after this time, in seconds or with a unit (500ms,
+    /// 5m). That counts as a failed delivery [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = seconds, requires = "exec")]
+    pub job_timeout: Option<f64>,
     #[command(flatten)]
     pub settings: ConsumerSettings,
 }

@@ -8,6 +8,7 @@ use crate::types::Seq;
 /// What is to become of a job's event.
 pub enum Ending {
     Ack,
+    Release,
     Retry(Duration),
     Snooze(Duration),
     GiveUp { reason: String },
@@ -45,6 +46,7 @@ impl Drop for Ended {
         }
         match &self.ending {
             Ending::Ack => conversation.settle(key, &[seq], Verdict::Ack),
+            Ending::Release => conversation.release_pulled(key, &[seq]),
             Ending::Retry(delay) => {
                 let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).max(1);
                 let reason = format!("the handler asked for a retry in {delay:?}");

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::exec;
+use super::exec::{self, Limits, Outcome};
 use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
 use crate::args::{Common, Format, Handling, SubAck};
-use crate::client::{Client, Delivery, Settler};
+use crate::client::{Client, Delivery, Interruption, Settler};
 use crate::server::filter::Origin;
 use crate::support::connect;
 use crate::support::exit::Failure;
@@ -24,13 +24,14 @@ pub struct Handler {
 
 enum Action {
     Print { stdout: Stdout, form: OutputFormat, ack: SubAck, tokens: bool },
-    Exec(String),
+    Exec(String, Limits),
 }
 
 /// The options from which a [`Handler`] is built.
 pub struct Plan<'a> {
     pub channel: &'a Name,
     pub handling: &'a Handling,
+    pub limits: Limits,
     pub cloud_events: bool,
     pub ack: SubAck,
     /// Include tokens in JSON output even without `--ack manual`.
@@ -71,7 +72,7 @@ impl Handler {
         let tokens =
             ack == SubAck::Manual || (plan.tokens_in_json && matches!(form, OutputFormat::Json));
         let action = match &handling.exec {
-            Some(script) => Action::Exec(script.clone()),
+            Some(script) => Action::Exec(script.clone(), plan.limits),
             None => Action::Print { stdout: Stdout::open()?, form, ack, tokens },
         };
         Ok(Handler { channel: channel.clone(), action, unhandled: Vec::new() })
@@ -119,15 +120,17 @@ impl Handler {
                 }
                 written.map_err(|error| failure("cannot write to stdout", &error))
             }
-            Action::Exec(script) => {
+            Action::Exec(script, limits) => {
                 for delivery in batch {
                     if shutdown.is_requested() {
                         break;
                     }
                     let proxy = settler.token(delivery).map(|token| token.proxy);
-                    let status = exec::run(script, &self.channel, delivery, shutdown).await;
-                    let status = status.map_err(|error| failure("cannot run `sh`", &error))?;
-                    let Some(status) = status else { break };
+                    let reached = limits.reached(settler, delivery);
+                    let outcome =
+                        exec::run(script, &self.channel, delivery, reached, shutdown).await;
+                    let outcome = outcome.map_err(|error| failure("cannot run `sh`", &error))?;
+                    let Some(outcome) = outcome else { break };
                     let seq = self.unhandled.remove(0);
                     if proxy != settler.proxy() {
                         notes::say(format_args!(
@@ -135,17 +138,35 @@ impl Handler {
                              the event comes again, unless the seek passed over it"
                         ));
                     }
-                    if status.success() {
-                        settler.ack(&[seq]).await?;
-                        continue;
-                    }
-                    settler.back_off(delivery, &format!("the command failed ({status})")).await?;
+                    let cause = match outcome {
+                        Outcome::Exited(status) if status.success() => {
+                            settler.ack(&[seq]).await?;
+                            continue;
+                        }
+                        Outcome::Exited(status) => status.to_string(),
+                        Outcome::Interrupted(Interruption::Timeout) => {
+                            format!("timed out after {:?}", limits.job_timeout)
+                        }
+                        Outcome::Interrupted(Interruption::Cancelled) => {
+                            notes::say(format_args!(
+                                "note: event {seq} was cancelled, so its command was ended"
+                            ));
+                            continue;
+                        }
+                        Outcome::Interrupted(_) => {
+                            notes::say(format_args!(
+                                "warning: the lease of event {seq} was lost, so its command was ended"
+                            ));
+                            continue;
+                        }
+                    };
+                    settler.back_off(delivery, &format!("the command failed ({cause})")).await?;
                     let consequence = match settler.proxy() {
                         Some(_) => "that counts as a failed delivery",
                         None => "without --name it is not redelivered",
                     };
                     notes::say(format_args!(
-                        "warning: the command failed for event {seq} ({status}); {consequence}"
+                        "warning: the command failed for event {seq} ({cause}); {consequence}"
                     ));
                 }
                 Ok(())

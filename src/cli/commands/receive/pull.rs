@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::exec::Limits;
 use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote, explain_empty_fetch};
@@ -28,6 +29,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     let plan = Plan {
         channel,
         handling,
+        limits: Limits::NONE,
         cloud_events: flags.cloud_events,
         ack: match flags.ack {
             PullAck::Auto => SubAck::Auto,

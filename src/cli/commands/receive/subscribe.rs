@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::exec::Limits;
 use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote};
@@ -42,10 +43,19 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         Some(value) => connect::seconds("--idle-exit", value)?,
         None => NO_IDLE_EXIT,
     };
+    let job_timeout = match flags.job_timeout {
+        Some(value) => connect::seconds("--job-timeout", value)?,
+        None => Duration::MAX,
+    };
+    if job_timeout.is_zero() {
+        return Err(Failure::usage("--job-timeout 0 would end every command at once")
+            .hint("give a longer time, or leave it out for no limit"));
+    }
     let Subscribe { channel, handling, .. } = flags;
     let plan = Plan {
         channel,
         handling,
+        limits: Limits { interrupt: flags.interrupt, job_timeout },
         cloud_events: flags.cloud_events,
         ack: flags.ack,
         tokens_in_json: false,

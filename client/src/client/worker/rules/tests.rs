@@ -1,0 +1,114 @@
+//! Runs the cases that the workers of all languages share.
+
+use serde_json::Value;
+
+use super::*;
+
+const INTERRUPTIONS: [(&str, Interruption); 4] = [
+    ("cancelled", Interruption::Cancelled),
+    ("lease_lost", Interruption::LeaseLost),
+    ("timeout", Interruption::Timeout),
+    ("stop", Interruption::Stop),
+];
+
+fn shared() -> Value {
+    serde_json::from_str(include_str!("../../../../../sdk/cases/workers.json")).unwrap()
+}
+
+fn cases(list: &str) -> Vec<Value> {
+    let cases = shared()[list].as_array().unwrap().clone();
+    assert!(!cases.is_empty(), "{list}");
+    cases
+}
+
+fn seconds(value: &Value) -> Option<Duration> {
+    value.as_f64().map(Duration::from_secs_f64)
+}
+
+fn interruption(value: &Value) -> Option<Interruption> {
+    let name = value.as_str()?;
+    Some(INTERRUPTIONS.iter().find(|known| known.0 == name).unwrap().1)
+}
+
+fn limits(case: &Value) -> Limits {
+    Limits {
+        job_timeout: seconds(&case["job_timeout"]).unwrap_or(Duration::MAX),
+        stop_timeout: seconds(&case["stop_timeout"]).unwrap_or(Duration::MAX),
+    }
+}
+
+#[test]
+fn turns_follow_the_shared_cases() {
+    let age = |job: &Value| seconds(&job["age"]).unwrap();
+    for case in cases("turns") {
+        let running = case["running"].as_array().unwrap();
+        let suspects = running.iter().filter(|job| job["is_suspect"] == true);
+        let suspect = case["suspect"].as_object();
+        let suspect = suspect.map(|of| Suspect { given_back: seconds(&of["given_back"]) });
+        let decided = turn(running.iter().map(age), suspects.map(age), suspect);
+        let step = decided.step.map(|step| match step {
+            Step::Start => "start",
+            Step::Wait => "wait",
+            Step::GiveBack => "give_back",
+        });
+        assert_eq!(step, case["step"].as_str(), "{case}");
+        assert_eq!(Some(decided.may_pull), case["may_pull"].as_bool(), "{case}");
+    }
+}
+
+/// The other intervals are those of `Settler::keep_leased`, which renews beside these checks.
+#[test]
+fn interrupt_has_the_longest_interval_of_the_shared_cases() {
+    let cases = cases("renewal_intervals");
+    let with_interrupt = cases.iter().filter(|case| case["interrupt"] == true);
+    let longest = with_interrupt.filter_map(|case| seconds(&case["interval"])).max();
+    assert_eq!(longest, Some(CHECK_INTERVAL));
+}
+
+#[test]
+fn renewals_follow_the_shared_cases() {
+    for case in cases("renewals") {
+        let code: Option<Code> = serde_json::from_value(case["code"].clone()).unwrap();
+        let expected = match case["decision"].as_str() {
+            Some("keep" | "repeat") => None,
+            _ => interruption(&case["decision"]),
+        };
+        assert_eq!(after_renewal(code), expected, "{case}");
+    }
+}
+
+#[test]
+fn limits_follow_the_shared_cases() {
+    for case in cases("limits") {
+        let age = seconds(&case["age"]).unwrap();
+        let stopping = seconds(&case["stopping"]);
+        let expected = interruption(&case["interruption"]);
+        assert_eq!(limits(&case).reached(age, stopping), expected, "{case}");
+        assert_eq!(limits(&case).time_left(age, stopping).is_zero(), expected.is_some(), "{case}");
+    }
+    assert_eq!(seconds(&shared()["queue"]["interruption_grace"]), Some(INTERRUPTION_GRACE));
+}
+
+#[test]
+fn endings_follow_the_shared_cases() {
+    for case in cases("endings") {
+        let outcome = match case["ending"].as_str().unwrap() {
+            "success" => Ok(()),
+            "error" => Err(JobError::from("it has failed")),
+            "retry" => Err(JobError::retry(WAIT)),
+            "snooze" => Err(JobError::snooze(WAIT)),
+            "give_up" => Err(JobError::give_up("it cannot succeed")),
+            other => panic!("unknown ending {other}"),
+        };
+        let verdict = limits(&case).verdict(1, outcome, interruption(&case["interruption"]));
+        let verdict = verdict.map(|ending| match ending {
+            Ending::Ack => "ack",
+            Ending::Release => "release",
+            Ending::Retry(_) => "retry",
+            Ending::Snooze(_) => "snooze",
+            Ending::GiveUp { .. } => "give_up",
+            Ending::BackOff { .. } => "back_off",
+        });
+        assert_eq!(verdict, case["verdict"].as_str(), "{case}");
+    }
+}

@@ -1,0 +1,76 @@
+//! `sub --exec` ends its command at a cancellation and at a timeout.
+
+use std::process::{Output, Stdio};
+
+use rustix::process::Signal;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::time::timeout;
+
+use crate::support::{Cluster, SOON, both, cluster};
+
+/// The output is complete only when no child of a command holds the pipes open.
+async fn run_to_end(cluster: &Cluster, words: &[&str]) -> Output {
+    timeout(SOON, cluster.run(words)).await.expect("all processes end in time")
+}
+
+#[tokio::test]
+async fn a_timeout_kills_a_child_that_ignores_sigterm_and_fails_the_attempt() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "max_deliveries=1"]).await;
+    cluster.lines(&["pub", "default", "job"]).await;
+    let script = "trap 'exit 0' TERM; (trap '' TERM; sleep 100) & wait";
+    let sub = ["sub", "default", "--name", "w", "--max", "1", "--job-timeout", "500ms"];
+    let output = run_to_end(&cluster, &[&sub[..], &["--exec", script]].concat()).await;
+    assert!(output.status.success(), "{}", both(&output));
+    cluster.until("it is dead", |s| s["channels"][0]["proxies"][0]["dead_lettered"] == 1).await;
+    let dead = cluster.lines(&["dead", "ls", "default"]).await;
+    assert!(dead[0].to_string().contains("timed out after 500ms"), "{dead:?}");
+}
+
+#[tokio::test]
+async fn limits_that_cannot_apply_are_refused() {
+    let cluster = cluster(1, &[]).await;
+    for (flags, named) in [
+        ("--name w --interrupt", "--exec"),
+        ("--exec true --interrupt", "--name"),
+        ("--job-timeout 5m", "--exec"),
+        ("--exec true --job-timeout 0", "--job-timeout 0"),
+    ] {
+        let words: Vec<&str> = ["sub", "default"].into_iter().chain(flags.split(' ')).collect();
+        let output = run_to_end(&cluster, &words).await;
+        assert!(!output.status.success() && both(&output).contains(named), "{}", both(&output));
+    }
+}
+
+#[tokio::test]
+async fn a_cancellation_ends_the_command_after_a_kill_and_a_hang_of_the_leader() {
+    let mut cluster = cluster(3, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
+    let script = r#"echo "$EVENT_SEQ"; sleep 300"#;
+    let words = ["sub", "default", "--name", "w", "--max", "2", "--interrupt", "--exec", script];
+    let mut command = cluster.command(&words);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut sub = command.spawn().unwrap();
+    let mut started = BufReader::new(sub.stdout.take().unwrap()).lines();
+
+    let first = timeout(SOON, started.next_line()).await.unwrap().unwrap();
+    assert_eq!(first.as_deref(), Some("1"));
+    cluster.replace_leader().await;
+    cluster.lines(&["jobs", "cancel", "default", "w", "1"]).await;
+
+    let second = timeout(SOON, started.next_line()).await.unwrap().unwrap();
+    assert_eq!(second.as_deref(), Some("2"));
+    let hung = cluster.leader().await;
+    cluster.local.node(hung).unwrap().signal(Signal::STOP).unwrap();
+    cluster.until("another leads", |s| s["leader"] != hung && s["leader"].is_u64()).await;
+    cluster.lines(&["jobs", "cancel", "default", "w", "2"]).await;
+
+    let output = timeout(SOON, sub.wait_with_output()).await.unwrap().unwrap();
+    cluster.local.node(hung).unwrap().signal(Signal::CONT).unwrap();
+    let said = both(&output);
+    assert!(output.status.success() && !said.contains("the command failed"), "{said}");
+    for seq in [1, 2] {
+        assert!(said.contains(&format!("event {seq} was cancelled")), "{said}");
+    }
+}
