@@ -15,8 +15,6 @@ export class Address {
   /** The URL without credentials, for messages. */
   readonly name: string;
   readonly target: RequestOptions;
-  /** The value of the header `Host`. */
-  readonly host: string;
   /** What a gateway needs before each path. */
   readonly prefix: string;
   readonly headers: Record<string, string> = {};
@@ -26,7 +24,6 @@ export class Address {
   constructor(url: URL, token: string, ca: Authority | undefined) {
     const { protocol, hostname, port } = urlToHttpOptions(new URL(url.origin));
     this.target = { protocol, hostname, port };
-    this.host = url.host;
     this.prefix = url.pathname.replace(/(\/v1)?\/*$/, "");
     this.name = url.origin + this.prefix;
     this.#ca = ca;

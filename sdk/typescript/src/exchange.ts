@@ -1,12 +1,9 @@
 // One HTTP request to one address.
 
 import { AsyncResource } from "node:async_hooks";
-import { channel } from "node:diagnostics_channel";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { Address } from "./addresses.js";
-import { ANSWER_BYTES_MAX, AnswerReader, TOO_LONG } from "./answer-reader.js";
-import type { Pool } from "./pool.js";
 import type { Cancellation } from "./signals.js";
 import { Silence } from "./timers.js";
 import { untraced } from "./tracing.js";
@@ -35,125 +32,36 @@ export interface Answer {
 
 /** A request without a complete answer. */
 export interface Broken {
-  /** That of Node.js, or `SILENT`, `MALFORMED`, `TOO_LONG` or `CANCELLED`. */
+  /** That of Node.js, or `SILENT`, `TOO_LONG` or `CANCELLED`. */
   code: string;
   message: string;
   /** Whether any of the request can have left this machine. */
   wasSent: boolean;
 }
 
+/** The limit on an answer, and on one message of a stream. */
+export const ANSWER_BYTES_MAX = 256 << 20;
 export const EVENT_STREAM = "text/event-stream";
 /** A long body is written in parts, each of which shows progress. */
 const PART_BYTES = 64 * 1024;
 const SILENT = { code: "SILENT", message: "no answer in time" };
 const CANCELLED = { code: "CANCELLED", message: "no answer in time" };
-const HUNG_UP = { code: "ECONNRESET", message: "socket hang up" };
-const UNUSUAL_PATH = /[^\x21-\x7e]/;
-const UNUSUAL_VALUE = /[^\x20-\x7e]/;
+const TOO_LONG = { code: "TOO_LONG", message: "the answer is too long" };
 const outsideCalls = new AsyncResource("AqueductRequest");
-const observers = ["request.created", "request.start", "response.finish"].map((name) => channel(`http.client.${name}`));
-const isNode = !process.versions.bun && !process.versions.deno;
-/** The functions of Node.js itself, unless something has replaced them before this package was loaded. A wrapper may have their name. */
-const ownRequests = [http.request, https.request].filter(
-  (request) => isNode && request.name === "request" && /\bClientRequest\b/.test(String(request)),
-);
-
-/**
- * Sends a request, and gives it up after `limitMs` without progress in either direction.
- * A short one is written to a socket, because `node:http` would take more processor time than all the rest of a call.
- */
-export function exchange(
-  address: Address,
-  pool: Pool,
-  message: Message,
-  limitMs: number,
-  cancellation: Cancellation,
-): Promise<Answer | Broken> {
-  const text = isHttpIntercepted() ? undefined : shortRequest(address, message);
-  return text
-    ? overSocket(pool, text, limitMs, cancellation)
-    : overHttp(address, pool.agent, message, limitMs, cancellation);
-}
-
-/** Whether a mock, a proxy's agent or a tracer expects to see the requests. */
-function isHttpIntercepted(): boolean {
-  return (
-    http.request !== ownRequests[0] ||
-    https.request !== ownRequests[1] ||
-    observers.some((observer) => observer.hasSubscribers)
-  );
-}
 
 /** Behind a TCP load balancer, only a new connection reaches another node. */
 function needsOtherNode(status: number): boolean {
   return status === 421 || status >= 500;
 }
 
-/** The text of a request, unless it is long, opens a stream, or has characters that `node:http` must encode or refuse. */
-function shortRequest(address: Address, { method, path, headers, body = "" }: Message): string | undefined {
-  const bytes = Buffer.byteLength(body);
-  const target = address.prefix + path;
-  if (bytes > PART_BYTES || headers?.accept === EVENT_STREAM || UNUSUAL_PATH.test(target)) return undefined;
-  const fields: Record<string, string> = { "content-type": "application/json", ...address.headers, ...headers };
-  let head = `${method} ${target} HTTP/1.1\r\nhost: ${address.host}\r\ncontent-length: ${bytes}\r\n`;
-  for (const name of Object.keys(fields)) {
-    if (UNUSUAL_VALUE.test(fields[name])) return undefined;
-    head += `${name}: ${fields[name]}\r\n`;
-  }
-  return `${head}\r\n${body}`;
-}
-
-function overSocket(pool: Pool, text: string, limitMs: number, cancellation: Cancellation) {
-  return new Promise<Answer | Broken>((resolve) => {
-    const connection = pool.take() ?? outsideCalls.runInAsyncScope(() => untraced(() => pool.connect()));
-    let wasSent = false;
-    send();
-    const reader = new AnswerReader();
-    const silence = new Silence(limitMs, () => fail(SILENT));
-
-    /** Credentials must not leave before the peer's certificate is checked. */
-    function send(): void {
-      if (wasSent || !connection.isEstablished) return;
-      wasSent = true;
-      connection.socket.write(text);
-    }
-
-    function finish(result: Answer | Broken, idleMs: number): void {
-      silence.end();
-      cancellation.onCancel = undefined;
-      pool.release(connection, idleMs);
-      resolve(result);
-    }
-
-    function fail({ code = "", message }: { code?: string; message: string }): void {
-      finish({ code, message: message || code, wasSent }, 0);
-    }
-
-    function succeed(): void {
-      const { status, text, repeated, idleMs } = reader;
-      finish({ status, text, repeated, silenceMs: silence.longestMs }, needsOtherNode(status) ? 0 : idleMs);
-    }
-
-    cancellation.onCancel = () => fail(CANCELLED);
-    connection.user = {
-      onProgress() {
-        silence.reset();
-        send();
-      },
-      onData(bytes) {
-        silence.reset();
-        try {
-          if (reader.read(bytes)) succeed();
-        } catch (error) {
-          fail(error as Error);
-        }
-      },
-      onEnd: (error) => (!error && reader.endsAtClose ? succeed() : fail(error ?? HUNG_UP)),
-    };
-  });
-}
-
-function overHttp(address: Address, agent: http.Agent, message: Message, limitMs: number, cancellation: Cancellation) {
+/** Sends a request, and gives it up after `limitMs` without progress in either direction. */
+export function exchange(
+  address: Address,
+  agent: http.Agent,
+  message: Message,
+  limitMs: number,
+  cancellation: Cancellation,
+) {
   return new Promise<Answer | Broken>((resolve) => {
     const body = Buffer.from(message.body ?? "");
     const isSecure = address.target.protocol === "https:";

@@ -147,7 +147,7 @@ export class Nodes {
     const { waitMs = 0, silenceMs } = request;
     const limitMs = request.isImpatient ? this.#usualLimitMs(silenceMs) : this.limitMs(silenceMs);
     const began = now();
-    const answering = exchange(address, pool, request, waitMs + limitMs, cancellation);
+    const answering = exchange(address, pool.agent, request, waitMs + limitMs, cancellation);
     for (const other of this.addresses) if (other !== address) other.pool.hostName.prepare();
     const answer = await answering;
     if ("code" in answer) {

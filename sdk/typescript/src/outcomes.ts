@@ -20,7 +20,7 @@ export type Outcome<T> = { value: T } | Failure;
 
 const WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://";
 const UNTRUSTED = /CERT|^UNABLE_TO_VERIFY/;
-const GARBLED = /^(HPE_|ERR_SSL_|EPROTO|ECONNRESET|MALFORMED|TOO_LONG)/;
+const GARBLED = /^(HPE_|ERR_SSL_|EPROTO|ECONNRESET|TOO_LONG)/;
 
 /** The failure of a request that `node` has not answered. */
 export function ofBroken(node: string, { code, message, wasSent }: Broken): Failure {

@@ -2,12 +2,11 @@
 
 import type { IncomingMessage } from "node:http";
 import { given, positionText, typeList } from "./arguments.js";
-import { ANSWER_BYTES_MAX } from "./answer-reader.js";
 import { call, repeat } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import type { Event, Gap, Position } from "./events.js";
-import { EVENT_STREAM } from "./exchange.js";
+import { ANSWER_BYTES_MAX, EVENT_STREAM } from "./exchange.js";
 import { parse } from "./json.js";
 import type { Warning } from "./log.js";
 import type { Nodes } from "./nodes.js";

@@ -111,12 +111,6 @@ test("a program may replace http.request before it loads the package", async (co
   assert.deepEqual([await program.ended, program.output], [[0, null], "/v1/channels/c/events\n"]);
 });
 
-test("a short request does without node:http", async (context) => {
-  const added = context.mock.method(http.Agent.prototype, "addRequest");
-  await new Client((await serve(context, accept)).url).publish("c", 1);
-  assert.equal(added.mock.callCount(), 0);
-});
-
 test("an idle connection to a host's second address does not keep the process alive", async (context) => {
   const { url } = await serve(context, accept);
   const program = runProgram(

@@ -48,7 +48,6 @@ test("a running client follows its CA file", async (context) => {
   });
   const arrives = async (data) => {
     await own.publish(channel, data);
-    // A long request goes through `node:https`.
     await own.publish(channel, data.repeat(30_000));
     await until(() => got.includes(data));
   };
