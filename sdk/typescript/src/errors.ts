@@ -98,3 +98,8 @@ export function describe(thrown: unknown): string {
     return "an error that cannot be read";
   }
 }
+
+/** Whether a node has refused one of these fields, because it is older than that field. */
+export function lacksField({ message }: Problem, ...names: string[]): boolean {
+  return names.some((name) => message.includes(`unknown field \`${name}\``));
+}

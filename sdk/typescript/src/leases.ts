@@ -3,7 +3,7 @@
 import type { Address } from "./addresses.js";
 import { repeat, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
-import { AqueductError, type Problem } from "./errors.js";
+import { AqueductError, lacksField, type Problem } from "./errors.js";
 import { Joiner, type Part } from "./joiner.js";
 import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
@@ -39,13 +39,17 @@ const SETTLEMENTS_MAX = 16;
 const BLOCKED_LEASES_MAX = 10;
 /** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
 const RENEWAL_REPEAT_MS = 1_000;
-/** How a node of release 0.3.0 refuses what is newer, and its longest delay. */
-const OLDER_REFUSAL = /unknown field `(snooze|back_off)`|delay_ms cannot be/;
+/** The longest delay at a node of release 0.3.0. */
 const OLDER_DELAY_MS_MAX = 3_600_000;
 const ACK_KEY = JSON.stringify({ action: "ack" });
 
 /** The leases of all workers in this process, whose handlers share one event loop. */
 const allLeases = new Set<Leases>();
+
+/** Whether a node of release 0.3.0 has refused a settlement for what is newer. */
+function isFromOlderNode(problem: Problem): boolean {
+  return lacksField(problem, "snooze", "back_off") || problem.message.includes("delay_ms cannot be");
+}
 
 function finishEach(parts: Part<void>[], results: Settled["results"]): void {
   parts.forEach((part, index) => {
@@ -290,7 +294,7 @@ export class Leases {
     };
     const verdict = JSON.parse(key) as Verdict;
     let outcome = await attempt(verdict);
-    if ("delay_ms" in verdict && "problem" in outcome && OLDER_REFUSAL.test(outcome.problem.message))
+    if ("delay_ms" in verdict && "problem" in outcome && isFromOlderNode(outcome.problem))
       outcome = await attempt(this.#forOlderNode(verdict));
     if ("value" in outcome) finishEach(parts, outcome.value.results);
     else parts.forEach((part) => part.finish(outcome));

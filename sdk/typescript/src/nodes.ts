@@ -1,7 +1,7 @@
 // Single attempts at a cluster: which node gets one, and how long it may be silent.
 
 import type { Address } from "./addresses.js";
-import type { Problem } from "./errors.js";
+import { lacksField, type Problem } from "./errors.js";
 import { exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
 import { blamesNode, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
@@ -129,11 +129,7 @@ export class Nodes {
     const { newerFields = [] } = request;
     if (newerFields.length === 0 || now() > (this.#olderUntil.get(address) ?? -Infinity)) {
       const outcome = await this.#sendTo<T>(address, pool, request, cancellation);
-      if (
-        "value" in outcome ||
-        !newerFields.some((name) => outcome.problem.message.includes(`unknown field \`${name}\``))
-      )
-        return outcome;
+      if ("value" in outcome || !lacksField(outcome.problem, ...newerFields)) return outcome;
       this.#olderUntil.set(address, now() + OLDER_MS);
     }
     const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) =>

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { checkType, given } from "./arguments.js";
 import { DEFAULT_SOURCE, encode } from "./cloud-events.js";
-import { AqueductError } from "./errors.js";
+import { AqueductError, lacksField } from "./errors.js";
 import type { EventOptions } from "./events.js";
 import { JsonText, parse, type ToJson } from "./json.js";
 import type { Send } from "./nodes.js";
@@ -86,7 +86,7 @@ export async function ensureSchedule(
   try {
     await send({ ...change("PUT", path, { ...settings, event: new JsonText(json) }), feature });
   } catch (error) {
-    if (error instanceof AqueductError && error.message.includes("unknown field `deadline_ms`")) {
+    if (error instanceof AqueductError && lacksField(error, "deadline_ms")) {
       throw new AqueductError(
         { code: "version_mismatch", message: "a schedule's deadline needs release 0.4.0", hint: "upgrade all nodes" },
         error.status,
