@@ -71,6 +71,9 @@ export interface Event<T = unknown> {
   acceptedAt?: Date;
 }
 
+/** Why a handler is told to end. `cancelled` also stands for a job that an operator has given up. */
+export type Interruption = "cancelled" | "lease_lost" | "timeout" | "stop";
+
 /** An event that is leased to a handler. */
 export interface Delivery<T = unknown> extends Event<T> {
   /** The exact bytes that were published. */

@@ -1,7 +1,7 @@
 // A worker's leases: they are renewed until they are settled.
 
 import type { Address } from "./addresses.js";
-import { repeat, type Attempt } from "./calls.js";
+import { repeat, within, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
 import { AqueductError, lacksField, type Problem } from "./errors.js";
 import { Joiner, type Part } from "./joiner.js";
@@ -120,6 +120,17 @@ export class Leases {
     } finally {
       this.end(pulled);
     }
+  }
+
+  /** Makes one attempt at a snooze, and resolves with whether the lease has ended. Unlike `settle`, it never fails the job. */
+  async trySnooze(pulled: Pulled, ms: number): Promise<boolean> {
+    const request = this.#request({ snooze: [pulled.token], delay_ms: ms }, []);
+    this.expectEnd(pulled);
+    const outcome = await within<Settled>(ms, (cancellation) => this.nodes.attempt(request, cancellation), this.stop);
+    const hasEnded = "value" in outcome && !outcome.value.results[0].error;
+    if (hasEnded) this.end(pulled);
+    else this.#settling.delete(pulled.token);
+    return hasEnded;
   }
 
   /**

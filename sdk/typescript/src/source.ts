@@ -18,6 +18,8 @@ export interface Task {
   pulled: Pulled;
   /** When it was started, or until then when it was pulled. */
   since: number;
+  /** When to release a suspect that could not be snoozed. */
+  releaseAt?: number;
 }
 
 const PULL_SILENCE_MS = 3_000;

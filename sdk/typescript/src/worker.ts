@@ -10,6 +10,7 @@ import { workerLogs } from "./mistakes.js";
 import type { Nodes } from "./nodes.js";
 import type { Publisher } from "./publisher.js";
 import { ResultWriter } from "./results.js";
+import { GIVE_BACK_MS } from "./rules.js";
 import { onAbort, onTermination } from "./signals.js";
 import { Source, type Task } from "./source.js";
 import { Suspects } from "./suspects.js";
@@ -43,8 +44,6 @@ const EMPTY_WAIT_MS = 250;
 const TICK_MS = 250;
 /** An event that has found no slot is released after this time. */
 const HELD_MS = 1_000;
-/** A suspect that cannot start is kept for so long, because after its release the next pull may bring it again. */
-const SUSPECT_HELD_MS = 5_000;
 const SOURCES_MAX = 100;
 /** Handlers that take this long to start are blocking the event loop. */
 const BLOCKING_MS = 10;
@@ -164,18 +163,20 @@ export class Worker {
     const { untilEmpty } = this.#options;
     let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
     while (!this.#stop.signal.aborted) {
-      const next = this.#suspects.decide(this.#held, [...this.#jobs]);
-      const stale = this.#take(({ pulled, since }) =>
-        pulled.suspect ? next === "go on" && now() - since >= SUSPECT_HELD_MS : now() - since >= HELD_MS,
+      const { step, mayPull, suspect } = this.#suspects.decide(this.#held, [...this.#jobs]);
+      const stale = this.#take(({ pulled, since, releaseAt = Infinity }) =>
+        pulled.suspect ? step === "give_back" && now() >= releaseAt : now() - since >= HELD_MS,
       );
       if (stale.length > 0) {
         await release(stale);
-      } else if (next === "wait" || this.#freeSlots() <= 0) {
+      } else if (suspect && step === "give_back" && suspect.releaseAt === undefined) {
+        await this.#giveBack(suspect);
+      } else if (suspect && step === "start" && this.#freeSlots() > 0) {
+        await this.#startSuspect(suspect);
+      } else if (!mayPull || this.#freeSlots() <= 0) {
         await this.#change();
         // Jobs that end together free their slots for one pull, which comes in time to carry their settlement.
         await nextTurn();
-      } else if (next !== "go on") {
-        await this.#startSuspect(next);
       } else {
         const tasks = await (this.#sources.length === 1
           ? this.#sources[0].pull(this.#freeSlots(), waitMs)
@@ -231,6 +232,12 @@ export class Worker {
     const taken = new Set(this.#held.filter(isWanted));
     this.#held = this.#held.filter((task) => !taken.has(task));
     return [...taken];
+  }
+
+  /** Snoozes a suspect. If the node cannot, the worker keeps it as long and then releases it, which costs no attempt either. */
+  async #giveBack(suspect: Task): Promise<void> {
+    if (await suspect.source.leases.trySnooze(suspect.pulled, GIVE_BACK_MS)) this.#take((task) => task === suspect);
+    else suspect.releaseAt = now() + GIVE_BACK_MS;
   }
 
   /** Releases the other held events first, because a crash would cost each an attempt. */
