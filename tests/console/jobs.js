@@ -134,12 +134,12 @@ browserTest("a running job shows its own progress as text, and a missing channel
     const progress = { ...event, ...attributes, id: crypto.randomUUID(), datacontenttype: "application/json", data };
     return api("POST", "channels/exports.results/events/batch", [progress]);
   }
-  const shown = () => tab.page.locator('td[data-title="Progress"]').allTextContents();
+  const shown = () => tab.page.getByText(/^Progress: /).allTextContents();
   await report("reused", 1, 0.9);
   await report("a/b?", 1, { step: ERROR });
-  await until(shown, [JSON.stringify({ step: ERROR }), "–"]);
+  await until(shown, [`Progress: ${JSON.stringify({ step: ERROR })}`]);
   await report("reused", 2, 0);
-  await until(async () => (await shown())[1], "0");
+  await until(async () => (await shown())[1], "Progress: 0");
 });
 
 browserTest("only the dead letters with a chosen reason are dropped", async (open) => {

@@ -129,6 +129,7 @@ export function jobsCard(proxy, { activity, jobs, next, progress }, query) {
   const states = [["", "All"], ...STATES.map((state) => [state, `${count(activity[state])} ${state}`])];
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
   const event = ({ seq }) => (may("consume", channel) ? link(seq, ["channels", channel, "events"], { seq }) : seq);
+  const about = (job) => [identity(job), progress.has(job.seq) && detail(`Progress: ${progress.get(job.seq)}`)];
   return card(
     { title: "Jobs", aside: segmented("State", states, chosenState(query), choose) },
     table({
@@ -139,9 +140,8 @@ export function jobsCard(proxy, { activity, jobs, next, progress }, query) {
       none: empty("No jobs", "An event is listed while it runs, or waits for a retry or its start time."),
       columns: [
         ["Job", event, "tight"],
-        mayRead && ["Id", identity, "wrapped"],
+        mayRead && ["Id", about, "wrapped"],
         ["State", jobState, "tight"],
-        progress.size > 0 && ["Progress", ({ seq }) => progress.get(seq) ?? muted("–"), "wrapped"],
         mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
         ["Age", ({ age_ms }) => duration(age_ms), "number"],
         // `attempts` also counts snoozes and releases, which use up no attempt.
