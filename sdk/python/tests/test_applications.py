@@ -83,7 +83,7 @@ def test_a_worker_stores_only_final_failures(client: Client, results: str) -> No
     assert client.result(results, "flaky") == 2
     for id, reason in {
         "refuse": "terminated by consumer: no such card",
-        "odd": "max deliveries (2) reached: TypeError",
+        "odd": "the result could not be stored: TypeError",
         "new": "max deliveries (2) reached: LookupError: no handler for the type 'new'",
     }.items():
         with pytest.raises(JobFailed) as failed:

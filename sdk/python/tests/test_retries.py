@@ -8,7 +8,7 @@ import pytest
 from conftest import Cluster, working
 from gateway import Gateway
 
-from aqueduct_client import Client, Delivery, Retry, Snooze, _suspects
+from aqueduct_client import Client, Delivery, Retry, Snooze, _rules, _suspects
 
 
 def settlements(cluster: Cluster, channel: str, error: Exception, refusal: str) -> list[bytes]:
@@ -61,8 +61,9 @@ def test_a_hung_job_and_a_suspect_stop_no_other_job(
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_suspects, "PATIENCE", 0.2)
-    monkeypatch.setattr(_suspects, "ALONE", 0.2)
+    monkeypatch.setattr(_rules, "PATIENCE", 0.2)
+    monkeypatch.setattr(_rules, "GIVE_BACK", 0.2)
+    monkeypatch.setattr(_rules, "ALONE", 0.2)
     path = f"{channel}/proxies/q"
     started = []
     finish = threading.Event()
@@ -86,7 +87,7 @@ def test_a_hung_job_and_a_suspect_stop_no_other_job(
             client.publish(channel, "sound")
             cluster.until(lambda: "sound" in started)
             assert ("suspect" in started) == (hung == "suspect")
-            monkeypatch.setattr(_suspects, "HUNG", 0.2)
+            monkeypatch.setattr(_rules, "HUNG", 0.2)
             cluster.until(lambda: "suspect" in started)
         finally:
             finish.set()

@@ -6,6 +6,7 @@ from ._client import Client
 from ._errors import AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
 from ._middleware import Middleware
+from ._queue import AsyncQueue, Queue
 from ._schedules import Schedule
 from ._subjects import Cancellation
 
@@ -13,6 +14,7 @@ __all__ = [
     "Accepted",
     "AqueductError",
     "AsyncClient",
+    "AsyncQueue",
     "Backlog",
     "Cancellation",
     "Client",
@@ -24,6 +26,7 @@ __all__ = [
     "Middleware",
     "NewEvent",
     "OutcomeUnknown",
+    "Queue",
     "Retry",
     "Schedule",
     "Snooze",

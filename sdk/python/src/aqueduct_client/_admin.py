@@ -28,7 +28,7 @@ class Backlog(NamedTuple):
 
 async def ensure_channel(session: Session, channel: str, qos: Qos | None, update: bool) -> None:
     """Creates a channel unless it exists."""
-    given = _present(qos)
+    given = present(qos)
     try:
         await _call(session, "PUT", route(channel), "id", {"qos": given})
     except AqueductError as error:
@@ -45,7 +45,7 @@ async def ensure_proxy(
     session: Session, path: str, settings: Mapping[str, Any], update: bool
 ) -> None:
     """Creates a proxy unless it exists. `settings` has `qos`, `from`, `types` and `filter`."""
-    qos = _present(settings["qos"])
+    qos = present(settings["qos"])
     types = type_list(settings["types"])
     filter = settings["filter"]
     start = position("start", settings["from"])
@@ -126,7 +126,8 @@ def _duration(value: timedelta) -> str:
     return f"{-(-value // MILLISECOND)}ms"
 
 
-def _present(qos: Qos | None) -> dict[str, str | int | bool]:
+def present(qos: Qos | None) -> dict[str, str | int | bool]:
+    """The given properties as a node takes them."""
     return {
         name: _duration(value) if isinstance(value, timedelta) else value
         for name, value in dict(qos or {}).items()

@@ -17,6 +17,8 @@ from ._json import Default
 from ._middleware import Middleware
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
+from ._queue import AsyncQueue
+from ._queue_setup import QueueSetup
 from ._results import Awaited
 from ._runtime import Asyncio
 from ._schedules import Schedule
@@ -67,6 +69,23 @@ class AsyncClient:
             publisher.session.pool.close()
         for _ in range(2):  # the loop aborts a connection in one turn, and closes it in the next
             await asyncio.sleep(0)
+
+    def queue(
+        self,
+        name: str,
+        *,
+        keep_results: str | float | timedelta | None = None,
+        qos: Qos | None = None,
+        channel_qos: Qos | None = None,
+        update: bool | None = False,
+    ) -> AsyncQueue:
+        """A job queue. This makes no request: the queue's first use creates what is missing.
+
+        That is the channel `name` with `channel_qos`, and its proxy `workers` with `qos`, which
+        tries a job 25 times. With `keep_results`, such as "1d", the channel `name.results` keeps
+        results and progress for so long. Existing ones change only with `update`.
+        """
+        return AsyncQueue(self, QueueSetup(name, keep_results, qos, channel_qos, update))
 
     async def ensure_channel(
         self, channel: str, *, qos: Qos | None = None, update: bool | None = False
@@ -219,6 +238,8 @@ class AsyncClient:
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
+        interrupt: bool | None = False,
+        stop_timeout: float | timedelta | None = None,
     ) -> None:
         """Calls `handler` for each event of a proxy until `stop`, or else SIGTERM or SIGINT.
 
@@ -229,11 +250,23 @@ class AsyncClient:
 
         `handler` may map types to handlers. Each `middleware` is called as `(delivery, call_next)`
         around every job, the first outermost. `results` names a channel with `keep_last`, which
-        keeps what the handler returns for `result`.
+        keeps what the handler returns for `result`, and its progress.
+
+        With `interrupt`, a handler is told when its job is cancelled or has lost its lease. With
+        `stop_timeout`, it is told so many seconds after a stop, and its job goes back without a
+        failed attempt. Each sets `Delivery.cancelled`, and cancels an `async` handler.
         """
         sources = [(channel, proxy, handler)]
         options = WorkOptions(
-            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+            sources,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            results,
+            interrupt,
+            stop_timeout,
         )
         await self._run_worker(options)
 
@@ -247,10 +280,20 @@ class AsyncClient:
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
+        interrupt: bool | None = False,
+        stop_timeout: float | timedelta | None = None,
     ) -> None:
         """Like `work`, for several proxies. A free place goes to the first that has an event."""
         options = WorkOptions(
-            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+            sources,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            results,
+            interrupt,
+            stop_timeout,
         )
         await self._run_worker(options)
 

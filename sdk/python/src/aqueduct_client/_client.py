@@ -17,6 +17,8 @@ from ._json import Default
 from ._middleware import Middleware
 from ._nodes import TIMEOUT, Nodes
 from ._publisher import Publisher
+from ._queue import Queue
+from ._queue_setup import QueueSetup
 from ._results import Awaited
 from ._runtime import Blocking, complete
 from ._schedules import Schedule
@@ -60,6 +62,18 @@ class Client:
         self._nodes.is_closed = True
         self._session().pool.close()
         self._processes.clear()
+
+    def queue(
+        self,
+        name: str,
+        *,
+        keep_results: str | float | timedelta | None = None,
+        qos: Qos | None = None,
+        channel_qos: Qos | None = None,
+        update: bool | None = False,
+    ) -> Queue:
+        """A job queue, which is created at its first use: see `AsyncClient.queue`."""
+        return Queue(self, QueueSetup(name, keep_results, qos, channel_qos, update))
 
     def ensure_channel(
         self, channel: str, *, qos: Qos | None = None, update: bool | None = False
@@ -187,11 +201,21 @@ class Client:
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
+        interrupt: bool | None = False,
+        stop_timeout: float | timedelta | None = None,
     ) -> None:
         """Calls `handler` in up to `concurrency` threads: see `AsyncClient.work`."""
         sources = [(channel, proxy, handler)]
         options = WorkOptions(
-            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+            sources,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            results,
+            interrupt,
+            stop_timeout,
         )
         self._run_worker(options)
 
@@ -205,10 +229,20 @@ class Client:
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
+        interrupt: bool | None = False,
+        stop_timeout: float | timedelta | None = None,
     ) -> None:
         """Like `work`, for several proxies. A free place goes to the first that has an event."""
         options = WorkOptions(
-            sources, concurrency, stop, job_timeout, until_empty, middleware, results
+            sources,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            results,
+            interrupt,
+            stop_timeout,
         )
         self._run_worker(options)
 

@@ -6,18 +6,21 @@ import re
 import threading
 import time
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import KW_ONLY, InitVar, dataclass, field
 from datetime import datetime, timedelta, timezone
 from enum import Enum
 from numbers import Number
-from typing import Any, ClassVar, TypedDict
+from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
 from typing_extensions import Unpack
 
 from . import _json, _mistakes, _telemetry
 from ._errors import seconds
+from ._rules import Interruption
+
+T = TypeVar("T")
 
 SOURCE = "aqueduct-client"
 JSON_TYPES = ("/json", "+json")
@@ -182,7 +185,11 @@ class Event:
 
 
 class Outbox:
-    """The events that a handler has published, until it ends."""
+    """What a handler shares with its worker: its events, its progress and its interruption."""
+
+    interruption: Interruption | None = None
+    on_progress: Callable[[Any], None] | None = None
+    _cancelled: threading.Event | None = None
 
     def __init__(self, json_default: _json.Default | None, is_open: bool = True) -> None:
         self.events: list[tuple[str, NewEvent]] = []
@@ -212,7 +219,28 @@ class Outbox:
         """Refuses further events, and returns the others as a transaction lists them."""
         with self._lock:
             self._is_open = False
+            self.on_progress = None
         return self._encoded
+
+    def progress(self, value: Any) -> None:
+        """Passes the value on, unless the job has ended or is interrupted."""
+        if (send := self.on_progress) and self.interruption is None:
+            send(value)
+
+    def cancelled(self) -> threading.Event:
+        """The handler's signal. It is made at its first use, because most jobs never ask."""
+        with self._lock:
+            if self._cancelled is None:
+                self._cancelled = threading.Event()
+                if self.interruption:
+                    self._cancelled.set()
+            return self._cancelled
+
+    def interrupt(self, interruption: Interruption) -> None:
+        with self._lock:
+            self.interruption = interruption
+            if self._cancelled:
+                self._cancelled.set()
 
 
 class _UnsentOutbox(Outbox):
@@ -225,6 +253,18 @@ class _UnsentOutbox(Outbox):
                 "this delivery is a copy or was made by hand, so its event is never sent; "
                 "publish on the delivery that the handler was given"
             )
+
+
+class _OfOutbox(Generic[T]):
+    """Reads from a delivery's outbox. Like `_AcceptedAt`, it leaves its name free for a field."""
+
+    def __init__(self, read: Callable[[Outbox], T]) -> None:
+        self._read = read
+
+    def __get__(self, delivery: object, _: object = None) -> T:
+        if delivery is None:
+            raise AttributeError("only an instance of Delivery has this attribute")
+        return self._read(vars(delivery)["_outbox"])
 
 
 class _NoBody(bytes):
@@ -248,6 +288,13 @@ class Delivery(Event):
     _: KW_ONLY
     # It is no field, so `asdict` and comparisons leave it out, while `replace` passes it on.
     _outbox: InitVar[Outbox | None] = None
+
+    cancelled = _OfOutbox(Outbox.cancelled)
+    """A `threading.Event` that is set when the handler should end. The job is then not acknowledged."""
+    interruption = _OfOutbox[Interruption | None](lambda outbox: outbox.interruption)
+    """Why `cancelled` is set: "cancelled", "lease_lost", "timeout" or "stop". Before, `None`."""
+    progress = _OfOutbox[Callable[[Any], None]](lambda outbox: outbox.progress)
+    """`progress(value)` stores a JSON value for `Queue.progress`. It never blocks."""
 
     # The fields have no defaults, so that a derived dataclass can add a field without one.
     def __init__(

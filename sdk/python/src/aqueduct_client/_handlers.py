@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from . import _json
+from . import _json, _mistakes, _rules
+from ._errors import Snooze
 from ._events import Delivery
 
 Handler = Callable[[Delivery], object]
@@ -22,7 +23,8 @@ CONSUMERS = {"all", "anext", "asend", "deque", "join", "list", "next", "send", "
 class Routes:
     """The handler for each type of event."""
 
-    def __init__(self, handlers: Handlers) -> None:
+    def __init__(self, handlers: Handlers, snoozes_unknown: bool) -> None:
+        self._snoozes_unknown = snoozes_unknown
         self._by_type: dict[str, Handler] = {}
         self._default: Handler = self._refuse
         if callable(handlers) or not isinstance(handlers, Mapping):
@@ -40,7 +42,11 @@ class Routes:
 
     def _refuse(self, delivery: Delivery) -> None:
         known = ", ".join(map(repr, self._by_type))
-        raise LookupError(f"no handler for the type {delivery.type!r}; this worker has {known}")
+        message = f"no handler for the type {delivery.type!r}; this worker has {known}"
+        if self._snoozes_unknown and (after := _rules.snooze_of_unknown_type(delivery.delivery)):
+            _mistakes.warn_once(f"{message}, so such jobs wait ten minutes for another worker")
+            raise Snooze(after)
+        raise LookupError(message)
 
 
 def check_middleware(middleware: Callable[..., object]) -> None:

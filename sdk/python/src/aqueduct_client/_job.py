@@ -10,11 +10,13 @@ from functools import partial
 from logging import ERROR
 from typing import Any, Protocol
 
+from . import _rules
 from ._errors import GiveUp, Retry, Snooze
 from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import Handler
-from ._leases import Leases, Verdict
+from ._leases import ACK, Leases, Verdict
 from ._nodes import log
+from ._results import JobName
 from ._telemetry import JobSpan, error_scope, is_in_use, report
 
 BACKOFF_MAX = 60
@@ -28,7 +30,7 @@ def _reason(text: str) -> str:
     return text[:REASON_MAX].encode(errors="replace").decode()
 
 
-def _describe(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """The type and the text of an exception."""
     with suppress(Exception):  # its `__str__` may fail
         if text := str(error):
@@ -42,6 +44,13 @@ def _delay_ms(after: float, seq: int) -> int:
     return round(min(max(1000 * after, 1), DELAY_MS_MAX))
 
 
+def _ending(error: BaseException | None) -> str:
+    for kind, ending in ((Snooze, "snooze"), (GiveUp, "give_up"), (Retry, "retry")):
+        if isinstance(error, kind):
+            return ending
+    return "success" if error is None else "error"
+
+
 class Origin(Protocol):
     """The proxy that a job comes from."""
 
@@ -52,7 +61,13 @@ class Origin(Protocol):
     leases: Leases
 
     def settle(self, job: "Job", verdict: Verdict | None) -> None:
-        """Is called once for each job, with `None` if it never ran."""
+        """Is called once for each job, with `None` if it goes back without a failed attempt."""
+
+    def drop(self, job: "Job") -> None:
+        """Is called instead for a job that is no longer this worker's."""
+
+    def keep_result(self, job: "Job", value: object) -> None:
+        """Prepares the result that goes with the job's acknowledgement."""
 
 
 @dataclass(eq=False)
@@ -67,11 +82,17 @@ class Job:
     is_suspect: bool
     pulled: float = field(default_factory=time.monotonic)
     began: float | None = None
+    interrupted: float | None = None
+    has_verdict: bool = False
+    result: bytes | None = None
     is_on_loop: bool = False
     is_cancelled: bool = False
     tasks: "list[asyncio.Task[Any]]" = field(default_factory=list)
     context: contextvars.Context = field(default_factory=contextvars.Context)
     span: JobSpan = field(default_factory=JobSpan)
+
+    def name(self) -> JobName:
+        return JobName(self.origin.channel, self.delivery.seq, self.delivery.id)
 
     def fields(self) -> dict[str, Any]:
         """What names the job in a log record."""
@@ -109,21 +130,39 @@ class Job:
         if level == ERROR and error is not None:
             context.run(report, error)
 
+    def conclude(self, value: object, error: BaseException | None) -> None:
+        """Sends what the handler's ending and the job's interruption call for."""
+        decision = _rules.verdict(_ending(error), self.outbox.interruption)
+        if decision is None:
+            self.origin.drop(self)
+        elif decision == "release":
+            self.origin.settle(self, None)
+        elif error is None:
+            if self.origin.results is not None:
+                self.origin.keep_result(self, value)
+            self.origin.settle(self, ACK)
+        else:
+            verdict = self.failed(type(error).__name__)  # this stands if the error cannot be read
+            try:
+                verdict = self.verdict(error)
+            finally:
+                self.origin.settle(self, verdict)
+
     def verdict(self, error: BaseException) -> Verdict:
         """Reports the job's error, and returns what is to become of its event."""
         seq = self.delivery.seq
         if isinstance(error, Snooze):
             return Verdict("snooze", _delay_ms(error.after, seq))
-        self.span.fail(error, _describe(error))
+        self.span.fail(error, describe_error(error))
         if isinstance(error, GiveUp):
             self.log(ERROR, error, "event %d is given up: %r", seq, str(error))
             return Verdict("give_up", reason=_reason(str(error)) or None)
         if isinstance(error, Retry):
             cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
-            reason = "the handler asked for a retry" if cause is None else _describe(cause)
+            reason = "the handler asked for a retry" if cause is None else describe_error(cause)
             return Verdict("nack", _delay_ms(error.after, seq), reason)
         self.log(ERROR, error, "delivery %d of event %d has failed", self.delivery.delivery, seq)
-        return self.failed(_describe(error))
+        return self.failed(describe_error(error))
 
     def failed(self, reason: str) -> Verdict:
         # Without a delay of ours, an older leader applies the proxy's `redelivery_delay`.

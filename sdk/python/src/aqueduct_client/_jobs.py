@@ -11,17 +11,21 @@ from contextlib import suppress
 from functools import partial
 from logging import ERROR, WARNING
 
-from ._events import NewEvent
+from . import _rules
 from ._handlers import GENERATOR, Handler
 from ._job import Job
-from ._leases import ACK, Verdict
+from ._leases import Verdict
 from ._middleware import Chain, Middleware, Outcome, call, call_async, is_generator
-from ._results import RESULT
 from ._threads import Threads
 
 # So many handlers may run on after their time limit. Further ones keep their places.
 OVERDUE_MAX = 100
 LOOP_ENDED = "the handler's event loop has ended"
+INTERRUPTED = {
+    "cancelled": "event %d is cancelled, so its handler is interrupted",
+    "lease_lost": "event %d has lost its lease and may run twice, so its handler is interrupted",
+    "stop": "event %d goes back because the worker stops, so its handler is interrupted",
+}
 
 
 def _has_ended(loop: asyncio.AbstractEventLoop, is_exiting: bool) -> bool:
@@ -37,6 +41,7 @@ class Jobs:
         middleware: Sequence[Middleware],
         threads: Threads,
         timeout: float | None,
+        stop_timeout: float | None,
         loop: Callable[[], asyncio.AbstractEventLoop],
         context: contextvars.Context,
         on_error: Callable[[BaseException], None],
@@ -44,6 +49,7 @@ class Jobs:
         self._middleware = middleware
         self._concurrency = threads.limit
         self._timeout = timeout
+        self._stop_timeout = stop_timeout
         self._loop = loop
         self._context = context
         self._on_error = on_error
@@ -93,24 +99,65 @@ class Jobs:
         if self._inner_threads:
             self._inner_threads.close()
 
-    def watch(self, is_exiting: bool) -> None:
-        """Fails the jobs that are beyond their time limit, or whose event loop is gone."""
+    def watch(self, is_exiting: bool, stopped: float | None) -> None:
+        """Applies the time limits, and ends the jobs whose event loop is gone.
+
+        `stopped` is when the worker was told to stop.
+        """
         if self._async_ids and self._loop().is_closed():  # a further pull would waste attempts
             self._on_error(RuntimeError(LOOP_ENDED))
+        now = time.monotonic()
+        stopping = None if stopped is None else now - stopped
         for job in self._running.copy():
+            age = now - (job.began or now)
+            limit = _rules.exceeded_limit(age, self._timeout, stopping, self._stop_timeout)
             if job.is_on_loop and _has_ended(self._loop(), is_exiting):
                 verdict = Verdict("nack", 1, LOOP_ENDED) if job.began else None
                 self._abandon(job, RuntimeError(LOOP_ENDED), verdict)
-            elif self._timeout and job.began and time.monotonic() > job.began + self._timeout:
+            elif job.interrupted is not None:
+                waited = 0 if stopping is None else min(stopping, now - job.interrupted)
+                is_late = limit == "timeout" or waited >= _rules.INTERRUPTION_GRACE
+                if is_late and self._leave_running(job):
+                    job.conclude(None, None)
+            elif limit == "timeout":
                 self._time_out(job)
+            elif limit:
+                self.interrupt(job, limit)
+
+    def interrupt(self, job: Job, interruption: _rules.Interruption) -> None:
+        """Tells the handler to end. Its job keeps its place."""
+        if self._mark(job, interruption):
+            self._cancel(job)
+            job.log(WARNING, None, INTERRUPTED[interruption], job.delivery.seq)
+
+    def _mark(self, job: Job, interruption: _rules.Interruption) -> bool:
+        """Returns whether this is the job's first interruption, and in time for its verdict."""
+        with self._lock:
+            if job.has_verdict or job.interrupted is not None:
+                return False
+            job.interrupted = time.monotonic()
+            job.outbox.interrupt(interruption)
+            # The attempt fails at once, also if the handler returns at this signal.
+            if interruption == "timeout":
+                self._make_overdue(job)
+        return True
+
+    def _leave_running(self, job: Job) -> bool:
+        """Like `_take`, for a job whose handler has not ended."""
+        with self._lock:
+            was_running = job in self._running
+            if was_running:
+                self._make_overdue(job)
+        return was_running
+
+    def _make_overdue(self, job: Job) -> None:
+        self._running.remove(job)
+        self._overdue.add(job)
+        self._threads.limit = self._concurrency + len(self._overdue)
 
     def _time_out(self, job: Job) -> None:
-        with self._lock:
-            if job not in self._running:
-                return
-            self._running.remove(job)
-            self._overdue.add(job)
-            self._threads.limit = self._concurrency + len(self._overdue)
+        if not self._mark(job, "timeout"):
+            return
         self._cancel(job)
         reason = f"the job took more than {self._timeout:g} s"
         job.span.fail(TimeoutError(reason), reason)
@@ -139,6 +186,8 @@ class Jobs:
 
     def _call(self, job: Job) -> object:
         job.began = time.monotonic()
+        if job.interrupted is not None:  # while it waited for its start
+            return None
         if self._inner_threads is None:
             return job.handler(job.delivery)
         wait_for = partial(self._wait_for, job)
@@ -203,19 +252,8 @@ class Jobs:
         if is_generator(outcome.value):
             self._abandon(job, TypeError(GENERATOR))
         elif self._take(job):
-            if error is None and job.origin.results is not None:
-                result = NewEvent(outcome.value, type=RESULT, subject=job.delivery.id)
-                keep = partial(job.outbox.add, job.origin.results, result)
-                error = job.context.run(call, keep).error
-            verdict = ACK
-            try:
-                if error is not None:
-                    # This stands if the exception cannot be read.
-                    verdict = job.failed(type(error).__name__)
-                    verdict = job.verdict(error)
-            finally:
-                job.origin.settle(job, verdict)
-        elif not isinstance(error, asyncio.CancelledError):
+            job.conclude(outcome.value, error)
+        elif job.outbox.interruption == "timeout" and not isinstance(error, asyncio.CancelledError):
             job.log(WARNING, error, "event %d has ended after its time limit", job.delivery.seq)
 
     def _abandon(self, job: Job, error: BaseException, verdict: Verdict | None = None) -> None:
@@ -228,6 +266,7 @@ class Jobs:
         """Frees the job's place, and returns whether it still needs a verdict."""
         with self._lock:
             was_running = job in self._running
+            job.has_verdict = True
             self._running.discard(job)
             self._overdue.discard(job)
             self._threads.limit = self._concurrency + len(self._overdue)

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from . import _json
-from ._errors import AqueductError, OutcomeUnknown
+from . import _json, _rules
+from ._errors import AqueductError, OutcomeUnknown, is_unknown_field
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
 from ._runtime import complete
 from ._session import STOP_CHECK, Pin, Request, Session, Unwanted
@@ -36,6 +36,11 @@ class Verdict(NamedTuple):
 
 
 ACK = Verdict("ack")
+RELEASE = Verdict("release")
+GIVE_BACK = Verdict("give_back")
+"""For a suspect: a snooze that costs no attempt at an older node either."""
+
+OnLoss = Callable[[_rules.Interruption], None]
 
 
 def _errors(action: str, results: list[Any]) -> dict[str, AqueductError]:
@@ -59,6 +64,7 @@ class Leases:
         path: str,
         worker: str,
         lease_ms: int,
+        renewal_interval: Callable[[float], float],
         pin: Pin,
         is_stopped: Callable[[], bool],
         on_settled: Callable[[], None],
@@ -67,6 +73,7 @@ class Leases:
         self._session = session
         self._path = f"{path}/settle"
         self.lease_ms = lease_ms
+        self._renewal_interval = renewal_interval
         self._worker = worker
         self._pin = pin
         self._is_stopped = is_stopped
@@ -77,7 +84,7 @@ class Leases:
         # When each job was started.
         self._began: dict[str, float] = {}
         # The tokens that have no verdict yet, and those whose lease has ended.
-        self._undecided: set[str] = set()
+        self._undecided: dict[str, OnLoss | None] = {}
         self._lost: set[str] = set()
         # The tokens that wait for the next request of each verdict that has one under way.
         self._decided: dict[Verdict, list[str]] = {}
@@ -104,10 +111,11 @@ class Leases:
             self.lease_ms = lease_ms
             self._changed.set()
 
-    def add(self, token: str, seq: int) -> None:
+    def add(self, token: str, seq: int, on_loss: OnLoss | None) -> None:
+        """Renews a lease from now on. `on_loss` is told if that is refused before the verdict."""
         with self._lock:
             self._seqs[token] = seq
-            self._undecided.add(token)
+            self._undecided[token] = on_loss
 
     def begin(self, token: str) -> None:
         """Notes that the event's job starts."""
@@ -128,7 +136,7 @@ class Leases:
         with self._lock:
             if then:
                 self._then[token] = then
-            self._undecided.discard(token)
+            self._undecided.pop(token, None)
             if self._kept is not None and verdict == ACK:
                 self._kept.append(token)
                 return
@@ -174,7 +182,7 @@ class Leases:
     def expect_end(self, token: str) -> None:
         """Notes that a transaction settles the event, after which a renewal is refused."""
         with self._lock:
-            self._undecided.discard(token)
+            self._undecided.pop(token, None)
 
     def end(self, tokens: Sequence[str]) -> None:
         """Renews these leases no more."""
@@ -182,6 +190,7 @@ class Leases:
             for token in tokens:
                 del self._seqs[token]
                 self._began.pop(token, None)
+                self._undecided.pop(token, None)
             self._lost.difference_update(tokens)
 
     def close(self) -> None:
@@ -199,7 +208,10 @@ class Leases:
                 if not tokens:
                     del self._decided[verdict]
                     return
-            self._conclude(tokens, self._send(verdict.action, tokens, options))
+            if verdict == GIVE_BACK:
+                self._conclude(tokens, self._give_back(tokens))
+            else:
+                self._conclude(tokens, self._send(verdict.action, tokens, options))
             self._on_settled()
 
     def _conclude(self, tokens: list[str], errors: dict[str, AqueductError]) -> None:
@@ -213,7 +225,7 @@ class Leases:
     def _renew(self) -> None:
         try:
             while not self._closed.is_set():
-                self._changed.wait(self.lease_ms / 4000)
+                self._changed.wait(self._renewal_interval(self.lease_ms / 1000))
                 if self._seqs and not self._closed.is_set():
                     # The next pull may be late, as when a large answer comes over a slow link.
                     self.send_soon(ACK, self.take_acks())
@@ -252,10 +264,11 @@ class Leases:
             except AqueductError as refusal:
                 errors = dict.fromkeys(tokens[at : at + TOKENS_MAX], refusal)
             for token, error in errors.items():
-                if self._session.nodes.is_temporary(error):
+                decision = _rules.after_renewal(error.code, self._session.nodes.is_temporary(error))
+                if decision == "repeat":
                     is_complete = False
-                else:
-                    self._lose(token, error)
+                elif decision != "keep":
+                    self._lose(token, decision, error)
         if is_complete:
             answered.set()
 
@@ -276,13 +289,17 @@ class Leases:
 
         return attempt
 
-    def _lose(self, token: str, error: AqueductError) -> None:
+    def _lose(self, token: str, loss: _rules.Interruption, error: AqueductError) -> None:
         with self._lock:
             if token not in self._undecided:
                 return
             self._lost.add(token)
             seq = self._seqs[token]
-        log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
+            on_loss = self._undecided[token]
+        if on_loss:
+            on_loss(loss)
+        else:
+            log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
 
     def _warn_of_older(self, effect: str) -> None:
         message = f"{effect}, because the node is of an older release"
@@ -306,6 +323,19 @@ class Leases:
                     raise
             time.sleep(STOP_CHECK)
 
+    def _give_back(self, tokens: Sequence[str]) -> dict[str, AqueductError]:
+        request = self._request("snooze", tokens, {"delay_ms": round(1000 * _rules.GIVE_BACK)})
+        try:
+            return _errors("snooze", self._call_until_stopped(request)["results"])
+        except AqueductError as error:
+            if not is_unknown_field(error, "snooze"):
+                return dict.fromkeys(tokens, error)
+        # A release takes no delay, so the worker keeps the events for that time.
+        end = time.monotonic() + _rules.GIVE_BACK
+        while time.monotonic() < end and not self._is_stopped():
+            time.sleep(STOP_CHECK)
+        return self._send("release", tokens, {})
+
     def _send(
         self, action: str, tokens: Sequence[str], options: dict[str, Any]
     ) -> dict[str, AqueductError]:
@@ -313,10 +343,10 @@ class Leases:
         try:
             answer = self._call_until_stopped(self._request(action, tokens, options))
         except AqueductError as error:
-            if "back_off" in options and "unknown field `back_off`" in error.message:
+            if "back_off" in options and is_unknown_field(error, "back_off"):
                 older = {name: value for name, value in options.items() if name != "back_off"}
                 return self._send(action, tokens, older)
-            if action == "snooze" and "unknown field `snooze`" in error.message:
+            if action == "snooze" and is_unknown_field(error, "snooze"):
                 self._warn_of_older("a snooze counts as a failed attempt")
                 return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})
             if "delay_ms" in error.message and options.get("delay_ms", 0) > OLDER_DELAY_MS_MAX:

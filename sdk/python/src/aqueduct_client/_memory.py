@@ -11,9 +11,16 @@ from . import _json
 from ._events import EVENTS_MAX
 from ._memory_channel import Channel, Proxy, Stored
 from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, lacking, parse, refusal
+from ._nodes import Failure
 
 # A job that has run so many times more than `max_deliveries` would keep a test from ending.
 RUNS_MAX = 100
+SETTLED = {
+    "code": "already_settled",
+    "message": "the job is cancelled",
+    "hint": "",
+    "retryable": False,
+}
 
 
 def _report(qos: Mapping[str, Any]) -> dict[str, Any]:
@@ -109,6 +116,8 @@ class Memory:
                 return self.channel(name).explain(query)
             case ["PUT", "channels", name, "proxies", proxy]:
                 self._ensure_proxy(self.channel(name), proxy, body)
+            case ["POST", "channels", name, "proxies", proxy, "jobs", "cancel"]:
+                return self._cancel(self.channel(name), self._proxy(name, proxy), body)
             case [_, "channels", name, "proxies", proxy, *rest]:
                 return self._answer_proxy(self._proxy(name, proxy), "/".join(rest), body)
             case _:
@@ -131,7 +140,8 @@ class Memory:
                 for action in ("ack", "nack", "give_up", "release", "snooze"):
                     for token in body.get(action, ()):
                         proxy.settle(action, token, body, self._now())
-                return {"results": []}
+                ended = [token for token in body.get("touch", ()) if not proxy.is_pending(token)]
+                return {"results": [{"token": token, "error": SETTLED} for token in ended]}
             case "qos":
                 proxy.qos.update(parse(body, PROXY_DEFAULTS))
             case "types" if not proxy.pending:
@@ -139,6 +149,13 @@ class Memory:
             case _:
                 raise lacking(f"this change of a proxy's {route}")
         return {}
+
+    def _cancel(self, channel: Channel, proxy: Proxy, body: Any) -> Any:
+        ids = {seq: entry.stored.attributes["id"] for seq, entry in proxy.pending.items()}
+        seqs = body.get("seqs") or [seq for seq, id in ids.items() if id == body["id"]]
+        if max(seqs, default=0) > len(channel.events):
+            raise refusal(404, "not_found", f"event {max(seqs)} was never published")
+        return {"jobs": [proxy.cancel(seq) for seq in seqs]}
 
     def _ensure_channel(self, name: str, qos: dict[str, Any]) -> None:
         _check_name(name)
@@ -164,9 +181,17 @@ class Memory:
         if len(events) > EVENTS_MAX:
             raise refusal(413, "bad_request", f"a request may have {EVENTS_MAX} events")
         now = self._now()
-        checked = [
-            (self.channel(of["channel"]), Stored(of["event"], now, self._skipped)) for of in events
-        ]
+        checked: list[tuple[Channel, Stored]] = []
+        try:
+            for of in events:
+                checked.append(
+                    (self.channel(of["channel"]), Stored(of["event"], now, self._skipped))
+                )
+        except Failure as failure:
+            failure.event_at = len(checked)
+            raise
+        if not all(self._proxy(of["channel"], of["proxy"]).is_pending(of["token"]) for of in acks):
+            raise refusal(409, "already_settled", "the job is cancelled")
         for ack in acks:
             self._proxy(ack["channel"], ack["proxy"]).settle("ack", ack["token"], {}, now)
         return {"accepted": [channel.accept(stored) for channel, stored in checked]}

@@ -125,9 +125,21 @@ class Proxy:
             pulled.append(entry.stored.listed() | lease)
         return pulled
 
+    def is_pending(self, token: str) -> bool:
+        return _seq(token) in self.pending
+
+    def cancel(self, seq: int) -> dict[str, Any]:
+        if seq not in self.pending:
+            return {"seq": seq, "was": "ended"}
+        was = "running" if self.pending[seq].state == "in_flight" else "waiting"
+        self.end(seq, "skipped", "The job was cancelled.")
+        return {"seq": seq, "was": was}
+
     def settle(self, action: str, token: str, options: dict[str, Any], now: float) -> None:
-        seq = int(token.partition("-")[0])
-        entry = self.pending[seq]
+        seq = _seq(token)
+        entry = self.pending.get(seq)
+        if entry is None:  # it was cancelled
+            return
         entry.reason = options.get("reason", "no reason given")
         entry.failures += action == "nack"
         limit = self.qos["max_deliveries"]
@@ -142,6 +154,10 @@ class Proxy:
             entry.due = now + options.get("delay_ms", 0)
             if options.get("back_off"):
                 entry.due = now + backoff_ms(self.qos, entry.failures)
+
+
+def _seq(token: str) -> int:
+    return int(token.partition("-")[0])
 
 
 def _key(entry: Entry) -> object:
@@ -173,6 +189,8 @@ class Channel:
         return {"seq": stored.seq, "duplicate": False}
 
     def events_from(self, start: str, now: float) -> list[Stored]:
+        if start != "new" and self.events and self.qos["history_events"] == 0:
+            raise lacking("a start in the past with history_events=0")
         if start in ("new", "all"):
             return self.events if start == "all" else []
         if start.isdecimal():

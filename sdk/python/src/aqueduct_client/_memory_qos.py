@@ -15,7 +15,12 @@ PROXY_DEFAULTS: dict[str, Any] = {
     "redelivery_delay": "0",
     "redelivery_delay_max": 0,
 }
-DEFAULTS = PROXY_DEFAULTS | {"dedup_window": 120_000, "keep_last": False, "keep_last_age": 0}
+DEFAULTS = PROXY_DEFAULTS | {
+    "dedup_window": 120_000,
+    "keep_last": False,
+    "keep_last_age": 0,
+    "history_events": None,
+}
 UNITS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 DURATION = r"(\d+(?:\.\d+)?) ?(ms|s|min|m|h|d|$) ?"
 BACKOFF_MS_MAX = 60_000
@@ -46,6 +51,8 @@ def _value(name: str, text: str) -> object:
             return text
         case "max_deliveries" if text.isdecimal():
             return int(text)
+        case "history_events" if text == "0":
+            return 0
         case "redelivery_delay":
             return "/".join(str(milliseconds(step)) for step in text.split("/"))
         case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max":

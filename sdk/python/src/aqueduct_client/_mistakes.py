@@ -17,6 +17,11 @@ def warn(message: str) -> None:
     _log_once(f"{frame.f_code.co_filename}:{frame.f_lineno}: {message}" if frame else message)
 
 
+def warn_once(message: str) -> None:
+    """Logs a message that concerns no single call."""
+    _log_once(message)
+
+
 @lru_cache(maxsize=1000)
 def _log_once(text: str) -> None:
     log.warning("%s", text)

@@ -48,6 +48,13 @@ class Failure(Exception):
         self.cause = cause
         self.error = error
         self.may_have_effect = may_have_effect
+        self.event_at: int | None = None
+        """The position of the event for which a transaction was refused."""
+
+    @property
+    def is_channel_full(self) -> bool:
+        """Whether a channel or its quota has no room, which may last for long."""
+        return self.error.code == "channel_full"
 
 
 def failure_of(url: str, status: int, answer: Any) -> Failure:
@@ -56,10 +63,11 @@ def failure_of(url: str, status: int, answer: Any) -> Failure:
     if isinstance(error, dict) and {"code", "message", "hint"} <= error.keys() and status >= 400:
         results = answer.get("results", ())
         refusal = AqueductError(error["code"], error["message"], error["hint"], status, results)
-        if status == 429:
-            return Failure(Cause.FULL, refusal)
         if status < 500 and status != 408:
-            return Failure(Cause.REFUSED, refusal)
+            failure = Failure(Cause.FULL if status == 429 else Cause.REFUSED, refusal)
+            if isinstance(item := answer.get("at"), dict):
+                failure.event_at = item.get("publish")
+            return failure
         return Failure(Cause.UNAVAILABLE, refusal, status not in (408, 503))
     message = f"{url} answered {status}, and not as a node does"
     if status == 413:

@@ -135,7 +135,9 @@ class Publisher:
                 self.session.runtime.spawn(self._send_all(path, []))
             return await self._wait(queue, waiter, deadline)
         try:
-            return (await self.session.attempt(_one(path, event), deadline))["accepted"][0]
+            return (await self.session.attempt(request_for_one(path, event), deadline))["accepted"][
+                0
+            ]
         finally:
             # Others' events do not go in this call, which may be cancelled.
             if taken := self._next(path):
@@ -193,7 +195,7 @@ class Publisher:
         if not waiters:
             return
         events = [waiter.event for waiter in waiters]
-        request = _one(path, events[0]) if len(events) == 1 else _batch(path, events)
+        request = request_for_one(path, events[0]) if len(events) == 1 else _batch(path, events)
         deadline = time.monotonic() + self.session.nodes.timeout + ATTEMPT_TIMEOUT
         try:
             outcomes = (await self.session.attempt(request, deadline))["accepted"]
@@ -230,7 +232,7 @@ def _outcome(result: Any, status: int | None) -> Any:
     return Failure(Cause.UNAVAILABLE, unknown, may_have_effect=True)
 
 
-def _one(path: str, event: bytes) -> Request:
+def request_for_one(path: str, event: bytes) -> Request:
     return Request("POST", path, "accepted", event, ONE)
 
 

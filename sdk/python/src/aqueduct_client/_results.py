@@ -1,19 +1,21 @@
 """A job's result or failure, which is the last event of the job's id in a channel."""
 
+import os
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
-from . import _json, _subjects
+from . import _json, _rules, _subjects
 from ._errors import AqueductError, JobFailed, OutcomeUnknown, seconds
-from ._events import Accepted, Delivery, NewEvent, identifier
-from ._publisher import Publisher
+from ._events import Accepted, NewEvent, identifier
+from ._rules import FAILURE, RESULT
 from ._session import Request, Session, route
 
-RESULT = "aqueduct.result"
-FAILURE = "aqueduct.failure"
+PROGRESS = "aqueduct.progress"
+# The attribute with the job's channel and sequence.
+JOB = "aqueductjob"
 FAILED = ("dead_lettered", "expired", "discarded", "skipped")
 PENDING = ("waiting", "in_flight")
 # The causes with which an outcome is about to be known.
@@ -21,6 +23,36 @@ UNSETTLED = ("settling", "changed")
 SETTLING_PAUSE = 0.05
 # How often a waiting caller asks what has become of its job.
 EXPLAIN_PAUSE = 1.0
+
+
+class JobName(NamedTuple):
+    """Makes the events that a channel of results has for one job."""
+
+    channel: str
+    seq: int
+    id: str
+
+    def result(self, value: object) -> NewEvent:
+        return self._event(RESULT, self.id, value)
+
+    def failure(self, reason: str) -> NewEvent:
+        return self._event(FAILURE, self.id, {"reason": reason})
+
+    def progress(self, value: object) -> NewEvent:
+        return self._event(PROGRESS, _progress_subject(self.id), value)
+
+    def _event(self, type: str, subject: str, data: object) -> NewEvent:
+        attributes = {JOB: f"{self.channel}/{self.seq}"}
+        return NewEvent(data, type=type, subject=subject, attributes=attributes)
+
+
+def _progress_subject(id: str) -> str:
+    return f"{id}.progress"
+
+
+def channel_name(channel: str) -> str:
+    """The text of a name that may be bytes, or the member of an enum."""
+    return os.fsdecode(_json.plain(channel))
 
 
 def _explain(channel: str, **query: object) -> Request:
@@ -40,18 +72,23 @@ def _failure(report: Mapping[str, Any]) -> str | None:
     return reason
 
 
-async def record_failure(
-    session: Session, results: str, channel: str, proxy: str, job: Delivery
-) -> None:
-    """Stores the failure of a settled job if it is final, which only the cluster knows."""
+def _is_acked(proxy: Mapping[str, Any]) -> bool:
+    state = proxy.get("replay_state") or proxy["state"]
+    return state == "acked" or proxy.get("cause") == "acked_or_filtered"
+
+
+async def final_failure(
+    session: Session, job: JobName, proxy: str, is_unwanted: Callable[[], bool]
+) -> str | None:
+    """Why a settled job has failed, if that is final, which only the cluster knows."""
+    request = _explain(job.channel, seq=job.seq, proxy=proxy)
+    request.is_unwanted = is_unwanted
     end = time.monotonic() + session.nodes.timeout
-    while time.monotonic() < end:
-        report = await session.call(_explain(channel, seq=job.seq, proxy=proxy))
-        if (reason := _failure(report)) is not None:
-            event = NewEvent({"reason": reason}, type=FAILURE, subject=job.id)
-            await Publisher(session, None).publish(results, event)
-        if not any(of.get("cause") in UNSETTLED for of in report["proxies"]):
-            return
+    while True:
+        report = await session.call(request)
+        is_settled = not any(of.get("cause") in UNSETTLED for of in report["proxies"])
+        if is_settled or time.monotonic() >= end:
+            return _failure(report)
         await session.pause(SETTLING_PAUSE)
 
 
@@ -69,28 +106,57 @@ class Awaited:
         self._channel = channel or getattr(accepted, "_channel", None)
         self._proxy = proxy
         self._state = "give its `channel` to learn what has become of it"
+        self._is_acked = False
+        # What the caller has named. A search by id may find an earlier job.
+        self._named = (channel_name(self._channel) if self._channel else None, accepted.seq)
 
-    async def result(self, results: str, wait: float | timedelta | None) -> Any:
+    async def result(
+        self, results: str, wait: float | timedelta | None, *, is_only_proxy: bool = False
+    ) -> Any:
+        """With `is_only_proxy`, no result can come after this proxy's acknowledgement."""
         end = time.monotonic() + (0 if wait is None else seconds(wait))
-        if self._channel and self._seq and self._is_duplicate:
-            # A unique job is the duplicate of an event with another id.
-            path = f"{route(self._channel)}/events/{self._seq}"
-            if stored := await self._ask(Request("GET", path, "event")):
-                self._id = stored["event"]["id"]
+        await self._find_original()
         reason = None
+        ignored = None
         while True:
-            pause = min(end - time.monotonic(), EXPLAIN_PAUSE) if reason is None else 0
-            if event := await _subjects.last(self._session, results, self._id, pause, None):
-                if event.type != FAILURE:
+            has_ended = reason is not None or (is_only_proxy and self._is_acked)
+            pause = 0 if has_ended else min(end - time.monotonic(), EXPLAIN_PAUSE)
+            if event := await _subjects.last(self._session, results, self._id, pause, ignored):
+                if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
+                    ignored = event.seq
+                elif event.type == FAILURE:
+                    data = event.data
+                    reason = data.get("reason") if isinstance(data, dict) else data
+                    raise JobFailed(self._id, str(reason))
+                else:
                     return event.data
-                reason = event.data.get("reason") if isinstance(event.data, dict) else event.data
-                raise JobFailed(self._id, str(reason))
             # Only now, because another proxy's result may have come just before the explanation.
             if reason is not None:
                 raise JobFailed(self._id, reason)
+            if has_ended:
+                message = f"job {self._id!r} is done, but has no result in {results!r}"
+                hint = "it has expired, that channel was full, or the worker keeps no results"
+                raise AqueductError("not_found", message, hint)
             reason = await self._look_for_failure()
-            if reason is None and time.monotonic() >= end:
+            has_ended = reason is not None or (is_only_proxy and self._is_acked)
+            if not has_ended and time.monotonic() >= end:
                 raise TimeoutError(f"job {self._id!r} has no result in {results!r}: {self._state}")
+
+    async def progress(self, results: str) -> Any:
+        """The last value that the job's handler has given, or `None`."""
+        await self._find_original()
+        subject = _progress_subject(self._id)
+        event = await _subjects.last(self._session, results, subject, None, None)
+        if event is None or _rules.is_of_earlier_job(event.attributes.get(JOB), *self._named):
+            return None
+        return event.data if event.type == PROGRESS else None
+
+    async def _find_original(self) -> None:
+        """A unique job is the duplicate of an event with another id."""
+        if self._channel and self._seq and self._is_duplicate:
+            path = f"{route(self._channel)}/events/{self._seq}"
+            if stored := await self._ask(Request("GET", path, "event")):
+                self._id = stored["event"]["id"]
 
     async def _look_for_failure(self) -> str | None:
         if self._channel is None:
@@ -101,6 +167,7 @@ class Awaited:
             return None
         self._seq = report["seq"]
         self._state = " ".join(of["reason"] for of in report["proxies"]) or "it has no proxy"
+        self._is_acked = any(map(_is_acked, report["proxies"]))
         return _failure(report)
 
     async def _ask(self, request: Request) -> Any:

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import _json
 from ._admin import read_instead
-from ._errors import AqueductError, seconds
+from ._errors import AqueductError, is_unknown_field, seconds
 from ._events import SOURCE, EventOptions, NewEvent, encode
 from ._nodes import Cause, Failure
 from ._session import Request, Session, route
@@ -59,7 +59,7 @@ async def ensure_schedule(
     try:
         await session.call(Request("PUT", path, "schedule", body, feature="schedules"))
     except AqueductError as error:
-        if "unknown field `deadline_ms`" in error.message:
+        if is_unknown_field(error, "deadline_ms"):
             error.hint = "upgrade all nodes to 0.4.0 or later, or leave out `deadline`"
         found = await read_instead(session, error, Request("GET", path, "schedule"))
         if differences := _differences(_json.loads(body.decode()), found):

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from . import _json
 from ._connections import Exchange, Pool, Silence
-from ._errors import AqueductError, Closed
+from ._errors import AqueductError, Closed, is_unknown_field
 from ._http import NotHttp, Response
 from ._nodes import ATTEMPT_TIMEOUT, WRONG_PORT, Cause, Failure, Nodes, Retries, failure_of
 from ._runtime import Runtime
@@ -214,8 +214,7 @@ class Session:
             try:
                 return await self._exchange(node, request, deadline, header)
             except Failure as failure:
-                message = failure.error.message
-                if not any(f"unknown field `{name}`" in message for name in request.newer_fields):
+                if not any(is_unknown_field(failure.error, name) for name in request.newer_fields):
                     raise
                 self._older_until[node] = time.monotonic() + OLDER_FOR
         fields = _json.loads(request.body.decode())

@@ -8,16 +8,21 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from logging import WARNING
+from logging import ERROR
 from typing import Any
 
-from . import _json, _results
+from . import _json, _mistakes
 from ._admin import describe, properties
-from ._events import Outbox, read_delivery
+from ._errors import is_unknown_field
+from ._events import EVENTS_MAX, Outbox, encode, encode_for, read_delivery
 from ._handlers import Routes
-from ._job import Job
-from ._leases import ACK, Leases, Verdict
+from ._job import Job, describe_error
+from ._leases import ACK, RELEASE, Leases, Verdict
+from ._middleware import call
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
+from ._reporter import Reporter
+from ._results import JobName, channel_name
+from ._rules import Interruption
 from ._runtime import Blocking, complete
 from ._session import JSON, OLDER_FOR, Pin, Request, Session, Unwanted, proxy_route
 from ._transactions import Step, Steps
@@ -33,6 +38,12 @@ LEASE_MS_MAX = 43_200_000
 Call = Callable[[Request], Any]
 
 
+def _drop_progress(_: object) -> None:
+    _mistakes.warn_once(
+        "a job's progress is dropped: give its queue `keep_results`, or give `work` its `results`"
+    )
+
+
 @dataclass
 class Shared:
     """What the sources of a worker have in common."""
@@ -41,6 +52,9 @@ class Shared:
     name: str
     json_default: _json.Default | None
     results: str | None
+    reporter: Reporter | None
+    renewal_interval: Callable[[float], float]
+    interrupt: Callable[[Job, Interruption], None] | None
     wake: Callable[[], None]
     is_stopped: Callable[[], bool]
     on_error: Callable[[BaseException], None]
@@ -53,7 +67,7 @@ class Source:
         self, worker: Shared, channel: str, proxy: str, routes: Routes, qos: Mapping[str, Any]
     ) -> None:
         self.path = proxy_route(channel, proxy)
-        self.channel = os.fsdecode(_json.plain(channel))  # or bytes
+        self.channel = channel_name(channel)
         self.proxy = os.fsdecode(_json.plain(proxy))
         self.results = worker.results
         self.held: deque[Job] = deque()
@@ -75,6 +89,7 @@ class Source:
             self.path,
             worker.name,
             self._lease_ms,
+            worker.renewal_interval,
             self._pin,
             worker.is_stopped,
             worker.wake,
@@ -131,7 +146,7 @@ class Source:
         try:
             answer = call_once(request)
         except Failure as failure:
-            if "unknown field `settle`" in failure.error.message:
+            if is_unknown_field(failure.error, "settle"):
                 self._older_until = time.monotonic() + OLDER_FOR
         finally:
             if answer is None:
@@ -159,29 +174,85 @@ class Source:
         return request
 
     def _hold(self, deliveries: list[Any]) -> None:
+        reporter = self._worker.reporter
+        interrupt = self._worker.interrupt
         for pulled in deliveries:
             outbox = Outbox(self._worker.json_default)
             delivery = read_delivery(pulled, outbox)
             handler = self._routes.get(delivery.type)
             job = Job(self, pulled["token"], delivery, outbox, handler, bool(pulled.get("suspect")))
-            self.leases.add(job.token, delivery.seq)
+            outbox.on_progress = (
+                partial(self._progress, reporter, job.name()) if reporter else _drop_progress
+            )
+            self.leases.add(job.token, delivery.seq, partial(interrupt, job) if interrupt else None)
             self.held.append(job)
 
-    def settle(self, job: Job, verdict: Verdict | None) -> None:
-        """Sends a job's verdict, which is `None` if it never ran."""
+    def _progress(self, reporter: Reporter, job: JobName, value: object) -> None:
+        reporter.progress(job, encode(job.progress(value), self._worker.json_default))
+
+    def keep_result(self, job: Job, value: object) -> None:
+        """Prepares the result that goes with the job's acknowledgement."""
+        results = self.results
+        assert results is not None
+        event = job.name().result(value)
+        outcome = job.context.run(
+            call, partial(encode_for, results, event, self._worker.json_default)
+        )
+        if isinstance(outcome.value, bytes):
+            job.result = outcome.value
+        elif outcome.error is not None:
+            self._replace_result(job, results, outcome.error)
+
+    def _replace_result(self, job: Job, results: str, error: BaseException) -> None:
+        """The handler has done its work, so the job must not run again."""
+        job.log(ERROR, error, "the result of event %d could not be stored", job.delivery.seq)
+        failure = job.name().failure(f"the result could not be stored: {describe_error(error)}")
+        job.result = job.context.copy().run(encode_for, results, failure, None)
+
+    def _result_refused(self, job: Job, is_replaced: bool, refusal: Failure) -> None:
+        error = refusal.error
+        assert self.results is not None
+        if is_replaced or refusal.is_channel_full or error.code == "unknown_channel":
+            self._drop_result(job, error.message, error.hint)
+        else:
+            self._replace_result(job, self.results, error)
+        self._commit(job, is_replaced=True)
+
+    def _drop_result(self, job: Job, cause: str, hint: str) -> None:
+        job.result = None
+        message = f"a job is acknowledged without its result in {self.results!r}: {cause}"
+        self._worker.session.nodes.warn({"message": message, "hint": hint or "it is dropped"})
+
+    def _commit(self, job: Job, is_replaced: bool = False) -> None:
         events = job.outbox.close()
-        if events and verdict == ACK:
+        if job.result and len(events) == EVENTS_MAX:
+            self._drop_result(job, f"the job has published {EVENTS_MAX} events", "split the job")
+        ack = (self.channel, self.proxy, job.token)
+        step = Step(job.delivery.seq, ack, events, partial(self._end_step, job))
+        if job.result:
+            step.events = [*events, job.result]
+            step.on_result_refused = partial(self._result_refused, job, is_replaced)
+        self._steps.commit(step)
+
+    def drop(self, job: Job) -> None:
+        """Ends a job without a verdict."""
+        job.outbox.close()
+        self._end_step(job, None)
+
+    def settle(self, job: Job, verdict: Verdict | None) -> None:
+        """Sends a job's verdict. With `None`, it goes back without a failed attempt."""
+        events = job.outbox.close()
+        reporter = self._worker.reporter
+        if (events or job.result) and verdict == ACK:
             self.leases.expect_end(job.token)
-            ack = (self.channel, self.proxy, job.token)
-            self._steps.commit(Step(job.delivery.seq, ack, events, partial(self._end_step, job)))
+            self._commit(job)
         else:
             job.span.end()
             if verdict is None:
                 self._unprocessed.append(job.token)
-            elif self.results is not None and self._may_be_final(job, verdict):
-                self.leases.settle(
-                    job.token, verdict, partial(self._record_failure, job, self.results)
-                )
+            elif reporter and self._may_be_final(job, verdict):
+                store = partial(reporter.failure, job.name(), self.proxy, job.context.copy())
+                self.leases.settle(job.token, verdict, store)
             else:
                 self.leases.settle(job.token, verdict)
         self._worker.wake()
@@ -193,7 +264,7 @@ class Source:
         while self.held:
             self.settle(self.held.pop(), None)
         while self._unprocessed:
-            self.leases.settle(self._unprocessed.pop(), Verdict("release"))
+            self.leases.settle(self._unprocessed.pop(), RELEASE)
 
     def leave(self) -> None:
         """Gives up an exclusive proxy, which a node would keep for a lease's time."""
@@ -216,11 +287,3 @@ class Source:
     def _may_be_final(self, job: Job, verdict: Verdict) -> bool:
         may_be_last = 0 < self._attempts <= job.delivery.delivery
         return verdict.action == "give_up" or (verdict.action != "ack" and may_be_last)
-
-    def _record_failure(self, job: Job, results: str) -> None:
-        session = self._worker.session
-        record = _results.record_failure(session, results, self.channel, self.proxy, job.delivery)
-        try:
-            job.context.copy().run(complete, record)
-        except Exception as error:  # noqa: BLE001 (it is logged)
-            job.log(WARNING, None, "the failure could not be stored in %r: %s", results, error)

@@ -1,24 +1,16 @@
-"""Decides when a suspect runs: a job that may have killed its earlier workers.
+"""Holds, starts and gives back suspects: jobs that may have killed their earlier workers.
 
-It should run alone, but neither it nor the other jobs may wait for ever for a job that hangs.
+A suspect should run alone, but neither it nor the other jobs may wait for ever for a job that hangs.
 """
 
-import math
 import time
 from collections.abc import Sequence
 
+from . import _rules
 from ._job import Job
-from ._leases import Leases, Verdict
+from ._leases import GIVE_BACK, Leases
 from ._nodes import log
 
-# The worker does not wait for a job that is older than this. It keeps the suspect for as long
-# before it gives it back, or each pull would bring the suspect in place of other events.
-PATIENCE = 5.0
-# A running suspect stops other jobs for this long, and other suspects for that long.
-ALONE = 10.0
-APART = 300.0
-# A suspect that was first given back so long ago runs beside jobs that are so old.
-HUNG = 60.0
 REMEMBERED_MAX = 1024
 
 
@@ -36,31 +28,29 @@ class Suspects:
             return None, False
         now = time.monotonic()
         self._running = [(job, of, at) for job, of, at in self._running if job.token in of]
-        since_last = now - self._running[-1][2] if self._running else math.inf
-        if not self.held:
-            return None, since_last < ALONE
-        starts = [start for leases in proxies for start in leases.starts()]
-        ages = [now - began for began, _ in starts]
-        is_patient = max(ages, default=0) < PATIENCE
-        must_wait = is_patient or since_last < ALONE
+        running = [_rules.Running(now - at, True) for *_, at in self._running]
+        # These have the suspects again, which changes no decision.
+        starts = [start for leases in proxies for start in leases.starts()] if self.held else []
+        running += [_rules.Running(now - began, False) for began, _ in starts]
+        may_pull = _rules.may_pull(running, None)
         for job, leases in list(self.held.items()):
             event = (leases, job.delivery.seq)
-            is_due = now - self._given_back.get(event, now) >= HUNG and since_last >= APART
-            if not ages or (is_due and min(ages) >= HUNG):
+            first = self._given_back.get(event)
+            step = _rules.suspect_step(running, None if first is None else now - first)
+            may_pull = may_pull and _rules.may_pull(running, step)
+            if step == "start":
                 del self.held[job]
                 self._given_back.pop(event, None)
                 self._running.append((job, leases, now))
                 return job, True
-            if is_due:
-                must_wait = True
-            elif not is_patient and now - job.pulled >= PATIENCE:
+            if step == "give_back":
                 awaited = self._running[-1][0].delivery.seq if self._running else min(starts)[1]
                 self._give_back(job, awaited)
-        return None, must_wait
+        return None, not may_pull
 
     def _give_back(self, job: Job, awaited: int) -> None:
         leases = self.held.pop(job)
-        leases.settle(job.token, Verdict("release"))
+        leases.settle(job.token, GIVE_BACK)
         seq = job.delivery.seq
         if (leases, seq) not in self._given_back:
             if len(self._given_back) == REMEMBERED_MAX:

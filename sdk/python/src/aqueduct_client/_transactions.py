@@ -99,8 +99,18 @@ class Step:
     events: Sequence[bytes]
     on_end: Callable[[Failure | None], None]
     """Gets the refusal, or `None` if the worker has nothing more to do for the job."""
+    on_result_refused: Callable[[Failure], None] | None = None
+    """Is called instead if the last event is the job's result, and the refusal is for that."""
     id: str = field(default_factory=_new_id)
     since: float = field(default_factory=time.monotonic)
+
+
+def _is_for_last_event(step: Step, refusal: Failure) -> bool:
+    if refusal.cause is Cause.FULL and not refusal.is_channel_full:
+        return False  # the cluster is only busy
+    if refusal.event_at is None:
+        return refusal.error.status == 413 or (refusal.is_channel_full and len(step.events) == 1)
+    return refusal.event_at == len(step.events) - 1
 
 
 def _log_duplicates(steps: list[Step], accepted: list[Any]) -> None:
@@ -178,6 +188,8 @@ class Steps:
             # New ids are safe, because only one transaction can acknowledge an event.
             self._send(steps[: len(steps) // 2])
             self._send(steps[len(steps) // 2 :])
+        elif first.on_result_refused and _is_for_last_event(first, refusal):
+            first.on_result_refused(refusal)
         elif refusal.cause is Cause.FULL:
             self._session.nodes.warn({"message": refusal.error.message, "hint": "trying again"})
             self._resender.run(partial(self._resend, first, refusal))

@@ -14,22 +14,24 @@ import socket
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
 
-from . import _json
+from . import _json, _rules
 from ._admin import describe, properties, read_backlog
 from ._errors import AqueductError, Closed, seconds
 from ._events import WORKERS
 from ._handlers import Handlers, Routes, check_middleware
+from ._job import Job
 from ._jobs import Jobs
-from ._leases import TOKENS_MAX, Verdict
+from ._leases import RELEASE, TOKENS_MAX
 from ._middleware import Middleware
 from ._nodes import Nodes, log
+from ._reporter import Reporter
 from ._runtime import Blocking, complete
 from ._session import STOP_CHECK, Request, Session, Unwanted, proxy_route, route
 from ._source import Shared, Source
@@ -80,18 +82,22 @@ class WorkOptions:
     until_empty: bool | None
     middleware: Iterable[Middleware] | None
     results: str | None
+    interrupt: bool | None
+    stop_timeout: float | timedelta | None
+    ensure_queue: Callable[[Session], Coroutine[Any, Any, None]] | None = None
+    """Creates the only source. It marks the worker of a queue."""
 
 
-def _by_path(sources: Iterable[tuple[str, str, Handlers]]) -> dict[str, tuple[str, str, Routes]]:
+def _by_path(options: WorkOptions) -> dict[str, tuple[str, str, Routes]]:
     checked = {}
-    for source in sources:
+    for source in options.sources:
         if not isinstance(source, (tuple, list)) or len(source) != 3:
             raise TypeError(f"a source must be (channel, proxy, handler), not {source!r}")
         channel, proxy, handlers = source
         path = proxy_route(channel, proxy)
         if path in checked:
             raise ValueError(f"{channel}/{proxy} is given twice: give it a handler for each type")
-        checked[path] = (channel, proxy, Routes(handlers))
+        checked[path] = (channel, proxy, Routes(handlers, options.ensure_queue is not None))
     if not 1 <= len(checked) <= SOURCES_MAX:
         raise ValueError(f"give from 1 to {SOURCES_MAX} sources, not {len(checked)}")
     return checked
@@ -107,7 +113,7 @@ class Worker:
         options: WorkOptions,
         loop: Callable[[], asyncio.AbstractEventLoop],
     ) -> None:
-        self._wanted = _by_path(options.sources)
+        self._wanted = _by_path(options)
         if callable(options.middleware):
             raise TypeError("middleware must be a list of functions")
         self._middleware = list(options.middleware or ())
@@ -119,6 +125,9 @@ class Worker:
         self._timeout = None if options.job_timeout is None else seconds(options.job_timeout)
         if self._timeout is not None and self._timeout <= 0:
             raise ValueError(f"job_timeout must be above 0, or None, not {options.job_timeout}")
+        self._stop_timeout = None if options.stop_timeout is None else seconds(options.stop_timeout)
+        if self._stop_timeout is not None and self._stop_timeout < 0:
+            raise ValueError(f"stop_timeout must be 0 or more, or None, not {options.stop_timeout}")
         if options.stop is not None and not hasattr(options.stop, "is_set"):
             raise TypeError(f"stop must be an Event, not {options.stop!r}")
         self._concurrency = int(concurrency)
@@ -138,6 +147,7 @@ class Worker:
         self._pullers: Threads | None = None
         self._watched = -math.inf
         self._is_stopped = False
+        self._stopped_at: float | None = None
         self._is_cancelled = False
         self._is_exiting = False
         self._error: BaseException | None = None
@@ -148,11 +158,12 @@ class Worker:
 
     def stop(self) -> None:
         """Pulls no more events. It takes no lock, so a signal handler may call it."""
+        self._stopped_at = self._stopped_at or time.monotonic()
         self._is_stopped = True
 
     def cancel(self) -> None:
         """Stops, and cancels the handlers on the event loop."""
-        self._is_stopped = True
+        self.stop()
         self._is_cancelled = True
 
     def join(self) -> None:
@@ -193,22 +204,29 @@ class Worker:
             self._error = error
             if not isinstance(error, Closed):  # nobody may be waiting for `work` to raise it
                 log.error("the worker ends: %s", error)
-        self._is_stopped = True
+        self.stop()
 
     def _work(self) -> None:
+        self._ensure_queue()
         results = self._options.results
-        if results is not None:
-            self._check_results(results)
-        shared = Shared(
-            self._session,
-            _new_name(),
-            self._json_default,
-            results,
-            self._changed.set,
-            lambda: self._is_stopped,
-            self._fail,
-        )
         with ExitStack() as stack:
+            reporter = None
+            if results is not None:
+                self._check_results(results)
+                reporter = Reporter(self._session, results, self._fail)
+                stack.callback(reporter.close)
+            shared = Shared(
+                self._session,
+                _new_name(),
+                self._json_default,
+                results,
+                reporter,
+                self._renewal_interval,
+                self._interrupt if self._options.interrupt else None,
+                self._changed.set,
+                lambda: self._is_stopped,
+                self._fail,
+            )
             for path, (channel, proxy, routes) in self._wanted.items():
                 report = self._call(describe(path))
                 if report is None:
@@ -222,6 +240,7 @@ class Worker:
                 self._middleware,
                 threads,
                 self._timeout,
+                self._stop_timeout,
                 self._loop,
                 self._context,
                 self._fail,
@@ -237,10 +256,31 @@ class Worker:
             finally:
                 self._drain()
 
+    def _ensure_queue(self) -> None:
+        """Like the worker's other requests, it outlasts an outage and ends at a stop."""
+        while self._options.ensure_queue and not self._should_stop():
+            with suppress(AqueductError):  # this only waits until the cluster answers
+                self._call(describe(next(iter(self._wanted))))
+            try:
+                if not self._is_stopped:
+                    complete(self._options.ensure_queue(self._session))
+                return
+            except AqueductError as error:
+                if not self._session.nodes.is_temporary(error):
+                    raise
+
+    def _renewal_interval(self, lease: float) -> float:
+        return _rules.renewal_interval(lease, bool(self._options.interrupt))
+
+    def _interrupt(self, job: Job, interruption: _rules.Interruption) -> None:
+        if jobs := self._jobs:
+            jobs.interrupt(job, interruption)
+
     def _handler_threads(self) -> Threads:
         # Such a worker has nothing to do while its handler runs, so it saves two changes of thread.
         is_serial = self._concurrency == 1 and len(self._sources) == 1
-        kind = NoThreads if is_serial and not (self._timeout or self._middleware) else Threads
+        is_watched = self._timeout or self._options.interrupt or self._stop_timeout is not None
+        kind = NoThreads if is_serial and not (is_watched or self._middleware) else Threads
         return kind("aqueduct-handler", self._concurrency, self._fail)
 
     def _check_results(self, channel: str) -> None:
@@ -273,7 +313,7 @@ class Worker:
         """Also watches over the jobs of other threads, so it is called every `STOP_CHECK`."""
         if self._jobs and time.monotonic() > self._watched + STOP_CHECK / 2:
             self._watched = time.monotonic()
-            self._jobs.watch(self._is_exiting)
+            self._jobs.watch(self._is_exiting, self._stopped_at)
             if self._is_cancelled:
                 self._jobs.cancel()
         self._check_stop()
@@ -288,7 +328,9 @@ class Worker:
             jobs.start([suspect])
         # An ack that comes after this line ends the wait below.
         kept = self._keeping.leases.kept_acks() if self._keeping else 0
-        free = self._free(jobs, sum(source.leases.begun() for source in self._sources), kept)
+        unsettled = sum(source.leases.begun() for source in self._sources)
+        # The only source's pull settles the kept acks before it leases further events.
+        free = self._free(jobs, unsettled - kept if len(self._sources) == 1 else unsettled)
         if must_wait or free <= 0:
             if kept:
                 self._keep_acks(None)
@@ -315,9 +357,9 @@ class Worker:
     def _release_held(self) -> None:
         for source in self._sources:
             while source.held and time.monotonic() > source.held[0].pulled + HOLD_MAX:
-                source.leases.settle(source.held.popleft().token, Verdict("release"))
+                source.leases.settle(source.held.popleft().token, RELEASE)
 
-    def _free(self, jobs: Jobs, unsettled: int, kept: int) -> int:
+    def _free(self, jobs: Jobs, unsettled: int) -> int:
         # A pull does not wait for the last settlement, so that both share an entry of the log.
         return min(jobs.free(), 2 * self._concurrency - unsettled, PULL_MAX)
 

@@ -16,6 +16,8 @@ from ._json import Default, plain
 from ._memory import Memory
 from ._memory_channel import Channel
 from ._nodes import Failure
+from ._rules import QUEUE_JOB_TIMEOUT
+from ._session import MEMORY_PAUSE
 from ._source import Source
 from ._threads import Threads
 from ._worker import Worker
@@ -34,11 +36,13 @@ class DeadLetter(NamedTuple):
 
 
 class _MemoryWorker(Worker):
-    def _free(self, jobs: Jobs, unsettled: int, kept: int) -> int:
+    def _free(self, jobs: Jobs, unsettled: int) -> int:
         # The next job is chosen after the last one's settlement, so that each run has one order.
-        if len(self._sources) == 1:
-            unsettled -= kept  # the pull settles these first
         return min(jobs.free(), self._concurrency - unsettled)
+
+    def _renewal_interval(self, lease: float) -> float:
+        # A test should not wait for seconds until its handler learns of a cancellation.
+        return MEMORY_PAUSE if self._options.interrupt else super()._renewal_interval(lease)
 
     def _take_turn(self, jobs: Jobs) -> None:
         if self._options.until_empty:
@@ -68,7 +72,9 @@ class _InlineWorker(_MemoryWorker):
     _caller: _CallingThread | None = None
 
     def start(self, on_end: Callable[[], object] = lambda: None) -> None:
-        if self._concurrency == 1 and self._timeout is None:
+        # No test runs into a queue's default limit.
+        is_default = self._options.ensure_queue and (self._timeout or 0) >= QUEUE_JOB_TIMEOUT
+        if self._concurrency == 1 and (self._timeout is None or is_default):
             self._caller = _CallingThread("", 1, self._fail)
         super().start(self._caller.close if self._caller else on_end)
 

@@ -1,0 +1,260 @@
+"""A job queue: a channel with one proxy, and the defaults that jobs need."""
+
+import asyncio
+import threading
+from collections.abc import Iterable
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal
+
+from typing_extensions import Unpack
+
+from . import _admin, _json
+from ._admin import Backlog
+from ._events import Accepted, EventOptions, NewEvent, identifier
+from ._handlers import Handlers
+from ._middleware import Middleware
+from ._publisher import Publisher
+from ._queue_setup import QueueSetup
+from ._results import Awaited, channel_name
+from ._rules import QUEUE_JOB_TIMEOUT, QUEUE_PROXY, QUEUE_STOP_TIMEOUT
+from ._runtime import complete
+from ._session import Request, Session
+from ._worker import Flag, WorkOptions
+
+if TYPE_CHECKING:
+    from ._async_client import AsyncClient
+    from ._client import Client
+
+Was = Literal["waiting", "running", "ended"]
+
+
+class _Calls:
+    """The calls of both kinds of queue."""
+
+    def __init__(self, setup: QueueSetup) -> None:
+        self._setup = setup
+
+    @property
+    def name(self) -> str:
+        """The name of the queue, and of its channel."""
+        return self._setup.name
+
+    async def _enqueue(self, publisher: Publisher, event: NewEvent) -> Accepted:
+        publish = partial(publisher.publish, self._setup.name, event)
+        return await self._setup.use(publisher.session, publish)
+
+    async def _enqueue_batch(
+        self, publisher: Publisher, events: Iterable[NewEvent]
+    ) -> list[Accepted]:
+        publish = partial(publisher.publish_batch, self.name, list(events))
+        return await self._setup.use(publisher.session, publish)
+
+    def _work_options(
+        self,
+        handler: Handlers,
+        concurrency: int | None,
+        stop: Flag | None,
+        job_timeout: float | timedelta | None,
+        until_empty: bool | None,
+        middleware: Iterable[Middleware] | None,
+        interrupt: bool | None,
+        stop_timeout: float | timedelta | None,
+    ) -> WorkOptions:
+        return WorkOptions(
+            [(self.name, QUEUE_PROXY, handler)],
+            concurrency,
+            stop,
+            QUEUE_JOB_TIMEOUT if job_timeout is None else job_timeout,
+            until_empty,
+            middleware,
+            self._setup.results,
+            True if interrupt is None else interrupt,
+            QUEUE_STOP_TIMEOUT if stop_timeout is None else stop_timeout,
+            self._setup.ensure,
+        )
+
+    async def _result(
+        self, session: Session, job: Accepted | str, wait: float | timedelta | None
+    ) -> Any:
+        results = self._results()
+        read = partial(self._awaited(session, job).result, results, wait, is_only_proxy=True)
+        return await self._setup.use(session, read)
+
+    async def _progress(self, session: Session, job: Accepted | str) -> Any:
+        results = self._results()
+        return await self._setup.use(
+            session, partial(self._awaited(session, job).progress, results)
+        )
+
+    async def _cancel(self, session: Session, job: Accepted | str) -> Was:
+        self._check_own(job)
+        accepted = job if isinstance(job, Accepted) else Accepted(job, None, False)
+        named = {"seqs": [accepted.seq]} if accepted.seq else {"id": identifier("id", accepted.id)}
+        body: dict[str, Any] = named
+        while True:
+            path = f"{self._setup.path}/jobs/cancel"
+            request = Request("POST", path, "jobs", _json.dumps(body).encode())
+            request.feature = "cancellation of jobs"
+            request.since = "0.5.0"
+            answer = await self._setup.use(session, partial(session.call, request))
+            states = [found["was"] for found in answer["jobs"]]
+            if states or answer.get("next") is None:
+                break
+            body = {**named, "from": answer["next"]}
+        return "running" if "running" in states else "waiting" if "waiting" in states else "ended"
+
+    async def _backlog(self, session: Session) -> Backlog:
+        read = partial(session.call, _admin.describe(self._setup.path))
+        return _admin.read_backlog(await self._setup.use(session, read))
+
+    def _results(self) -> str:
+        if self._setup.results is None:
+            raise ValueError(
+                f"the queue {self.name!r} keeps no results and no progress: "
+                'give it `keep_results`, such as "1d", here and in its workers'
+            )
+        return self._setup.results
+
+    def _awaited(self, session: Session, job: Accepted | str) -> Awaited:
+        self._check_own(job)
+        return Awaited(session, job, self.name, QUEUE_PROXY)
+
+    def _check_own(self, job: Accepted | str) -> None:
+        """The sequence of another queue's job would name a wrong job here."""
+        channel = getattr(job, "_channel", None)
+        if channel is not None and channel_name(channel) != self.name:
+            raise ValueError(f"this job is of {channel!r}, and not of the queue {self.name!r}")
+
+
+class AsyncQueue(_Calls):
+    """What `AsyncClient.queue` returns. A `job` is what `enqueue` has returned, or an id."""
+
+    def __init__(self, client: "AsyncClient", setup: QueueSetup) -> None:
+        super().__init__(setup)
+        self._client = client
+
+    async def ensure(self) -> None:
+        """Creates what is missing now. The other calls do so at the queue's first use."""
+        await self._setup.ensure(self._client._session())
+
+    async def enqueue(self, data: Any, **options: Unpack[EventOptions]) -> Accepted:
+        """Adds a job, as `AsyncClient.publish` does."""
+        return await self._enqueue(self._client._publisher(), NewEvent(data, **options))
+
+    async def enqueue_batch(self, events: Iterable[NewEvent]) -> list[Accepted]:
+        """Adds up to 1,000 jobs, as `AsyncClient.publish_batch` does."""
+        return await self._enqueue_batch(self._client._publisher(), events)
+
+    async def work(
+        self,
+        handler: Handlers,
+        *,
+        concurrency: int | None = 1,
+        stop: asyncio.Event | None = None,
+        job_timeout: float | timedelta | None = QUEUE_JOB_TIMEOUT,
+        until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        interrupt: bool | None = True,
+        stop_timeout: float | timedelta | None = QUEUE_STOP_TIMEOUT,
+    ) -> None:
+        """Runs jobs, as `AsyncClient.work` does. `math.inf` switches a time limit off.
+
+        If `handler` maps types to handlers, a job of another type is snoozed for ten minutes
+        before its attempts fail, because a newer worker may know it.
+        """
+        options = self._work_options(
+            handler,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            interrupt,
+            stop_timeout,
+        )
+        await self._client._run_worker(options)
+
+    async def result(self, job: Accepted | str, *, wait: float | timedelta | None = None) -> Any:
+        """What the job's handler has returned. The queue needs `keep_results`.
+
+        Raises `JobFailed` if the job has failed for good or was cancelled, `TimeoutError` after
+        `wait` seconds, and `AqueductError` with `not_found` if it is done but has no result.
+        """
+        return await self._result(self._client._session(), job, wait)
+
+    async def progress(self, job: Accepted | str) -> Any:
+        """The last value of the job's `Delivery.progress`, or `None`. It needs `keep_results`."""
+        return await self._progress(self._client._session(), job)
+
+    async def cancel(self, job: Accepted | str) -> Was:
+        """Cancels a job, and returns whether it was "waiting", "running" or had "ended".
+
+        A running handler is interrupted, and nothing that it has published is sent.
+        """
+        return await self._cancel(self._client._session(), job)
+
+    async def backlog(self) -> Backlog:
+        """Counts the jobs that have not ended."""
+        return await self._backlog(self._client._session())
+
+
+class Queue(_Calls):
+    """What `Client.queue` returns. Threads may share it. `AsyncQueue` describes the calls."""
+
+    def __init__(self, client: "Client", setup: QueueSetup) -> None:
+        super().__init__(setup)
+        self._client = client
+
+    def ensure(self) -> None:
+        """Creates what is missing now. The other calls do so at the queue's first use."""
+        complete(self._setup.ensure(self._client._session()))
+
+    def enqueue(self, data: Any, **options: Unpack[EventOptions]) -> Accepted:
+        """Adds a job, as `Client.publish` does."""
+        return complete(self._enqueue(self._client._process()[0], NewEvent(data, **options)))
+
+    def enqueue_batch(self, events: Iterable[NewEvent]) -> list[Accepted]:
+        """Adds up to 1,000 jobs, as `Client.publish_batch` does."""
+        return complete(self._enqueue_batch(self._client._process()[0], events))
+
+    def work(
+        self,
+        handler: Handlers,
+        *,
+        concurrency: int | None = 1,
+        stop: threading.Event | None = None,
+        job_timeout: float | timedelta | None = QUEUE_JOB_TIMEOUT,
+        until_empty: bool | None = False,
+        middleware: Iterable[Middleware] | None = None,
+        interrupt: bool | None = True,
+        stop_timeout: float | timedelta | None = QUEUE_STOP_TIMEOUT,
+    ) -> None:
+        """Runs jobs in up to `concurrency` threads: see `AsyncQueue.work`."""
+        options = self._work_options(
+            handler,
+            concurrency,
+            stop,
+            job_timeout,
+            until_empty,
+            middleware,
+            interrupt,
+            stop_timeout,
+        )
+        self._client._run_worker(options)
+
+    def result(self, job: Accepted | str, *, wait: float | timedelta | None = None) -> Any:
+        """What the job's handler has returned: see `AsyncQueue.result`."""
+        return complete(self._result(self._client._session(), job, wait))
+
+    def progress(self, job: Accepted | str) -> Any:
+        """The last value of the job's `Delivery.progress`, or `None`. It needs `keep_results`."""
+        return complete(self._progress(self._client._session(), job))
+
+    def cancel(self, job: Accepted | str) -> Was:
+        """Cancels a job, and returns whether it was "waiting", "running" or had "ended"."""
+        return complete(self._cancel(self._client._session(), job))
+
+    def backlog(self) -> Backlog:
+        """Counts the jobs that have not ended."""
+        return complete(self._backlog(self._client._session()))
