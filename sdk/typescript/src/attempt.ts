@@ -1,40 +1,58 @@
 // One attempt at a job, from its handler to its settlement.
 
 import { AsyncResource } from "node:async_hooks";
-import { openJob, readDelivery } from "./cloud-events.js";
+import { equip, openJob, readDelivery } from "./cloud-events.js";
 import { AqueductError, asReason, describe, GiveUp, Retry, Snooze } from "./errors.js";
 import type { Job } from "./events.js";
 import { GeneratorError } from "./handlers.js";
+import { Watch } from "./interruptions.js";
 import type { ToJson } from "./json.js";
 import type { Verdict } from "./leases.js";
 import type { JobFields, Log } from "./log.js";
-import { isFull } from "./outcomes.js";
-import type { ResultWriter } from "./results.js";
+import { isFull, type Failure } from "./outcomes.js";
+import type { Progress } from "./progress.js";
+import type { ResultWriter } from "./result-writer.js";
+import { verdictFor, type Ending } from "./rules.js";
 import { inSentryScope, reportToSentry } from "./sentry.js";
 import type { Task } from "./source.js";
-import { after } from "./timers.js";
 import { failSpan, inJobSpan } from "./tracing.js";
 import type { Steps } from "./transactions.js";
+import type { WorkOptions } from "./work-options.js";
 
 /** What the attempts of one worker share. */
 export interface Shared {
   log: Log;
   steps: Steps;
   results?: ResultWriter;
-  jobTimeoutMs?: number;
+  options: WorkOptions;
+  stop: AbortSignal;
   toJson?: ToJson;
-  /** Called when a handler has ended, or its time is up. */
+  /** Called when a handler has ended, or is no longer awaited. */
   freeSlot(): void;
   /** Called with the end of a handler that runs beyond its time limit. */
   noteOverdue(ended: Promise<void>): void;
 }
 
-/** How a handler has ended. */
-type Ending = { returned: unknown } | { thrown: unknown };
+/** How a handler has ended, with what it has returned or thrown. */
+interface Handled {
+  ending: Ending;
+  value?: unknown;
+}
 
 const BACKOFF_MS_MAX = 60_000;
 /** The limit of the API. */
 const DELAY_MS_MAX = 7 * 86_400_000;
+
+const NO_RESULTS = {
+  message: "the progress of jobs is not kept",
+  hint: "give the queue keepResults, or the worker results",
+};
+
+function ofThrown(value: unknown): Handled {
+  if (value instanceof GiveUp) return { ending: "give_up", value };
+  if (value instanceof Retry) return { ending: "retry", value };
+  return { ending: value instanceof Snooze ? "snooze" : "error", value };
+}
 
 /** Runs a job in a context of its own, in which its failure is logged and reported. */
 export class Attempt {
@@ -42,6 +60,8 @@ export class Attempt {
   readonly #close: () => string[];
   readonly #fields: JobFields;
   readonly #name: string;
+  #progress?: Progress;
+  #isOver = false;
 
   constructor(
     private readonly shared: Shared,
@@ -60,6 +80,7 @@ export class Attempt {
       seq: job.seq,
     };
     this.#name = `delivery ${job.delivery} of event ${job.seq}`;
+    equip(job, "progress", (value) => this.#noteProgress(value));
   }
 
   /** Resolves with false if the event is not settled, and has to be released. */
@@ -70,12 +91,23 @@ export class Attempt {
 
   async #process(): Promise<boolean> {
     const { source, pulled } = this.task;
-    const { channel, proxy } = this.#fields;
-    let verdict = await this.#handle().finally(this.shared.freeSlot);
+    // An event that was interrupted while it waited is not started.
+    const handled = this.task.interruption ? undefined : await this.#handle();
+    let verdict: Verdict | undefined;
+    try {
+      verdict = handled ? this.#verdictFor(handled) : this.#verdictForInterruption();
+    } finally {
+      this.#isOver = true;
+      this.shared.freeSlot();
+    }
     const events = this.#close();
-    if (verdict.action === "ack" && events.length > 0) {
-      source.leases.expectEnd(pulled);
-      const refusal = await this.shared.steps.commit(pulled.seq, { channel, proxy, token: pulled.token }, events);
+    if (!verdict) {
+      source.leases.end(pulled);
+      return true;
+    }
+    if (verdict.action === "release") return false;
+    if (verdict.action === "ack" && (events.length > 0 || this.shared.results)) {
+      const refusal = await this.#commit(events, handled?.value);
       if (!refusal) {
         source.leases.end(pulled);
         return true;
@@ -85,72 +117,109 @@ export class Attempt {
         this.#log(`event ${pulled.seq} is given back: ${refusal.problem.message}`);
         return false;
       }
-      verdict = this.#verdictFor(new AqueductError(refusal.problem, refusal.status));
+      verdict = this.#fail(new AqueductError(refusal.problem, refusal.status));
     }
     const isSettled = await source.leases.settle(pulled, verdict);
     const mayBeDead =
       verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
-    if (isSettled && mayBeDead) await this.shared.results?.publishFailure(this.#fields);
+    if (isSettled && mayBeDead) this.shared.results?.storeFailure(this.#fields);
     return true;
   }
 
-  async #handle(): Promise<Verdict> {
-    const { jobTimeoutMs, results } = this.shared;
-    const ending = await (jobTimeoutMs === undefined ? this.#invoke() : this.#invokeWithin(jobTimeoutMs));
-    if (!ending) return this.#backOff(`the job took more than ${jobTimeoutMs} ms`);
-    if ("thrown" in ending) return this.#verdictFor(ending.thrown);
-    try {
-      results?.add(this.#job, ending.returned);
-      return { action: "ack" };
-    } catch (cause) {
-      return this.#verdictFor(new TypeError("the handler's value cannot be kept as a result", { cause }));
-    }
+  /** Acknowledges the job together with its follow-ups and its result. */
+  #commit(events: string[], value: unknown): Promise<Failure | undefined> {
+    const { source, pulled } = this.task;
+    const { steps, results } = this.shared;
+    const ack = { channel: this.#fields.channel, proxy: this.#fields.proxy, token: pulled.token };
+    const commit = (result?: string) => steps.commit(pulled.seq, ack, events, result);
+    source.leases.expectEnd(pulled);
+    return results ? results.commit(this.#fields, value, events, commit) : commit();
   }
 
-  async #invoke(): Promise<Ending> {
+  /** Resolves without a value if the job is interrupted. */
+  async #handle(): Promise<Handled | undefined> {
+    const { jobTimeoutMs, stopTimeoutMs, interrupt } = this.shared.options;
+    if (jobTimeoutMs === undefined && stopTimeoutMs === undefined && !interrupt) return await this.#invoke();
+    const watch = new Watch(this.task, this.#job, jobTimeoutMs);
+    const invoked = this.#invoke();
+    const handled = await watch.untilInterrupted(invoked);
+    if (!handled) await this.#interrupt(watch, invoked);
+    watch.end();
+    return handled;
+  }
+
+  async #invoke(): Promise<Handled> {
     try {
-      return { returned: await this.task.source.handler(this.#job) };
+      return { ending: "success", value: await this.task.source.handler(this.#job) };
     } catch (thrown) {
-      return { thrown };
+      return ofThrown(thrown);
     }
   }
 
-  /** Resolves without an ending if the time is up. */
-  async #invokeWithin(ms: number): Promise<Ending | undefined> {
-    const limit = new AbortController();
-    let endTimer = () => {};
-    const timeIsUp = new Promise<undefined>((resolve) => (endTimer = after(ms, () => resolve(undefined))));
-    this.#job.signal = limit.signal;
-    const handled = this.#invoke();
-    const ending = await Promise.race([handled, timeIsUp]);
-    endTimer();
-    if (ending) return ending;
-    const timeout = new DOMException(`the job took more than ${ms} ms`, "TimeoutError");
-    this.#log(`${this.#name} has failed, because it took more than ${ms} ms; its handler still runs`);
-    this.#report(timeout);
-    limit.abort(timeout);
-    const ended = handled.then((late) => {
-      if ("thrown" in late) this.#log(`the handler of ${this.#name} has thrown after its time limit`, late.thrown);
+  async #interrupt(watch: Watch, invoked: Promise<Handled>): Promise<void> {
+    const { interruption = "timeout" } = this.task;
+    const reason = watch.tell(interruption);
+    if (interruption === "timeout") {
+      const { jobTimeoutMs } = this.shared.options;
+      this.#log(`${this.#name} has failed, because it took more than ${jobTimeoutMs} ms; its handler still runs`);
+      this.#report(reason);
+    } else {
+      if (interruption === "stop") this.#log(`${this.#name} is interrupted and given back, because the worker stops`);
+      if (await watch.endsInTime(invoked, this.shared.stop)) return;
+      this.#log(`the handler of ${this.#name} still runs after its interruption, and is no longer awaited`);
+    }
+    const ended = invoked.then(({ ending, value }) => {
+      if (ending !== "success" && interruption === "timeout")
+        this.#log(`the handler of ${this.#name} has thrown after its time limit`, value);
     });
     this.shared.noteOverdue(ended);
   }
 
-  #verdictFor(thrown: unknown): Verdict {
-    const { seq } = this.#fields;
-    if (thrown instanceof GeneratorError) throw thrown;
-    if (thrown instanceof GiveUp) {
-      this.#log(`event ${seq} is given up: ${JSON.stringify(thrown.message)}`);
-      this.#report(thrown);
-      return { action: "give_up", reason: asReason(thrown.message) || undefined };
+  #noteProgress(value: unknown): void {
+    const { results, log } = this.shared;
+    if (!results) return log.warnOnce(NO_RESULTS);
+    // A handler that runs on must not overwrite the progress of the next attempt.
+    if (this.#isOver || this.task.interruption) return;
+    this.#progress ??= results.progressOf(this.#fields);
+    this.#progress.note(value);
+  }
+
+  #verdictForInterruption(): Verdict | undefined {
+    const action = verdictFor("error", this.task.interruption);
+    if (action === "back_off") return this.#backOff(`the job took more than ${this.shared.options.jobTimeoutMs} ms`);
+    return action === "release" ? { action } : undefined;
+  }
+
+  #verdictFor({ ending, value }: Handled): Verdict {
+    if (value instanceof GeneratorError && ending === "error") throw value;
+    switch (verdictFor(ending)) {
+      case "ack":
+        return { action: "ack" };
+      case "give_up":
+        return this.#giveUp(value as GiveUp);
+      case "snooze":
+        return { action: "snooze", delay_ms: this.#delayMs(value as Snooze) };
+      case "retry":
+        failSpan(value);
+        return { action: "nack", delay_ms: this.#delayMs(value as Retry), reason: "the handler asked for a retry" };
+      default:
+        return this.#fail(value);
     }
-    if (thrown instanceof Retry || thrown instanceof Snooze) {
-      const afterMs = Number(thrown.afterMs) || 1;
-      if (afterMs > DELAY_MS_MAX) this.#log(`event ${seq} comes again in seven days, the longest delay`);
-      const delay_ms = Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX));
-      if (thrown instanceof Snooze) return { action: "snooze", delay_ms };
-      failSpan(thrown);
-      return { action: "nack", delay_ms, reason: "the handler asked for a retry" };
-    }
+  }
+
+  #giveUp(thrown: GiveUp): Verdict {
+    this.#log(`event ${this.#fields.seq} is given up: ${JSON.stringify(thrown.message)}`);
+    this.#report(thrown);
+    return { action: "give_up", reason: asReason(thrown.message) || undefined };
+  }
+
+  #delayMs(thrown: Retry | Snooze): number {
+    const afterMs = Number(thrown.afterMs) || 1;
+    if (afterMs > DELAY_MS_MAX) this.#log(`event ${this.#fields.seq} comes again in seven days, the longest delay`);
+    return Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX));
+  }
+
+  #fail(thrown: unknown): Verdict {
     this.#log(`${this.#name} has failed`, thrown);
     this.#report(thrown);
     return this.#backOff(describe(thrown));

@@ -10,6 +10,7 @@ import { Log, type JobFields } from "./log.js";
 import { warnOfOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
+import { ClientQueue, type Backend, type Guard, type Queue, type QueueOptions } from "./queue.js";
 import { acceptedIn, result, type ResultOptions } from "./results.js";
 import {
   ensureSchedule,
@@ -35,7 +36,8 @@ import {
 } from "./subjects.js";
 import { eventAttributes, inSendSpan } from "./tracing.js";
 import { transact, type TransactionOptions } from "./transactions.js";
-import { Worker, type WorkOptions, type WorkSource } from "./worker.js";
+import type { WorkOptions, WorkSource } from "./work-options.js";
+import { Worker } from "./worker.js";
 
 /** How to reach a cluster. */
 export interface ClientOptions {
@@ -59,6 +61,8 @@ type HandlersInCall<T, Use> = Use extends unknown ? (string extends Use ? JobHan
 
 /** The connections for publishes and other short calls. Workers and streams have their own. */
 const CONNECTIONS_MAX = 64;
+
+const unguarded: Guard = (request) => request();
 
 /** What answers in place of a cluster, by the options of its client. It is no part of the package's interface. */
 export const standIns = new WeakMap<ClientOptions, Nodes>();
@@ -87,6 +91,19 @@ export class Client {
     this.#nodes = standIns.get(options) ?? new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
     this.#publisher = new Publisher(this.#nodes, this.#slots);
     this.#toJson = toJson;
+  }
+
+  /** A job queue, with defaults that suit jobs. This makes no request: the queue is created at its first use. */
+  queue<Data = unknown, Result = unknown>(name: string, options: QueueOptions = {}): Queue<Data, Result> {
+    const backend: Backend = {
+      nodes: this.#nodes,
+      send: this.#send,
+      publish: (data, options, guard) => this.#publish(name, data, options, guard),
+      publishBatch: (events, guard) => this.#publishBatch(name, events, guard),
+      work: (source, options, hooks) =>
+        new Worker(this.#nodes, this.#publisher, [source], options, this.#toJson, hooks).run(),
+    };
+    return new ClientQueue(backend, name, options);
   }
 
   /** Creates a channel unless it exists. One with other properties is an error, or with `update` is changed. */
@@ -146,25 +163,34 @@ export class Client {
    * Concurrent calls share requests, and each has its own outcome.
    */
   async publish(channel: string, data: unknown, options: EventOptions = {}): Promise<Accepted> {
+    return await this.#publish(channel, data, options, unguarded);
+  }
+
+  /** Encodes the data before `guard` waits, because the program may go on to change it. */
+  async #publish(channel: string, data: unknown, options: EventOptions | undefined, guard: Guard): Promise<Accepted> {
     const path = channelPath(channel);
     warnOfOptionsAsData(this.#nodes.log, data, options, FIELDS);
     const accepted = await inSendSpan(channel, (span) => {
       const event = encode(data, options, this.#toJson);
       span?.setAttributes(eventAttributes(event.id, options?.type ?? DEFAULT_TYPE));
-      return this.#publisher.publish(path, event);
+      return guard(() => this.#publisher.publish(path, event));
     });
     return acceptedIn(channel, accepted);
   }
 
   /** Publishes up to 1,000 events in their order, in one request. It is no transaction. */
   async publishBatch(channel: string, events: Iterable<NewEvent>): Promise<Accepted[]> {
+    return await this.#publishBatch(channel, events, unguarded);
+  }
+
+  async #publishBatch(channel: string, events: Iterable<NewEvent>, guard: Guard): Promise<Accepted[]> {
     const accepted = await inSendSpan(channel, (span) => {
       const batch = [...events].map((event, index) => {
         if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
         return encode(event.data, event, this.#toJson);
       });
       span?.setAttributes({ "messaging.batch.message_count": batch.length });
-      return this.#publisher.publishBatch(channelPath(channel), batch, this.#send);
+      return guard(() => this.#publisher.publishBatch(channelPath(channel), batch, this.#send));
     });
     return accepted.map((each) => acceptedIn(channel, each));
   }

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import { checkType, distinctText, given, givenEntries } from "./arguments.js";
-import type { AddressedEvent, Delivery, Event, Job, NewEvent } from "./events.js";
+import type { AddressedEvent, Delivery, Event, Job, NewEvent, QueueJob } from "./events.js";
 import { JsonText, parse, stringify, type ToJson } from "./json.js";
 import type { Log } from "./log.js";
 import { warnOfOptionsAsData, warnOfUnsentPublish } from "./mistakes.js";
@@ -56,7 +56,7 @@ export const FIELDS = [
 ] as const;
 /** The limits of the API on a request. */
 export const EVENTS_MAX = 1_000;
-const REQUEST_BYTES_MAX = 16 << 20;
+export const REQUEST_BYTES_MAX = 16 << 20;
 /** What an event has unless it says otherwise. */
 export const DEFAULT_SOURCE = "aqueduct-client";
 export const DEFAULT_TYPE = "event";
@@ -200,16 +200,25 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
     return encoded;
   };
   // They are not enumerable, so that a delivery can be cloned for a worker thread.
-  Object.defineProperty(delivery, "publish", { value: publish, writable: true, configurable: true });
+  equip(delivery as Job, "publish", publish);
   Object.defineProperty(delivery, "published", { value: published });
   return { job: delivery as Job<T>, close };
 }
 
+/** Gives a job a property that is not enumerable, as `publish` is not, and that a test can replace. */
+export function equip<Name extends keyof Job>(job: Job, name: Name, value: Job[Name]): void {
+  Object.defineProperty(job, name, { value, writable: true, configurable: true });
+}
+
 /**
  * Makes a delivery for the test of a handler. Its `data` is as it would arrive after a publish, so a `Date` is text.
- * `fields` replace the defaults, which are those of a first delivery.
+ * `fields` replace the defaults, which are those of a first delivery. With an `interruption`, its `signal` is aborted.
+ * Its `progress` goes nowhere.
  */
-export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>): Job<T> {
+export function makeDelivery<T = unknown>(
+  data: T,
+  fields?: Partial<Omit<Delivery, "kind" | "data" | "body">>,
+): QueueJob<T> {
   const { id, source, type, subject, key, attributes, ...rest } = given(fields, [
     "id",
     "source",
@@ -222,6 +231,7 @@ export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Deliver
     "maybeRedelivered",
     "fencing",
     "signal",
+    "interruption",
     "acceptedAt",
   ]);
   const event = parse<Listed["event"]>(
@@ -235,7 +245,10 @@ export function makeDelivery<T = unknown>(data: T, fields?: Partial<Omit<Deliver
     ...rest,
   };
   // It has no client, so it publishes any type that a `toJson` could convert.
-  return openJob(delivery, String).job;
+  const { job } = openJob(delivery, String);
+  equip(job, "progress", () => {});
+  if (!job.signal) equip(job, "signal", job.interruption ? AbortSignal.abort() : new AbortController().signal);
+  return job as QueueJob<T>;
 }
 
 function storedBody(data: unknown = ""): Buffer {

@@ -83,8 +83,10 @@ export interface Delivery<T = unknown> extends Event<T> {
   maybeRedelivered: boolean;
   /** The fencing token of an exclusive proxy. It rises with each new holder. */
   fencing?: number;
-  /** Present if the worker has a `jobTimeoutMs`, and aborted when that time is up. */
+  /** Aborted at an interruption. Present if the worker has `jobTimeoutMs`, `interrupt` or `stopTimeoutMs`. */
   signal?: AbortSignal;
+  /** Why `signal` is aborted, once it is. */
+  interruption?: Interruption;
 }
 
 /** A delivery as `work` and `makeDelivery` give it, which can also publish. */
@@ -93,6 +95,16 @@ export interface Job<T = unknown> extends Delivery<T> {
   publish(channel: string, data: unknown, options?: EventOptions): void;
   /** The arguments of each call of `publish`, for the test of a handler. */
   readonly published: readonly AddressedEvent[];
+  /** See `QueueJob`. Every job of a worker has it. It is optional here, because a test may build a job by hand. */
+  progress?(value: unknown): void;
+}
+
+/** A job as a queue's `work` and `makeDelivery` give it. */
+export interface QueueJob<T = unknown> extends Job<T> {
+  /** Aborted at an interruption, after which the job is not acknowledged and publishes nothing. */
+  signal: AbortSignal;
+  /** Tells callers how far the job is. It never waits or throws. The latest value is sent, at most once a second. */
+  progress(value: unknown): void;
 }
 
 /**

@@ -54,7 +54,7 @@ function checkFunction(what: string, value: unknown): void {
     throw new TypeError(`${what} must be a function, not a class`);
 }
 
-function byType(handlers: Handlers): JobHandler {
+function byType(handlers: Handlers, onUnknownType?: (job: Job) => void): JobHandler {
   // An event's type must not find what an object inherits, such as `toString`.
   const known = new Map(Object.entries(handlers));
   if (known.size === 0)
@@ -62,6 +62,7 @@ function byType(handlers: Handlers): JobHandler {
   known.forEach((handler, type) => checkFunction(`the handler of '${type}'`, handler));
   return (job) => {
     const handler = known.get(job.type);
+    if (!handler) onUnknownType?.(job);
     if (!handler)
       throw new Error(`no handler for the type '${job.type}'; this worker has '${[...known.keys()].join("', '")}'`);
     return handler.call(handlers, job);
@@ -84,9 +85,13 @@ function wrap(inner: JobHandler, middleware: Middleware): JobHandler {
 }
 
 /** Checks the handlers, and wraps them in the middleware, of which the first is the outermost. */
-export function compose(handlers: JobHandler | Handlers, middleware: readonly Middleware[] = []): JobHandler {
+export function compose(
+  handlers: JobHandler | Handlers,
+  middleware: readonly Middleware[] = [],
+  onUnknownType?: (job: Job) => void,
+): JobHandler {
   const handler = ["Object", "Module"].includes(typeName(handlers))
-    ? byType(handlers as Handlers)
+    ? byType(handlers as Handlers, onUnknownType)
     : (handlers as JobHandler);
   checkFunction("the handler", handler);
   if (!Array.isArray(middleware))

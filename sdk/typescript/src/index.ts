@@ -10,17 +10,20 @@ export type {
   Event,
   EventOptions,
   Gap,
+  Interruption,
   Job,
   NewEvent,
   Position,
+  QueueJob,
 } from "./events.js";
 export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
 export type { JobFields } from "./log.js";
+export type { Queue, QueueHandler, QueueHandlers, QueueOptions, QueueWorkOptions } from "./queue.js";
 export type { ResultOptions } from "./results.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Backlog, ProxyOptions, Qos } from "./settings.js";
 export type { StreamOptions } from "./stream.js";
 export type { Cancellation, CancelOptions, LastOptions, SubjectsOptions } from "./subjects.js";
 export type { Ack, TransactionOptions } from "./transactions.js";
-export type { WorkOptions, WorkSource } from "./worker.js";
+export type { WorkOptions, WorkSource } from "./work-options.js";

@@ -4,10 +4,12 @@ import type { Address } from "./addresses.js";
 import { repeat, within, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
 import { AqueductError, lacksField, type Problem } from "./errors.js";
+import { interrupt, type Interruptible } from "./interruptions.js";
 import { Joiner, type Part } from "./joiner.js";
 import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
+import { afterRenewal, renewalIntervalMs } from "./rules.js";
 import { onAbort, pause, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
 import { every, nextTurn, now } from "./timers.js";
@@ -18,6 +20,11 @@ export type Verdict =
   | { action: "nack"; delay_ms: number; reason: string; back_off?: true }
   | { action: "snooze"; delay_ms: number }
   | { action: "give_up"; reason?: string };
+
+/** An event whose lease is renewed. */
+export interface Lease extends Interruptible {
+  pulled: Pulled;
+}
 
 interface Settled {
   results: { token: string; error?: Problem & { retryable: boolean } }[];
@@ -61,8 +68,8 @@ function finishEach(parts: Part<void>[], results: Settled["results"]): void {
 
 /** The leases that a worker holds at one proxy. */
 export class Leases {
-  /** The sequence of each event whose lease is renewed, by its token. */
-  readonly #held = new Map<string, number>();
+  /** By token. */
+  readonly #held = new Map<string, Lease>();
   /** The tokens whose handlers have ended. */
   readonly #settling = new Set<string>();
   readonly #joiner = new Joiner<void>(new Slots(SETTLEMENTS_MAX), (...request) => this.#send(...request));
@@ -84,6 +91,8 @@ export class Leases {
     private readonly worker: string,
     private readonly pin: Pin,
     private readonly stop: AbortSignal,
+    /** Whether a refused renewal interrupts its job. */
+    private readonly interrupts: boolean,
   ) {
     allLeases.add(this);
   }
@@ -96,15 +105,16 @@ export class Leases {
   set leaseMs(ms: number) {
     this.#leaseMs = ms;
     // Renewals never get rarer, because leases of the former length may be held or on their way.
-    if (ms / 4 >= this.#periodMs) return;
-    this.#periodMs = ms / 4;
+    const periodMs = renewalIntervalMs(ms, this.interrupts);
+    if (periodMs >= this.#periodMs) return;
+    this.#periodMs = periodMs;
     this.#endRenewals();
     this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
   }
 
   /** Begins to renew an event's lease. */
-  hold({ token, seq }: Pulled): void {
-    this.#held.set(token, seq);
+  hold(lease: Lease): void {
+    this.#held.set(lease.pulled.token, lease);
   }
 
   /** Settles an event, and logs a failure. Resolves with whether it is settled. */
@@ -259,13 +269,14 @@ export class Leases {
         const answer = await repeat(this.nodes, this.#attempts(request), { signal, isEndless: true });
         if (!answer) return false;
         for (const { token, error } of answer.results) {
-          if (error?.retryable) isComplete = false;
-          else if (error) this.#lose(token, error);
+          const decision = afterRenewal(error);
+          if (decision === "repeat") isComplete = false;
+          else if (decision !== "keep") this.#lose(token, decision, error as Problem);
         }
       } catch (error) {
         if (signal.aborted) return false;
         if (error instanceof AqueductError && error.code !== "bad_answer")
-          touch.forEach((token) => this.#lose(token, error));
+          touch.forEach((token) => this.#lose(token, "lease_lost", error));
         else return this.#warnUnrenewed(error as Error);
       }
     }
@@ -288,11 +299,14 @@ export class Leases {
     return false;
   }
 
-  #lose(token: string, { message }: Problem): void {
+  #lose(token: string, cause: "cancelled" | "lease_lost", { message }: Problem): void {
+    const lease = this.#held.get(token);
     // A renewal that arrives after the settlement is refused too.
-    if (!this.#held.has(token) || this.#settling.has(token)) return;
-    this.nodes.log.write(`event ${this.#held.get(token)} has lost its lease, and may run twice: ${message}`);
+    if (!lease || this.#settling.has(token)) return;
     this.#held.delete(token);
+    const what = this.interrupts && cause === "cancelled" ? "is cancelled" : "has lost its lease, and may run twice";
+    this.nodes.log.write(`event ${lease.pulled.seq} ${what}: ${message}`);
+    if (this.interrupts) interrupt(lease, cause);
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {

@@ -30,6 +30,7 @@ const toConsole = (...parts: unknown[]) => console.warn("aqueduct:", ...parts.fi
 export class Log {
   readonly #write: Write;
   readonly #quietUntil = new Map<string, number>();
+  readonly #said = new Set<string>();
 
   constructor(write: Write = toConsole) {
     this.#write = write;
@@ -43,12 +44,21 @@ export class Log {
       .catch(() => {});
   }
 
-  /** Logs a warning, unless it was logged within the last minute. */
-  warn({ message, hint }: Warning): void {
+  /** Logs a warning about the program's settings, unless it was ever logged. */
+  warnOnce({ message, hint }: Warning): void {
     const text = `${message}; ${hint}`;
-    if (now() < (this.#quietUntil.get(text) ?? 0)) return;
+    if (this.#said.has(text)) return;
+    if (this.#said.size === REMEMBERED_MAX) this.#said.clear();
+    this.#said.add(text);
+    this.write(text);
+  }
+
+  /** Logs a warning, unless one with its `topic` was logged within the last minute. By default that is its text. */
+  warn({ message, hint }: Warning, topic?: string): void {
+    const text = `${message}; ${hint}`;
+    if (now() < (this.#quietUntil.get(topic ?? text) ?? 0)) return;
     if (this.#quietUntil.size === REMEMBERED_MAX) this.#quietUntil.clear();
-    this.#quietUntil.set(text, now() + QUIET_MS);
+    this.#quietUntil.set(topic ?? text, now() + QUIET_MS);
     this.write(text);
   }
 }

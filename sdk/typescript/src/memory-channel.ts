@@ -1,6 +1,7 @@
 // The channels and proxies of `MemoryClient`.
 
 import type { Pulled } from "./cloud-events.js";
+import type { Problem } from "./errors.js";
 import {
   backOffMs,
   bodyOf,
@@ -28,7 +29,7 @@ export interface Stored {
 
 /** An event at one proxy. */
 interface Entry extends Stored {
-  state: "waiting" | "in_flight" | "acked" | "dead_lettered" | "expired";
+  state: "waiting" | "in_flight" | "acked" | "dead_lettered" | "expired" | "skipped";
   deliveries: number;
   failures: number;
   reason: string;
@@ -79,6 +80,7 @@ export class MemoryChannel {
 
   /** The events that a new proxy gets. */
   eventsFrom(start: string): Stored[] {
+    if (start !== "new" && this.qos.history_events === 0) lack("a start in a channel without history");
     if (start === "new" || start === "all") return start === "all" ? this.events : [];
     if (/^\d+$/.test(start)) return this.events.filter(({ seq }) => seq >= Number(start));
     if (/^last:\d+$/.test(start))
@@ -195,9 +197,29 @@ export class MemoryProxy {
       });
   }
 
+  /** Cancels the jobs with these sequences, or the pending ones with this id. */
+  cancel({ seqs, id }: { seqs?: number[]; id?: string }): { seq: number; was: string }[] {
+    const pending = this.pending();
+    return (seqs ?? pending.filter(({ event }) => event.id === id).map(({ seq }) => seq)).map((seq) => {
+      if (!this.channel.events[seq - 1]) refuse(404, "not_found", `channel '${this.channel.name}' has no event ${seq}`);
+      const entry = pending.find((each) => each.seq === seq);
+      if (!entry) return { seq, was: "ended" };
+      const was = entry.state === "in_flight" ? "running" : "waiting";
+      entry.state = "skipped";
+      entry.reason = "The job was cancelled.";
+      return { seq, was };
+    });
+  }
+
+  /** The refusal of a token whose job was cancelled. */
+  refusalOf(token: string): (Problem & { retryable: boolean }) | undefined {
+    if (this.#entries.get(Number(token))?.state !== "skipped") return undefined;
+    return { code: "already_settled", message: `event ${token} is already skipped`, hint: "", retryable: false };
+  }
+
   /** Carries out an action of a settle request. */
   settle(action: string, token: string, { delay_ms = 0, reason = "", back_off = false } = {}): void {
-    if (action === "touch") return;
+    if (action === "touch" || this.refusalOf(token)) return;
     const entry =
       this.#entries.get(Number(token)) ?? refuse(400, "bad_request", `'${token}' is no token of proxy '${this.name}'`);
     const limit = this.properties.max_deliveries || Infinity;

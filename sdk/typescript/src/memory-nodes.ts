@@ -34,7 +34,7 @@ function differs(wanted: Partial<Properties>, properties: Properties): boolean {
 function settle(proxy: MemoryProxy, settlement: Settlement): object[] {
   const results = ACTIONS.flatMap((action) => (settlement[action] ?? []).map((token) => ({ action, token })));
   results.forEach(({ action, token }) => proxy.settle(action, token, settlement));
-  return results;
+  return results.map(({ token }) => ({ token, error: proxy.refusalOf(token) }));
 }
 
 /** Stands for a cluster. */
@@ -80,10 +80,10 @@ export class MemoryNodes extends Nodes {
   async #answer({ method, path, body = "{}", waitMs, feature }: Request): Promise<object> {
     const [route, search] = path.split("?");
     const query = new URLSearchParams(search);
-    const [, , root, name, kind, item, action] = route.split("/").map(decodeURIComponent);
+    const [, , root, name, kind, item, ...actions] = route.split("/").map(decodeURIComponent);
     const wait = () => waitMs && new Promise<void>((resolve) => after(WAIT_MS, resolve));
     if (root === "transactions") return this.#transact(parse(body));
-    switch ([method, kind, item && "*", action].filter(Boolean).join(" ")) {
+    switch ([method, kind, item && "*", ...actions].filter(Boolean).join(" ")) {
       case "PUT":
         return this.#ensureChannel(name, parse(body));
       case "GET qos":
@@ -126,6 +126,8 @@ export class MemoryNodes extends Nodes {
         if (deliveries.length === 0) await wait();
         return { deliveries };
       }
+      case "POST proxies * jobs cancel":
+        return { jobs: this.#proxy(name, item).cancel(parse(body)) };
       case "POST proxies * settle":
         return { results: settle(this.#proxy(name, item), parse(body)) };
       default:
@@ -178,6 +180,10 @@ export class MemoryNodes extends Nodes {
     if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
     const channels = publish.map(({ channel }) => this.channel(channel));
     publish.forEach(({ event }) => checkEvent(event));
+    for (const { channel, proxy, token } of ack) {
+      const refusal = this.#proxy(channel, proxy).refusalOf(token);
+      if (refusal) throw new AqueductError(refusal, 409);
+    }
     ack.forEach(({ channel, proxy, token }) => this.#proxy(channel, proxy).settle("ack", token));
     return { accepted: publish.map(({ event }, index) => channels[index].accept(event)) };
   }

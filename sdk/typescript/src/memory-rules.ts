@@ -18,6 +18,7 @@ export const DEFAULTS = {
   dedup_window: 120_000,
   keep_last: false,
   keep_last_age: 0,
+  history_events: Number.MAX_SAFE_INTEGER,
   ack_wait: 30_000,
   max_deliveries: 0,
   redelivery_delay: "0",
@@ -31,7 +32,7 @@ export type Properties = typeof DEFAULTS;
 const DAY_MS = 86_400_000;
 const UNITS_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const EVENT_BYTES_MAX = 1 << 20;
-const ONLY_OF_CHANNELS = ["dedup_window", "keep_last", "keep_last_age"];
+const ONLY_OF_CHANNELS = ["dedup_window", "keep_last", "keep_last_age", "history_events"];
 const TEXTS = ["id", "source", "type", "subject", "datacontenttype"];
 
 /** Each gives `undefined` for a text that it does not take. */
@@ -39,6 +40,7 @@ const READERS: { [Name in keyof Properties]: (text: string) => Properties[Name] 
   dedup_window: (text) => readTime(text, UNITS_MS.h),
   keep_last: readBoolean,
   keep_last_age: (text) => readTime(text, 3_650 * DAY_MS),
+  history_events: (text) => (text === "0" ? 0 : lack("a history_events other than 0")),
   ack_wait: (text) => readTime(text, DAY_MS) || undefined,
   max_deliveries: (text) => (/^\d+$/.test(text) && Number(text) <= 1_000_000 ? Number(text) : undefined),
   redelivery_delay: (text) => {

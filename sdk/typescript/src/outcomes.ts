@@ -10,6 +10,8 @@ export interface Failure {
   status?: number;
   /** The outcome of each event of a batch. */
   results?: unknown[];
+  /** The item of a transaction that is refused. */
+  at?: { publish?: number };
   /** Whether a repeat would be refused as well. */
   isFinal: boolean;
   mayHaveEffect: boolean;
@@ -40,7 +42,14 @@ export function ofAnswer<T>(url: string, { status, text, stream, repeated }: Ans
   if (!isSuccess && isProblem(json?.error)) {
     const isFinal = status < 500 && ![408, 421, 429].includes(status);
     const results = Array.isArray(json.results) ? json.results : undefined;
-    return { problem: json.error, status, results, isFinal, mayHaveEffect: status >= 500 && status !== 503 };
+    return {
+      problem: json.error,
+      status,
+      results,
+      at: json.at as Failure["at"],
+      isFinal,
+      mayHaveEffect: status >= 500 && status !== 503,
+    };
   }
   const hint = status === 413 ? "a gateway limits the size of requests" : WRONG_PORT;
   const problem = { code: "bad_answer", message: `${url} answered ${status}, and not as a node does`, hint };
@@ -69,4 +78,9 @@ function isProblem(error: unknown): error is Problem {
   return (["code", "message", "hint"] as const).every(
     (field) => typeof (error as Problem | undefined)?.[field] === "string",
   );
+}
+
+/** Whether the node has refused an event for what it contains. */
+export function isBadEvent({ status }: Failure): boolean {
+  return status === 400 || status === 413;
 }

@@ -1,12 +1,12 @@
 // Publishing, with concurrent events joined into one request.
 
-import { repeat } from "./calls.js";
+import { repeat, type Attempt } from "./calls.js";
 import type { Encoded } from "./cloud-events.js";
 import { OutcomeUnknown, type Problem } from "./errors.js";
 import type { Accepted } from "./events.js";
 import { Joiner, type Part } from "./joiner.js";
 import type { Nodes, Request } from "./nodes.js";
-import type { Outcome } from "./outcomes.js";
+import { isFull, type Outcome } from "./outcomes.js";
 import type { Cancellation } from "./signals.js";
 import type { Slots } from "./slots.js";
 
@@ -37,6 +37,15 @@ export class Publisher {
     } catch (error) {
       throw withIds(error, [id]);
     }
+  }
+
+  /** Publishes an event that does not wait for room: a full channel refuses it at once. */
+  async offer(path: string, { json }: Encoded, signal: AbortSignal): Promise<void> {
+    const attempt: Attempt<Stored> = async (cancellation) => {
+      const outcome = await this.#joiner.attempt(path, json, cancellation);
+      return "problem" in outcome && isFull(outcome) ? { ...outcome, isFinal: true } : outcome;
+    };
+    await repeat(this.nodes, attempt, { signal });
   }
 
   /** Publishes events in a request of their own, which `send` repeats. */

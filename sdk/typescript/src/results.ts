@@ -1,16 +1,12 @@
-// The results of jobs. Each is the last event whose subject is the job's id, in a channel with `keep_last`.
+// Reads the results and the progress of jobs. Each is the last event of a subject, in a channel with `keep_last`.
 
 import { channelPath } from "./addresses.js";
 import { checkType, distinctText, given } from "./arguments.js";
-import { call } from "./calls.js";
-import { encode, type Listed } from "./cloud-events.js";
+import type { Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
-import type { Accepted, Job } from "./events.js";
-import type { JobFields } from "./log.js";
+import type { Accepted, Event } from "./events.js";
 import type { Nodes, Request, Send } from "./nodes.js";
-import type { Publisher } from "./publisher.js";
-import { propertiesOf, reportRequest } from "./settings.js";
-import { pause } from "./signals.js";
+import { countsAsResult, FAILURE, isOfEarlierJob, PROGRESS } from "./rules.js";
 import { last } from "./subjects.js";
 import { now } from "./timers.js";
 
@@ -35,14 +31,14 @@ interface Fate {
   replay_state?: string;
 }
 
-type Explained = { seq: number; proxies: Fate[] };
+/** The answer of `explain`. */
+export type Explained = { seq: number; proxies: Fate[] };
 
-const RESULT = "aqueduct.result";
-const FAILURE = "aqueduct.failure";
 const FAILED_STATES = ["dead_lettered", "expired", "discarded", "skipped"];
 /** A caller that waits asks at this interval whether the job has failed without a worker's word. */
 const EXPLAIN_MS = 1_000;
-const SETTLING_PAUSE_MS = 50;
+/** The caller of a queue asks sooner for the first time, because the job may have ended long ago. */
+const FIRST_EXPLAIN_MS = 100;
 
 const channels = new WeakMap<Accepted, string>();
 
@@ -52,7 +48,8 @@ export function acceptedIn(channel: string, accepted: Accepted): Accepted {
   return accepted;
 }
 
-function explainRequest(channel: string, event: { seq: string } | { id: string }, proxy?: string): Request {
+/** Asks what has become of an event. */
+export function explainRequest(channel: string, event: { seq: string } | { id: string }, proxy?: string): Request {
   return {
     method: "GET",
     path: `${channelPath(channel)}/explain?${new URLSearchParams({ ...event, ...(proxy && { proxy }) })}`,
@@ -61,66 +58,77 @@ function explainRequest(channel: string, event: { seq: string } | { id: string }
 }
 
 /** Why a job has failed, if it has, and no proxy may still run it. */
-function failureOf(fates: Fate[]): string | undefined {
+export function failureOf(fates: Fate[]): string | undefined {
   const isIn = (states: string[], fate: Fate) => states.includes(fate.replay_state ?? fate.state);
   if (fates.some((fate) => isIn(["waiting", "in_flight"], fate) || fate.cause === "changed")) return undefined;
   const failed = fates.find((fate) => isIn(FAILED_STATES, fate));
   return failed?.dead_letter?.reason ?? failed?.reason;
 }
 
-/** Keeps the results of one worker. */
-export class ResultWriter {
-  constructor(
-    private readonly nodes: Nodes,
-    private readonly publisher: Publisher,
-    private readonly channel: string,
-  ) {}
+function isAcknowledged(fate: Fate): boolean {
+  return (fate.replay_state ?? fate.state) === "acked" || fate.cause === "acked_or_filtered";
+}
 
-  /** Refuses a channel that would not keep them. */
-  async check(stop: AbortSignal): Promise<void> {
-    try {
-      const request = reportRequest(`${channelPath(this.channel)}/qos`);
-      if (propertiesOf(await call(this.nodes, request, { signal: stop, isEndless: true })).keep_last) return;
-    } catch (error) {
-      if (stop.aborted) return;
-      throw error;
-    }
-    const message = `channel '${this.channel}' cannot keep results, because it lacks keep_last`;
-    throw new AqueductError({ code: "bad_request", message, hint: "give it the qos { keep_last: true }" });
-  }
+/** The subject of a job's progress. */
+export function progressSubject(id: string): string {
+  return `${id}.progress`;
+}
 
-  /** Adds a handler's value to the events that are accepted with the job's acknowledgement. */
-  add(job: Job, value: unknown): void {
-    job.publish(this.channel, value ?? null, { type: RESULT, subject: job.id });
-  }
+/** The id of a job, and its sequence if the caller has given the answer of `publish`. */
+export function identify(job: Accepted | string): { id: string; seq?: number; accepted?: Accepted } {
+  const accepted = typeof job === "object" && job !== null && "id" in job ? job : undefined;
+  return { id: distinctText("the job's id", accepted?.id ?? job), seq: accepted?.seq ?? undefined, accepted };
+}
 
-  /** Publishes the job's failure if it has become a dead letter. Only the cluster knows, since a snooze is a delivery too. */
-  async publishFailure(job: JobFields): Promise<void> {
-    const explain = async () =>
-      (await call<Explained>(this.nodes, explainRequest(job.channel, { seq: String(job.seq) }, job.proxy))).proxies;
-    const end = now() + this.nodes.timeoutMs;
-    try {
-      let fates = await explain();
-      while (fates.some(({ cause }) => cause === "settling" || cause === "changed") && now() < end)
-        fates = await pause(SETTLING_PAUSE_MS).then(explain);
-      const reason = failureOf(fates);
-      if (reason !== undefined)
-        await this.publisher.publish(channelPath(this.channel), encode({ reason }, { type: FAILURE, subject: job.id }));
-    } catch (error) {
-      this.nodes.log.write(`the failure of event ${job.seq} could not be kept as its result`, error, job);
-    }
+/** The answer or the refusal: the caller may lack the right to read the job, and the channel may retain it no more. */
+async function ask<A>(send: Send, request: Request, signal?: AbortSignal): Promise<A | AqueductError> {
+  try {
+    return await send<A>(request, signal);
+  } catch (error) {
+    if (error instanceof AqueductError && [400, 403, 404, 410].includes(error.status ?? 0)) return error;
+    throw error;
   }
 }
 
-/** The result of a job in the channel at `path`, as soon as it has one. */
+/** The id under which a job runs. Under `keep_first`, a duplicate stands for an earlier job with another id. */
+async function runningId(send: Send, job: Accepted | string, channel?: string, signal?: AbortSignal): Promise<string> {
+  const { id, seq, accepted } = identify(job);
+  if (!accepted?.duplicate || !channel || !seq) return id;
+  const answer = await ask<Listed>(
+    send,
+    { method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" },
+    signal,
+  );
+  return answer instanceof AqueductError ? id : answer.event.id;
+}
+
+/** The last progress of a job of `channel`, in the channel of results at `path`. */
+export async function progress<T>(
+  nodes: Nodes,
+  send: Send,
+  path: string,
+  job: Accepted | string,
+  channel: string,
+): Promise<T | undefined> {
+  const event = await last<T>(nodes, send, path, progressSubject(await runningId(send, job, channel)));
+  const isOwn =
+    event?.type === PROGRESS && !isOfEarlierJob(event.attributes.aqueductjob, { channel, seq: identify(job).seq });
+  return isOwn ? event.data : undefined;
+}
+
+/**
+ * The result of a job in the channel at `path`, as soon as it has one.
+ * In a queue no other worker can store one, so the wait ends once the job is acknowledged.
+ */
 export async function result<T>(
   nodes: Nodes,
   send: Send,
   path: string,
   job: Accepted | string,
   options?: ResultOptions,
+  isOfQueue = false,
 ): Promise<T> {
-  const accepted = typeof job === "object" && job !== null && "id" in job ? job : undefined;
+  const { accepted, seq } = identify(job);
   const {
     waitMs = 0,
     channel = accepted && channels.get(accepted),
@@ -129,42 +137,49 @@ export async function result<T>(
   } = given(options, ["waitMs", "channel", "proxy", "signal"]);
   checkType("waitMs", waitMs, "number");
   const end = now() + waitMs;
-  let id = distinctText("the job's id", accepted?.id ?? job);
-  let seq = accepted?.seq;
+  const id = await runningId(send, job, channel, signal);
+  let explainedSeq = seq;
   let refusal: AqueductError | undefined;
+  /** The sequence of the last event that was not the job's result. */
+  let after = 0;
 
-  /** The caller may lack the right to read the job, and the channel may retain it no more. */
-  async function ask<A>(request: Request): Promise<A | undefined> {
-    try {
-      return await send<A>(request, signal);
-    } catch (error) {
-      if (!(error instanceof AqueductError && [400, 403, 404, 410].includes(error.status ?? 0))) throw error;
-      refusal = error;
-    }
+  async function stored(waitMs: number): Promise<Event | undefined> {
+    const event = await last(nodes, send, path, id, { waitMs, after, signal });
+    if (!event || countsAsResult(event.type, event.attributes.aqueductjob, { channel, seq })) return event;
+    after = event.seq;
   }
 
-  async function failure(): Promise<string | undefined> {
-    if (!channel || refusal?.status === 403) return undefined;
-    refusal = undefined;
-    const explained = await ask<Explained>(explainRequest(channel, seq ? { seq: String(seq) } : { id }, proxy));
-    seq ??= explained?.seq;
-    return explained && failureOf(explained.proxies);
+  async function explain(): Promise<Fate[]> {
+    if (!channel || refusal?.status === 403) return [];
+    const request = explainRequest(channel, explainedSeq ? { seq: String(explainedSeq) } : { id }, proxy);
+    const answer = await ask<Explained>(send, request, signal);
+    refusal = answer instanceof AqueductError ? answer : undefined;
+    if (answer instanceof AqueductError) return [];
+    explainedSeq = answer.seq;
+    return answer.proxies;
   }
 
-  // Under `keep_first`, the job that runs is an earlier one with another id.
-  if (accepted?.duplicate && channel && seq) {
-    id =
-      (await ask<Listed>({ method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" }))?.event
-        .id ?? id;
-  }
+  let explainMs = isOfQueue ? FIRST_EXPLAIN_MS : EXPLAIN_MS;
   do {
-    let event = await last(nodes, send, path, id, { waitMs: Math.min(end - now(), EXPLAIN_MS), signal });
-    const reason = event ? undefined : await failure();
-    // Another proxy's worker may have finished the job meanwhile.
-    if (reason !== undefined) event = await last(nodes, send, path, id, { signal });
+    let event = await stored(Math.min(end - now(), explainMs));
+    const fates = event ? [] : await explain();
+    const reason = failureOf(fates);
+    const isDone = isOfQueue && fates.some(isAcknowledged);
+    // A worker may have finished the job meanwhile.
+    if (reason !== undefined || isDone) event = await stored(0);
     if (event?.type === FAILURE) throw new JobFailed(id, String(Object(event.data).reason));
     if (event) return event.data as T;
     if (reason !== undefined) throw new JobFailed(id, reason);
+    if (isDone) {
+      const hint =
+        "the result is older than keepResults, the channel of results was full, or the job's worker keeps no results";
+      throw new AqueductError({
+        code: "not_found",
+        message: `the job '${id}' is done, but has no stored result`,
+        hint,
+      });
+    }
+    explainMs = EXPLAIN_MS;
   } while (now() < end);
   const unknown = refusal ? `, and whether it has failed is unknown: ${refusal.message}` : "";
   throw new DOMException(`the job '${id}' has no result after ${waitMs} ms${unknown}`, "TimeoutError");

@@ -3,9 +3,8 @@
 import { randomUUID } from "node:crypto";
 import { proxyPath } from "./addresses.js";
 import { repeat, TOO_LATE, within, type Attempt } from "./calls.js";
-import type { Pulled } from "./cloud-events.js";
 import type { JobHandler } from "./handlers.js";
-import { LEASE_MS_MAX, Leases, type PullAnswer } from "./leases.js";
+import { LEASE_MS_MAX, Leases, type Lease, type PullAnswer } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
 import { Pin } from "./pin.js";
 import { backlogOf, propertiesOf, reportRequest, type ProxyReport } from "./settings.js";
@@ -13,9 +12,8 @@ import { onAbort, type Cancellation } from "./signals.js";
 import { after, now } from "./timers.js";
 
 /** An event that is leased to the worker. */
-export interface Task {
+export interface Task extends Lease {
   source: Source;
-  pulled: Pulled;
   /** When it was started, or until then when it was pulled. */
   since: number;
   /** When to release a suspect that could not be snoozed. */
@@ -52,6 +50,7 @@ export class Source {
     readonly handler: JobHandler,
     private readonly worker: string,
     private readonly stop: AbortSignal,
+    private readonly interrupts: boolean,
   ) {
     this.path = proxyPath(channel, proxy);
     this.#pin = new Pin(nodes.addresses.length);
@@ -61,7 +60,7 @@ export class Source {
   async open(): Promise<void> {
     const proxy = await this.#call(this.#report);
     if (!proxy) return;
-    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, this.stop);
+    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, this.stop, this.interrupts);
     this.#adopt(proxy);
   }
 
@@ -95,10 +94,10 @@ export class Source {
       return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
     });
     if (!answer) this.pullOpenUntil = now() + waitMs + PULL_TRANSIT_MS;
-    const deliveries = answer?.deliveries ?? [];
     const since = now();
-    deliveries.forEach((pulled) => this.leases.hold(pulled));
-    return deliveries.map((pulled) => ({ source: this, pulled, since }));
+    const tasks = (answer?.deliveries ?? []).map((pulled) => ({ source: this, pulled, since }));
+    tasks.forEach((task) => this.leases.hold(task));
+    return tasks;
   }
 
   #pullRequest(id: string, max: number, waitMs: number, settle?: object): Request {

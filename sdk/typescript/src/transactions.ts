@@ -8,7 +8,7 @@ import type { Accepted, AddressedEvent } from "./events.js";
 import { BYTES_MAX } from "./joiner.js";
 import type { ToJson } from "./json.js";
 import type { Nodes, Request, Send } from "./nodes.js";
-import { isFull, type Failure } from "./outcomes.js";
+import { isBadEvent, isFull, type Failure } from "./outcomes.js";
 import { acceptedOf } from "./publisher.js";
 import { pause } from "./signals.js";
 import { Slots } from "./slots.js";
@@ -39,12 +39,19 @@ interface Step {
   seq: number;
   ack: Ack;
   events: string[];
+  /** Whether the last event is the job's result. */
+  hasResult: boolean;
+}
+
+/** The refusal of a step. */
+export interface Refusal extends Failure {
+  isOfResult?: boolean;
 }
 
 /** A node's answer. In a repeat, `id` is the stored one if that differs, or null if the event is not retained. */
 type Committed = { accepted: { seq: number; duplicate: boolean; id?: string | null }[] };
 
-type Queued = Step & { finish: (refusal?: Failure) => void };
+type Queued = Step & { finish: (refusal?: Refusal) => void };
 
 /** The codes that say that a job is no longer this worker's. */
 const NOT_OURS = ["already_settled", "fenced", "lease_ended", "unknown_proxy"];
@@ -101,6 +108,15 @@ export async function transact(
   );
 }
 
+/** Whether the event that is refused is a result. If a request is too large as a whole, its largest event is to blame. */
+function isOfResult(steps: Step[], { at, status }: Failure): boolean {
+  const events = steps.flatMap(({ events, hasResult }) =>
+    events.map(({ length }, index) => ({ length, isResult: hasResult && index === events.length - 1 })),
+  );
+  if (at) return events[at.publish ?? -1]?.isResult ?? false;
+  return status === 413 && (events.sort((a, b) => b.length - a.length)[0]?.isResult ?? false);
+}
+
 /** Commits a worker's steps. Those that end during one transaction share the next. */
 export class Steps {
   readonly #queue: Queued[] = [];
@@ -113,21 +129,22 @@ export class Steps {
     private readonly stop: AbortSignal,
   ) {}
 
-  /** Resolves with the refusal, or without if the worker has nothing more to do for the job. */
-  async commit(seq: number, ack: Ack, events: string[]): Promise<Failure | undefined> {
-    const step = { id: randomUUID(), seq, ack, events };
+  /** Resolves with the refusal, or without if the worker has nothing more to do for the job. Only follow-ups wait for room. */
+  async commit(seq: number, ack: Ack, followUps: string[], result?: string): Promise<Refusal | undefined> {
+    const events = result ? [...followUps, result] : followUps;
+    const step = { id: randomUUID(), seq, ack, events, hasResult: result !== undefined };
     const deadline = now() + this.nodes.timeoutMs;
     const mayWait = () => !this.stop.aborted || now() < deadline;
-    let refusal = await new Promise<Failure | undefined>((finish) => {
+    let refusal = await new Promise<Refusal | undefined>((finish) => {
       this.#queue.push({ ...step, finish });
       if (!this.#isSending) void this.#sendAll();
     });
-    while (refusal && isFull(refusal) && mayWait()) {
+    while (refusal && isFull(refusal) && !refusal.isOfResult && mayWait()) {
       this.nodes.log.warn({ message: refusal.problem.message, hint: "trying again" });
       await this.#resends.run(async () => {
         if (!mayWait()) return;
         refusal = await this.#call([step]);
-        if (refusal) await pause(FULL_PAUSE_MS);
+        if (refusal && !refusal.isOfResult) await pause(FULL_PAUSE_MS);
       });
     }
     if (!refusal || !NOT_OURS.includes(refusal.problem.code)) return refusal;
@@ -151,7 +168,8 @@ export class Steps {
       count += events.length;
       for (const event of events) bytes += Buffer.byteLength(event);
       // Two deliveries of one event must not succeed together.
-      if (seqs.size > 0 && (count > EVENTS_MAX || bytes > BYTES_MAX || seqs.has(seq))) break;
+      if (seqs.size > 0 && (seqs.size === EVENTS_MAX || count > EVENTS_MAX || bytes > BYTES_MAX || seqs.has(seq)))
+        break;
       seqs.add(seq);
     }
     return this.#queue.splice(0, seqs.size);
@@ -159,7 +177,9 @@ export class Steps {
 
   async #send(steps: Queued[]): Promise<void> {
     const refusal = await this.#call(steps);
-    if (!refusal || steps.length === 1) return steps.forEach((step) => step.finish(refusal));
+    // A channel that takes no result at all refuses those of the other steps too.
+    const isOfAll = refusal?.isOfResult && !isBadEvent(refusal) && steps.every((step) => step.hasResult);
+    if (!refusal || isOfAll || steps.length === 1) return steps.forEach((step) => step.finish(refusal));
     // New ids are safe, because only one transaction can acknowledge an event.
     const middle = Math.ceil(steps.length / 2);
     await this.#send(steps.slice(0, middle));
@@ -167,7 +187,7 @@ export class Steps {
   }
 
   /** Repeats one transaction until the cluster answers, and returns its refusal. */
-  async #call(steps: Step[]): Promise<Failure | undefined> {
+  async #call(steps: Step[]): Promise<Refusal | undefined> {
     const id = steps.length === 1 ? steps[0].id : randomUUID();
     const request = transaction(
       id,
@@ -175,9 +195,12 @@ export class Steps {
       steps.flatMap((step) => step.events),
     );
     try {
-      return await repeat<Failure | undefined>(this.nodes, async (cancellation) => {
+      return await repeat<Refusal | undefined>(this.nodes, async (cancellation) => {
         const outcome = await this.nodes.attempt<Committed>({ ...request, isShared: true }, cancellation);
-        if (!("value" in outcome)) return outcome.isFinal || isFull(outcome) ? { value: outcome } : outcome;
+        if (!("value" in outcome))
+          return outcome.isFinal || isFull(outcome)
+            ? { value: { ...outcome, isOfResult: isOfResult(steps, outcome) } }
+            : outcome;
         this.#logDuplicates(steps, outcome.value);
         return { value: undefined };
       });

@@ -2,38 +2,29 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
-import { checkType, given } from "./arguments.js";
 import { Attempt, type Shared } from "./attempt.js";
-import { compose, type Handlers, type Middleware } from "./handlers.js";
+import type { Job } from "./events.js";
+import { compose } from "./handlers.js";
+import { interrupt } from "./interruptions.js";
 import type { ToJson } from "./json.js";
 import { workerLogs } from "./mistakes.js";
 import type { Nodes } from "./nodes.js";
 import type { Publisher } from "./publisher.js";
-import { ResultWriter } from "./results.js";
-import { GIVE_BACK_MS } from "./rules.js";
+import { ResultWriter } from "./result-writer.js";
+import { GIVE_BACK_MS, limitReached } from "./rules.js";
 import { onAbort, onTermination } from "./signals.js";
 import { Source, type Task } from "./source.js";
 import { Suspects } from "./suspects.js";
 import { after, nextTurn, now } from "./timers.js";
 import { Steps } from "./transactions.js";
+import { readWorkOptions, type WorkOptions, type WorkSource } from "./work-options.js";
 
-/** A proxy of `workMany`, with one handler or one for each type. */
-export type WorkSource = readonly [channel: string, proxy: string, handler: Handlers[string] | Handlers];
-
-/** How a worker runs. */
-export interface WorkOptions {
-  /** The most handlers that run at once: 1. */
-  concurrency?: number;
-  /** Stops the worker. Without it, SIGTERM and SIGINT do. */
-  signal?: AbortSignal;
-  /** A job that takes longer has failed, and frees its slot. Its handler runs on, unless it heeds the delivery's `signal`. */
-  jobTimeoutMs?: number;
-  /** Also stops the worker when the proxy has no event that is ready, leased or delayed. */
-  untilEmpty?: boolean;
-  /** Wraps every job. The first is the outermost. */
-  middleware?: readonly Middleware[];
-  /** A channel with `keep_last`, which gets what each handler returns, for `result`. */
-  results?: string;
+/** What the worker of a queue does besides. */
+export interface QueueHooks {
+  /** Runs before the first request. */
+  prepare(stop: AbortSignal): Promise<void>;
+  /** Gets a job that has no handler. Unless it throws, the attempt fails. */
+  onUnknownType(job: Job): void;
 }
 
 /** A node that hangs is noticed only when its answer to a pull is overdue, so pulls are short. */
@@ -49,7 +40,6 @@ const SOURCES_MAX = 100;
 const BLOCKING_MS = 10;
 /** With so many handlers running beyond their time limit, the worker pulls no more. */
 const OVERDUE_MAX = 100;
-const CONCURRENCY_MAX = 10_000;
 /** The limit of the API. */
 const PULL_MAX = 1_000;
 
@@ -83,6 +73,7 @@ export class Worker {
   /** With several sources, the pull that waits at each empty one. */
   readonly #watches = new Map<Source, Promise<void>>();
   #overdue = 0;
+  #stoppedAt?: number;
   /** A failure of the worker itself, which ends it. */
   #fault?: { error: unknown };
   #onChange = () => {};
@@ -93,12 +84,10 @@ export class Worker {
     sources: Iterable<WorkSource>,
     options?: WorkOptions,
     toJson?: ToJson,
+    private readonly hooks?: QueueHooks,
   ) {
-    this.#options = {
-      concurrency: 1,
-      ...given(options, ["concurrency", "signal", "jobTimeoutMs", "untilEmpty", "middleware", "results"]),
-    };
-    const { concurrency, jobTimeoutMs, untilEmpty, middleware, results } = this.#options;
+    this.#options = readWorkOptions(options);
+    const { middleware, results } = this.#options;
     const name = newName();
     const listed = [...sources];
     if (listed.length === 0 || listed.length > SOURCES_MAX || !listed.every(Array.isArray)) {
@@ -106,27 +95,28 @@ export class Worker {
     }
     this.#sources = listed.map(
       ([channel, proxy, handler]) =>
-        new Source(nodes, channel, proxy, compose(handler, middleware), name, this.#stop.signal),
+        new Source(
+          nodes,
+          channel,
+          proxy,
+          compose(handler, middleware, hooks?.onUnknownType),
+          name,
+          this.#stop.signal,
+          this.#options.interrupt ?? false,
+        ),
     );
     if (new Set(this.#sources.map((source) => source.path)).size < listed.length) {
       throw new TypeError("a proxy is listed twice; list it once, with a handler for each type");
     }
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
-      throw new RangeError(`concurrency must be from 1 to ${CONCURRENCY_MAX}, not ${concurrency}`);
-    }
-    checkType("untilEmpty", untilEmpty, "boolean");
-    checkType("jobTimeoutMs", jobTimeoutMs, "number");
-    checkType("results", results, "string");
-    if (jobTimeoutMs !== undefined && !(jobTimeoutMs > 0))
-      throw new RangeError(`jobTimeoutMs must be above 0, not ${jobTimeoutMs}`);
     if (listed.some(([channel]) => channel === results))
       throw new TypeError("results need a channel of their own, or each would be taken for a job");
     this.#suspects = new Suspects(nodes.log);
     this.#shared = {
       log: nodes.log,
       steps: new Steps(nodes, this.#stop.signal),
-      results: results === undefined ? undefined : new ResultWriter(nodes, publisher, results),
-      jobTimeoutMs,
+      results: results === undefined ? undefined : new ResultWriter(nodes, publisher, results, toJson),
+      options: this.#options,
+      stop: this.#stop.signal,
       toJson,
       freeSlot: () => {
         this.#running--;
@@ -144,19 +134,41 @@ export class Worker {
       this.#onChange();
     };
     const endListening = signal ? onAbort(signal, stop) : onTermination(stop);
+    let endStopTimer = () => {};
+    onAbort(this.#stop.signal, () => (endStopTimer = this.#startStopTimer()));
     workerLogs.set(this, this.nodes.log);
     try {
+      await this.hooks?.prepare(this.#stop.signal);
       for (const source of this.#sources) await source.open();
       await this.#shared.results?.check(this.#stop.signal);
       await this.#pullUntilStopped();
     } finally {
       this.#stop.abort();
       await this.#finishJobs();
+      endStopTimer();
+      await this.#shared.results?.close();
       await Promise.all(this.#sources.map((source) => source.close()));
       workerLogs.delete(this);
       endListening();
     }
     if (this.#fault) throw this.#fault.error;
+  }
+
+  /** Interrupts the jobs that outlast `stopTimeoutMs`. Returns what cancels that. */
+  #startStopTimer(): () => void {
+    const { stopTimeoutMs = Infinity } = this.#options;
+    this.#stoppedAt = now();
+    return after(stopTimeoutMs, () => {
+      // A timer can be early by a fraction of a millisecond.
+      this.#stoppedAt = -Infinity;
+      this.#jobs.forEach((task) => this.#checkLimits(task));
+    });
+  }
+
+  #checkLimits(task: Task): void {
+    if (this.#stoppedAt === undefined) return;
+    const limit = limitReached(now() - task.since, now() - this.#stoppedAt, this.#options);
+    if (limit) interrupt(task, limit);
   }
 
   async #pullUntilStopped(): Promise<void> {
@@ -287,6 +299,8 @@ export class Worker {
   async #process(task: Task): Promise<void> {
     task.since = now();
     this.#jobs.add(task);
+    // A pull may bring an event after the stop.
+    this.#checkLimits(task);
     try {
       if (!(await new Attempt(this.#shared, task).run())) this.#held.push(task);
     } catch (error) {

@@ -73,7 +73,7 @@ testBoth(
     for (const [id, reason] of Object.entries({
       broken: "max deliveries (2) reached: RangeError: no card",
       hopeless: "terminated by consumer: no account",
-      odd: /cannot be kept as a result.*JSON has no Map/,
+      odd: /result could not be stored.*JSON has no Map/,
       stray: /no channel 'no-such-channel'/,
       toString: /no handler for the type 'toString'; this worker has 'flaky', 'broken'/,
     })) {

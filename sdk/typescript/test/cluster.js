@@ -21,12 +21,15 @@ export async function order(command) {
   return (await text(control)).trim();
 }
 
+/** A request of the administrator. A `path` without a leading slash begins with a channel. */
 export async function api(method, path, body, status = 200) {
   const [leader] = (await order("urls")).split(",");
   const headers = { authorization: `Bearer ${access.token}`, "content-type": "application/json" };
   const options = { method, headers, ca: readFileSync(access.ca), agent: false };
   const response = await new Promise((resolve, reject) => {
-    request(`${leader}/v1/channels/${path}`, options, resolve).on("error", reject).end(body);
+    request(new URL(path, `${leader}/v1/channels/`), options, resolve)
+      .on("error", reject)
+      .end(body);
   });
   assert.equal(response.statusCode, status);
   return json(response);

@@ -1,0 +1,202 @@
+// A job queue: a channel with one proxy, and defaults that suit jobs. It only forwards calls.
+
+import { channelPath, proxyPath } from "./addresses.js";
+import { distinctText, given } from "./arguments.js";
+import { call } from "./calls.js";
+import { AqueductError, OutcomeUnknown, Snooze } from "./errors.js";
+import type { Accepted, EventOptions, Job, NewEvent, QueueJob } from "./events.js";
+import type { Nodes, Send } from "./nodes.js";
+import { QueueSetup } from "./queue-setup.js";
+import { identify, progress, result, type ResultOptions } from "./results.js";
+import { QUEUE, unknownTypeSnoozeMs } from "./rules.js";
+import { backlogOf, reportRequest, type Backlog, type Qos } from "./settings.js";
+import { WORK_OPTIONS, type WorkOptions, type WorkSource } from "./work-options.js";
+import type { QueueHooks } from "./worker.js";
+
+/** The settings of a queue. */
+export interface QueueOptions {
+  /** Keeps results and progress for so long, in the channel `NAME.results`: a duration such as `1d`, or milliseconds. */
+  keepResults?: string | number;
+  /** Properties of the proxy `workers`. By default a job has 25 attempts, with delays that double up to an hour. */
+  qos?: Qos;
+  /** Properties of the channel. */
+  channelQos?: Qos;
+  /** If the queue exists with other settings, changes those that are given here. Without it, they are only logged. */
+  update?: boolean;
+}
+
+/** How a queue's worker runs. It has `interrupt`, a `jobTimeoutMs` of 30 minutes and a `stopTimeoutMs` of 25 s. `Infinity` lifts a limit. */
+export type QueueWorkOptions = Omit<WorkOptions, "results">;
+
+/** What it returns is the job's result. Throwing fails the attempt; see also `Retry`, `Snooze` and `GiveUp`. */
+export type QueueHandler<Data = unknown, Result = unknown> = (job: QueueJob<Data>) => Result | PromiseLike<Result>;
+
+/** A handler for each type of job. */
+// A method's parameter is compared in both directions, so each handler may declare its own type of data.
+export type QueueHandlers<Data = unknown, Result = unknown> = Readonly<
+  Record<string, { handle(job: QueueJob<Data>): Result | PromiseLike<Result> }["handle"]>
+>;
+
+/** A job queue. `Data` and `Result` are what you expect; nothing checks them. A job is given as what `enqueue` has returned, or as its id. */
+export interface Queue<Data = unknown, Result = unknown> {
+  /** Also the name of its channel, to which a handler publishes a follow-up. */
+  readonly name: string;
+  /** Creates what is missing. The first of the other calls does so too. */
+  ensure(): Promise<void>;
+  /** Adds a job, as `publish` does. */
+  enqueue(data: Data, options?: EventOptions): Promise<Accepted>;
+  /** Adds up to 1,000 jobs, as `publishBatch` does. */
+  enqueueBatch(jobs: Iterable<EventOptions & { data: Data }>): Promise<Accepted[]>;
+  /** Runs jobs until it is stopped. With handlers by type, a job of another type is snoozed for ten minutes before it fails. */
+  work(handler: QueueHandler<Data, Result> | QueueHandlers<Data, Result>, options?: QueueWorkOptions): Promise<void>;
+  /**
+   * What the job's handler has returned. Throws `JobFailed` if the job has failed for good or is cancelled, an
+   * `AqueductError` with the code `not_found` if it is done and has no stored result, and a `TimeoutError` after `waitMs`.
+   */
+  result(job: Accepted | string, options?: Pick<ResultOptions, "waitMs" | "signal">): Promise<Result>;
+  /** The last value that the job's handler has given to `progress`, if any. */
+  progress<T = unknown>(job: Accepted | string): Promise<T | undefined>;
+  /** Cancels a job, and returns the state that it was in. An id that no pending job has counts as `ended`. */
+  cancel(job: Accepted | string): Promise<"waiting" | "running" | "ended">;
+  /** Counts the jobs that have not ended. */
+  backlog(): Promise<Backlog>;
+}
+
+/** Runs a request once its channel exists. */
+export type Guard = <T>(request: () => Promise<T>) => Promise<T>;
+
+/** The parts of a client that a queue uses. */
+export interface Backend {
+  nodes: Nodes;
+  send: Send;
+  publish(data: unknown, options: EventOptions | undefined, guard: Guard): Promise<Accepted>;
+  publishBatch(events: Iterable<NewEvent>, guard: Guard): Promise<Accepted[]>;
+  work(source: WorkSource, options: WorkOptions, hooks: QueueHooks): Promise<void>;
+}
+
+interface Cancelled {
+  jobs: { was: "waiting" | "running" | "ended" }[];
+  /** Where the search for an id goes on. */
+  next?: number;
+}
+
+/** The queue of a client. `Queue` has the descriptions of its calls. */
+export class ClientQueue<Data, Result> implements Queue<Data, Result> {
+  readonly name: string;
+  readonly #backend: Backend;
+  readonly #setup: QueueSetup;
+  readonly #proxyPath: string;
+  #ensured?: Promise<void>;
+
+  constructor(backend: Backend, name: string, options?: QueueOptions) {
+    this.name = distinctText("the queue's name", name);
+    if (this.name === "") throw new TypeError("the queue's name must not be empty");
+    this.#backend = backend;
+    this.#setup = new QueueSetup(this.name, options, backend.nodes.log);
+    this.#proxyPath = proxyPath(this.name, QUEUE.proxy);
+  }
+
+  ensure(): Promise<void> {
+    this.#ensured = this.#setup.ensure(this.#backend.send).catch((error: unknown) => {
+      this.#ensured = undefined;
+      throw error;
+    });
+    return this.#ensured;
+  }
+
+  enqueue(data: Data, options?: EventOptions): Promise<Accepted> {
+    return this.#backend.publish(data, options, this.#guard);
+  }
+
+  enqueueBatch(jobs: Iterable<EventOptions & { data: Data }>): Promise<Accepted[]> {
+    return this.#backend.publishBatch(jobs, this.#guard);
+  }
+
+  async work(
+    handler: QueueHandler<Data, Result> | QueueHandlers<Data, Result>,
+    options?: QueueWorkOptions,
+  ): Promise<void> {
+    const { jobTimeoutMs, stopTimeoutMs } = QUEUE;
+    await this.#backend.work(
+      [this.name, QUEUE.proxy, handler as WorkSource[2]],
+      { interrupt: true, jobTimeoutMs, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
+      { prepare: (stop) => this.#prepare(stop), onUnknownType: (job) => this.#snoozeUnknown(job) },
+    );
+  }
+
+  async result(job: Accepted | string, options?: Pick<ResultOptions, "waitMs" | "signal">): Promise<Result> {
+    const { nodes, send } = this.#backend;
+    const path = this.#resultsPath();
+    const all = { ...given(options, ["waitMs", "signal"]), channel: this.name, proxy: QUEUE.proxy };
+    return await this.#guard(() => result<Result>(nodes, send, path, job, all, true));
+  }
+
+  async progress<T = unknown>(job: Accepted | string): Promise<T | undefined> {
+    const { nodes, send } = this.#backend;
+    const path = this.#resultsPath();
+    return await this.#guard(() => progress<T>(nodes, send, path, job, this.name));
+  }
+
+  async cancel(job: Accepted | string): Promise<"waiting" | "running" | "ended"> {
+    const { id, seq } = identify(job);
+    const request = {
+      method: "POST",
+      path: `${this.#proxyPath}/jobs/cancel`,
+      expects: "jobs",
+      feature: "cancellations of jobs",
+      release: "0.5.0",
+    };
+    let from: number | undefined;
+    do {
+      const body = JSON.stringify(seq ? { seqs: [seq] } : { id, from });
+      const { jobs, next } = await this.#guard(() => this.#backend.send<Cancelled>({ ...request, body }));
+      if (jobs.length > 0) return (jobs.find(({ was }) => was !== "ended") ?? jobs[0]).was;
+      from = next;
+    } while (from);
+    return "ended";
+  }
+
+  async backlog(): Promise<Backlog> {
+    return backlogOf(await this.#guard(() => this.#backend.send(reportRequest(this.#proxyPath))));
+  }
+
+  /** Creates the queue at its first use, and once more if it has been removed. */
+  readonly #guard: Guard = async (request) => {
+    const ensured = this.#ensured ?? this.ensure();
+    await ensured;
+    try {
+      return await request();
+    } catch (error) {
+      if (!(error instanceof AqueductError && error.code === "unknown_channel") || error instanceof OutcomeUnknown)
+        throw error;
+      // Calls that fail together share one attempt.
+      await (this.#ensured && this.#ensured !== ensured ? this.#ensured : this.ensure());
+      return await request();
+    }
+  };
+
+  /** A worker waits for the cluster for as long as it takes. */
+  async #prepare(stop: AbortSignal): Promise<void> {
+    try {
+      await this.#setup.ensure((request) => call(this.#backend.nodes, request, { signal: stop, isEndless: true }));
+    } catch (error) {
+      if (!stop.aborted) throw error;
+    }
+  }
+
+  /** During a deploy, a newer worker may have the handler. */
+  #snoozeUnknown({ type, delivery }: Job): void {
+    const ms = unknownTypeSnoozeMs(delivery);
+    if (ms === undefined) return;
+    const message = `this worker of queue '${this.name}' has no handler for the type '${type}'`;
+    this.#backend.nodes.log.warn({ message, hint: "such a job waits ten minutes for another worker, and then fails" });
+    throw new Snooze(ms);
+  }
+
+  #resultsPath(): string {
+    if (this.#setup.results) return channelPath(this.#setup.results);
+    throw new TypeError(
+      `queue '${this.name}' keeps no results or progress; give it keepResults, such as "1d", here and in its workers`,
+    );
+  }
+}

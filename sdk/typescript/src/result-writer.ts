@@ -1,0 +1,150 @@
+// Stores the results, the failures and the progress of a worker's jobs, without ever holding one up.
+
+import { channelPath } from "./addresses.js";
+import { Background } from "./background.js";
+import { call } from "./calls.js";
+import { encode, encodeFor, EVENTS_MAX, REQUEST_BYTES_MAX } from "./cloud-events.js";
+import { AqueductError, asReason, describe } from "./errors.js";
+import type { EventOptions } from "./events.js";
+import type { ToJson } from "./json.js";
+import type { JobFields } from "./log.js";
+import type { Nodes } from "./nodes.js";
+import { isBadEvent, type Failure } from "./outcomes.js";
+import { Progress } from "./progress.js";
+import type { Publisher } from "./publisher.js";
+import { explainRequest, failureOf, progressSubject, type Explained } from "./results.js";
+import { FAILURE, PROGRESS, RESULT } from "./rules.js";
+import { propertiesOf, reportRequest } from "./settings.js";
+import { pause } from "./signals.js";
+import { Slots } from "./slots.js";
+import { now } from "./timers.js";
+import type { Refusal } from "./transactions.js";
+
+const SETTLING_PAUSE_MS = 50;
+/** The questions about failed jobs that are under way. */
+const EXPLAINS_MAX = 16;
+
+function optionsOf(type: string, { id, channel, seq }: JobFields): EventOptions {
+  return {
+    type,
+    subject: type === PROGRESS ? progressSubject(id) : id,
+    attributes: { aqueductjob: `${channel}/${seq}` },
+  };
+}
+
+/** Writes to the channel of results of one worker. */
+export class ResultWriter {
+  readonly #background = new Background();
+  readonly #explains = new Slots(EXPLAINS_MAX);
+
+  constructor(
+    private readonly nodes: Nodes,
+    private readonly publisher: Publisher,
+    private readonly channel: string,
+    private readonly toJson?: ToJson,
+  ) {}
+
+  /** Refuses a channel that would not keep them. */
+  async check(stop: AbortSignal): Promise<void> {
+    try {
+      const request = reportRequest(`${channelPath(this.channel)}/qos`);
+      if (propertiesOf(await call(this.nodes, request, { signal: stop, isEndless: true })).keep_last) return;
+    } catch (error) {
+      if (stop.aborted) return;
+      throw error;
+    }
+    const message = `channel '${this.channel}' cannot keep results, because it lacks keep_last`;
+    throw new AqueductError({ code: "bad_request", message, hint: "give it the qos { keep_last: true }" });
+  }
+
+  /**
+   * Has `commit` acknowledge a job with its value, or else with a failure that says why not, or else with neither.
+   * Resolves with a refusal of the job's follow-ups.
+   */
+  async commit(
+    job: JobFields,
+    value: unknown,
+    followUps: string[],
+    commit: (result?: string) => Promise<Refusal | undefined>,
+  ): Promise<Failure | undefined> {
+    if (followUps.length === EVENTS_MAX) {
+      this.#warnUnstored(`a job has published ${EVENTS_MAX} events, which is all that a transaction takes`);
+      return await commit();
+    }
+    let refusal = await commit(this.#encodeResult(job, value, followUps));
+    if (refusal?.isOfResult && isBadEvent(refusal)) {
+      refusal = await commit(this.#encodeUnstorable(job, new AqueductError(refusal.problem, refusal.status)));
+    }
+    if (!refusal?.isOfResult) return refusal;
+    this.#warnUnstored(refusal.problem.message);
+    return await commit();
+  }
+
+  #encodeResult(job: JobFields, value: unknown, followUps: string[]): string {
+    try {
+      const { json } = encodeFor(
+        { channel: this.channel, data: value ?? null, ...optionsOf(RESULT, job) },
+        this.toJson,
+      );
+      const bytes = followUps.reduce((sum, event) => sum + Buffer.byteLength(event), Buffer.byteLength(json));
+      if (bytes > REQUEST_BYTES_MAX) throw new RangeError("a job's result and events can have at most 16 MiB");
+      return json;
+    } catch (error) {
+      return this.#encodeUnstorable(job, error);
+    }
+  }
+
+  #encodeUnstorable(job: JobFields, error: unknown): string {
+    this.nodes.log.write(`event ${job.seq} is done, but its result could not be stored`, error, { ...job });
+    const reason = asReason(`the result could not be stored: ${describe(error)}`);
+    return encodeFor({ channel: this.channel, data: { reason }, ...optionsOf(FAILURE, job) }).json;
+  }
+
+  #warnUnstored(cause: string): void {
+    // A node's message may have counts, which would make each warning a new one.
+    this.nodes.log.warn(
+      { message: `jobs end without a result in '${this.channel}'`, hint: cause },
+      `results ${this.channel}`,
+    );
+  }
+
+  /** What sends the progress of a job. */
+  progressOf(job: JobFields): Progress {
+    return new Progress(
+      (value) => encode(value ?? null, optionsOf(PROGRESS, job), this.toJson),
+      (event, signal) => this.publisher.offer(channelPath(this.channel), event, signal),
+      this.#background,
+      this.nodes.log,
+    );
+  }
+
+  /** Stores the job's failure in the background, if it has become a dead letter. */
+  storeFailure(job: JobFields): void {
+    this.#background.start(
+      async (signal) => {
+        const reason = await this.#explains.run(() => this.#reasonOf(job, signal));
+        if (reason !== undefined)
+          await this.publisher.offer(channelPath(this.channel), encode({ reason }, optionsOf(FAILURE, job)), signal);
+      },
+      (error) =>
+        this.nodes.log.write(`the failure of event ${job.seq} could not be kept as its result`, error, { ...job }),
+    );
+  }
+
+  /** Only the cluster knows whether a job has failed for good, since a snooze is a delivery too. */
+  async #reasonOf(job: JobFields, signal: AbortSignal): Promise<string | undefined> {
+    const request = explainRequest(job.channel, { seq: String(job.seq) }, job.proxy);
+    const end = now() + this.nodes.timeoutMs;
+    for (;;) {
+      const { proxies } = await call<Explained>(this.nodes, request, { signal });
+      if (!proxies.some(({ cause }) => cause === "settling" || cause === "changed") || now() >= end)
+        return failureOf(proxies);
+      await pause(SETTLING_PAUSE_MS, signal);
+    }
+  }
+
+  /** Waits briefly for the failures and the progress that are not yet stored. */
+  async close(): Promise<void> {
+    await this.#background.close();
+  }
+}

@@ -1,0 +1,367 @@
+// Queues, with their results, progress and cancellation.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Client, GiveUp, makeDelivery } from "aqueduct-client";
+import { MemoryClient } from "aqueduct-client/testing";
+import { access, api, events, gate, order, until } from "./cluster.js";
+import { forward, problem, reply, serve } from "./servers.js";
+
+const MEMORY = "in memory";
+const CLUSTER = "on a cluster";
+const KEEP = { keepResults: "1d" };
+/** Leases are renewed twice a second. */
+const QUICK = { ...KEEP, qos: { ack_wait: "2s" } };
+const drain = { untilEmpty: true };
+const soon = { waitMs: 60_000 };
+const never = () => new Promise(() => {});
+
+/** `start` runs a worker, which stops with the test at the latest. */
+function testIn(places, title, check) {
+  for (const place of places) {
+    test(`${title}, ${place}`, async (context) => {
+      const logged = [];
+      const log = (message) => logged.push(message);
+      const client = place === MEMORY ? new MemoryClient({ log }) : new Client(await order("urls"), { ...access, log });
+      function start(queue, handler, options) {
+        const controller = new AbortController();
+        const working = queue.work(handler, { signal: controller.signal, ...options });
+        const stop = () => (controller.abort(), working);
+        context.after(stop);
+        return stop;
+      }
+      await check({ client, logged, start, context, name: `q${randomUUID()}` });
+    });
+  }
+}
+
+const count = (logged, pattern) => logged.filter((message) => pattern.test(message)).length;
+
+testIn([MEMORY, CLUSTER], "a queue is made at its first use, and runs jobs", async ({ client, name, logged }) => {
+  const queue = client.queue(name, KEEP);
+  await assert.rejects(client.backlog(name, "workers"), { code: "unknown_channel" });
+  const data = { n: 1 };
+  const first = queue.enqueue(data);
+  data.n = 0;
+  const jobs = [await first, ...(await queue.enqueueBatch(events([{ n: 2 }, { n: 3 }])))];
+  assert.deepEqual(await queue.backlog(), { ready: 3, leased: 0, delayed: 0 });
+  await assert.rejects(queue.result(jobs[0]), { name: "TimeoutError" });
+  await queue.work(({ data }) => data.n * 2, drain);
+  assert.deepEqual(await Promise.all([...jobs, jobs[0].id].map((job) => queue.result(job))), [2, 4, 6, 2]);
+  await client.ensureProxy(name, "workers", { qos: { max_deliveries: 25, redelivery_delay_max: "1h" } });
+  assert.deepEqual(logged, []);
+});
+
+testIn(
+  [MEMORY, CLUSTER],
+  "other settings are logged once, and changed only with update",
+  async ({ client, name, logged }) => {
+    await client.queue(name, { qos: { max_deliveries: 3 } }).ensure();
+    await client.queue(name).ensure();
+    assert.deepEqual(logged, []);
+    const other = { qos: { max_deliveries: 4 } };
+    for (let times = 0; times < 2; times++) await client.queue(name, other).enqueue(1);
+    assert.equal(count(logged, /keeps its present settings.*update: true/), 1);
+    await client.ensureProxy(name, "workers", { qos: { max_deliveries: 3 } });
+    await client.queue(name, { ...other, update: true }).ensure();
+    await client.ensureProxy(name, "workers", other);
+  },
+);
+
+testIn([MEMORY], "wrong calls of a queue say what to do", async ({ client, name }) => {
+  const queue = client.queue(name);
+  await assert.rejects(queue.result("id"), /give it keepResults/);
+  await assert.rejects(queue.progress("id"), /give it keepResults/);
+  await assert.rejects(queue.work(never, { results: "r" }), /no option 'results'/);
+  await assert.rejects(queue.work(never, { stopTimeoutMs: -1 }), /stopTimeoutMs must be 0 or more/);
+  assert.throws(() => client.queue(name, { keepResults: true }), /must be a duration/);
+});
+
+testIn(
+  [MEMORY],
+  "a job of an unknown type waits ten minutes before its attempts count",
+  async ({ client, name, logged }) => {
+    const queue = client.queue(name, { ...KEEP, qos: { max_deliveries: 1 } });
+    const job = await queue.enqueue(1, { type: "new" });
+    let deliveries = 0;
+    await queue.work({ old: never }, { ...drain, middleware: [(_, next) => (deliveries++, next())] });
+    await assert.rejects(queue.result(job), { name: "JobFailed", reason: /no handler for the type 'new'/ });
+    assert.deepEqual([deliveries, count(logged, /waits ten minutes/)], [61, 1]);
+  },
+);
+
+testIn([CLUSTER], "a queue that was removed is made again", async ({ client, name }) => {
+  const queue = client.queue(name);
+  await queue.enqueue(1);
+  await api("DELETE", name);
+  await Promise.all([queue.enqueue(2), queue.enqueue(3)]);
+  assert.equal((await queue.backlog()).ready, 2);
+});
+
+testIn([CLUSTER], "a user who may only publish can enqueue and cancel", async ({ client, name, logged }) => {
+  const { token } = await api("POST", "/v1/users", JSON.stringify({ name, publish: [name] }), 201);
+  const user = new Client(process.env.NODE_URLS, { ...access, token, log: (message) => logged.push(message) });
+  const queue = user.queue(name, QUICK);
+  await assert.rejects(queue.enqueue(1), { status: 403 });
+  await client.queue(name, QUICK).ensure();
+  assert.equal(await queue.cancel(await queue.enqueue(1)), "waiting");
+  assert.deepEqual(logged, []);
+});
+
+testIn([MEMORY, CLUSTER], "a waiting job is cancelled by its handle or its id", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  const [first, second] = await queue.enqueueBatch([{ data: 1 }, { data: 2, delayMs: 60_000 }, { data: 3 }]);
+  const states = [];
+  for (const job of [first, second.id, first, second.id]) states.push(await queue.cancel(job));
+  assert.deepEqual(states, ["waiting", "waiting", "ended", "ended"]);
+  await assert.rejects(queue.cancel({ id: "x", seq: 99 }), { code: "not_found" });
+  await assert.rejects(queue.result(first, soon), { name: "JobFailed" });
+  const done = [];
+  await queue.work(({ data }) => done.push(data), drain);
+  assert.deepEqual(done, [3]);
+});
+
+testIn(
+  [CLUSTER],
+  "the search for an id goes on from page to page, and an older node is named",
+  async ({ name, context }) => {
+    const answers = [
+      [200, { jobs: [], next: 4097 }],
+      [200, { jobs: [{ seq: 5000, was: "waiting" }] }],
+      [404, { error: { ...problem("not_found"), message: "there is no route" } }],
+    ];
+    const [leader] = (await order("urls")).split(",");
+    const gateway = await serve(context, (request, response) =>
+      request.url.endsWith("/cancel") ? reply(response, ...answers.shift()) : forward(leader, request, response),
+    );
+    const queue = new Client(gateway.url, { token: access.token }).queue(name);
+    assert.equal(await queue.cancel("a"), "waiting");
+    assert.deepEqual(JSON.parse(gateway.requests.at(-1).body), { id: "a", from: 4097 });
+    await assert.rejects(queue.cancel("a"), { code: "version_mismatch" });
+  },
+);
+
+for (const interrupt of [true, false]) {
+  testIn(
+    [MEMORY, CLUSTER],
+    `a cancelled job publishes nothing, ${interrupt ? "and is told" : "without interrupt"}`,
+    async ({ client, name, start, logged }) => {
+      const [queue, next] = [client.queue(name, QUICK), client.queue(`${name}.next`)];
+      await next.ensure();
+      const [started, end] = [gate(), gate()];
+      const handle = (job) => (job.publish(next.name, 1), started.open(job), end.opened);
+      const stop = start(queue, handle, { interrupt });
+      const accepted = await queue.enqueue(1);
+      const job = await started.opened;
+      assert.equal(await queue.cancel(accepted.id), "running");
+      await until(() => count(logged, interrupt ? /event 1 is cancelled/ : /event 1 has lost its lease/) > 0);
+      assert.deepEqual([job.signal.aborted, job.interruption], [interrupt, interrupt ? "cancelled" : undefined]);
+      end.open();
+      await stop();
+      await assert.rejects(queue.result(accepted), { name: "JobFailed" });
+      assert.equal((await next.backlog()).ready, 0);
+      if (interrupt) assert.equal(logged.length, 1);
+    },
+  );
+}
+
+for (const fault of ["kill", "pause"]) {
+  testIn(
+    [CLUSTER],
+    `a cancellation reaches the handler within five seconds through a ${fault} of the leader`,
+    async ({ client, name, start, context }) => {
+      const queue = client.queue(name);
+      const started = gate();
+      const stop = start(queue, (job) => (started.open(job), once(job.signal, "abort")));
+      const accepted = await queue.enqueue(1);
+      const job = await started.opened;
+      const told = once(job.signal, "abort").then(() => performance.now());
+      assert.equal(await queue.cancel(accepted), "running");
+      const cancelledAt = performance.now();
+      // The worker has just begun, so its node is the leader, and its next renewal is three seconds away.
+      await order(fault);
+      try {
+        const tookMs = (await told) - cancelledAt;
+        context.diagnostic(`the handler was told after ${Math.round(tookMs)} ms`);
+        assert.equal(job.interruption, "cancelled");
+        assert.ok(tookMs < 5_000, `${tookMs} ms`);
+      } finally {
+        await order("resume");
+      }
+      await stop();
+    },
+  );
+}
+
+testIn([CLUSTER], "a handler is told of a lost lease, and its job runs again", async ({ client, name }) => {
+  const queue = client.queue(name, QUICK);
+  const accepted = await queue.enqueue(1);
+  const seen = [];
+  await queue.work(async (job) => {
+    if (job.delivery > 1) return "second";
+    await Promise.all([once(job.signal, "abort"), api("POST", `${name}/proxies/workers/jobs/retry`, '{"seqs": [1]}')]);
+    return seen.push(job.interruption);
+  }, drain);
+  assert.deepEqual([seen, await queue.result(accepted)], [["lease_lost"], "second"]);
+});
+
+testIn(
+  [MEMORY],
+  "a cancelled handler keeps its place until its time limit, which is no failure",
+  async ({ client, name, logged }) => {
+    const queue = client.queue(name, { qos: { ack_wait: "40ms" } });
+    await queue.enqueueBatch(events([1, 2]));
+    const began = performance.now();
+    let waitedMs;
+    const handle = ({ id, data }) =>
+      data === 1 ? queue.cancel(id).then(never) : (waitedMs = performance.now() - began);
+    await queue.work(handle, { ...drain, jobTimeoutMs: 1_000 });
+    assert.ok(waitedMs >= 999);
+    assert.deepEqual([count(logged, /is cancelled/), count(logged, /has failed/)], [1, 0]);
+  },
+);
+
+testIn([MEMORY], "a handler that returns at its time limit has failed", async ({ client, name }) => {
+  const queue = client.queue(name, { ...KEEP, qos: { max_deliveries: 1 } });
+  const accepted = await queue.enqueue(1);
+  let seen;
+  await queue.work((job) => once((seen = job).signal, "abort"), { ...drain, jobTimeoutMs: 1 });
+  assert.deepEqual([seen.interruption, seen.signal.reason.name], ["timeout", "TimeoutError"]);
+  await assert.rejects(queue.result(accepted), { reason: /took more than 1 ms/ });
+});
+
+testIn(
+  [CLUSTER],
+  "a stop gives jobs back without an attempt, also if a handler hangs",
+  async ({ client, name, start }) => {
+    const queue = client.queue(name, { ...KEEP, qos: { max_deliveries: 1 } });
+    const accepted = await queue.enqueueBatch(events(["returns", "throws", "hangs"]));
+    const jobs = [];
+    async function handle(job) {
+      jobs.push(job);
+      await once(job.signal, "abort");
+      if (job.data === "throws") throw job.signal.reason;
+      if (job.data === "hangs") await never();
+    }
+    const stop = start(queue, handle, { concurrency: 3, stopTimeoutMs: 10, interrupt: false });
+    await until(() => jobs.length === 3);
+    await stop();
+    assert.deepEqual(
+      jobs.map((job) => job.interruption),
+      ["stop", "stop", "stop"],
+    );
+    await queue.work(({ data }) => data, drain);
+    assert.deepEqual(await Promise.all(accepted.map((job) => queue.result(job))), ["returns", "throws", "hangs"]);
+  },
+);
+
+testIn(
+  [MEMORY],
+  "progress is sent at most once a second, and its last value always",
+  async ({ client, name, logged }) => {
+    const queue = client.queue(name, KEEP);
+    const accepted = await queue.enqueue(1);
+    assert.equal(await queue.progress(accepted), undefined);
+    await queue.work((job) => [1, 2, 3, new Map()].forEach(job.progress), drain);
+    const sent = client.events(`${name}.results`).filter(({ type }) => type === "aqueduct.progress");
+    assert.deepEqual(
+      sent.map(({ subject, data }) => [subject, data]),
+      [1, 3].map((data) => [`${accepted.id}.progress`, data]),
+    );
+    assert.deepEqual([await queue.progress(accepted.id), await queue.result(accepted)], [3, null]);
+    assert.equal(count(logged, /progress of a job is dropped.*JSON has no Map/), 1);
+  },
+);
+
+testIn([MEMORY], "progress without a channel of results is logged once", async ({ client, name, logged }) => {
+  const queue = client.queue(name);
+  await queue.enqueueBatch(events([1, 2]));
+  await queue.work((job) => job.progress(1), drain);
+  assert.deepEqual([logged.length, count(logged, /give the queue keepResults/)], [1, 1]);
+});
+
+test("a hand-made delivery has progress and a signal, and can be interrupted", () => {
+  const job = makeDelivery(1);
+  job.progress(0.5);
+  assert.deepEqual([job.signal.aborted, job.interruption, structuredClone(job).data], [false, undefined, 1]);
+  const stopped = makeDelivery(1, { interruption: "stop" });
+  assert.deepEqual([stopped.signal.aborted, stopped.interruption], [true, "stop"]);
+});
+
+testIn(
+  [MEMORY, CLUSTER],
+  "neither an earlier job's value nor another event is taken for a result",
+  async ({ client, name }) => {
+    const queue = client.queue(name, KEEP);
+    await queue.enqueue("morning", { id: "sales" });
+    await queue.work((job) => (job.progress(1), job.data), drain);
+    const job = await queue.enqueue("evening", { id: "sales", source: "other" });
+    assert.deepEqual([await queue.progress("sales"), await queue.progress(job)], [1, undefined]);
+    await assert.rejects(client.result(`${name}.results`, job), { name: "TimeoutError" });
+    await client.publish(`${name}.results`, "running", { subject: "sales" });
+    await assert.rejects(queue.result(job), { name: "TimeoutError" });
+    const waiting = queue.result(job, soon);
+    await queue.work(({ data }) => data, drain);
+    assert.equal(await waiting, "evening");
+  },
+);
+
+testIn([CLUSTER], "the handle of a duplicate stands for the job that runs", async ({ client, name }) => {
+  const queue = client.queue(name, { ...KEEP, channelQos: { on_same_subject: "keep_first" } });
+  const twice = async (subject) => (await queue.enqueue(1, { subject }), await queue.enqueue(2, { subject }));
+  const [done, cancelled] = [await twice("a"), await twice("b")];
+  assert.deepEqual([done.duplicate, await queue.cancel(cancelled)], [true, "waiting"]);
+  await queue.work((job) => (job.progress("half"), job.data), drain);
+  assert.deepEqual([await queue.result(done), await queue.progress(done)], [1, "half"]);
+});
+
+testIn(
+  [MEMORY, CLUSTER],
+  "a value that cannot be stored ends its job with a failure",
+  async ({ client, name, logged }) => {
+    const [queue, next] = [client.queue(name, KEEP), client.queue(`${name}.next`)];
+    await next.ensure();
+    const values = [new Map(), "x".repeat(2 << 20), "x".repeat(17 << 20), "fine"];
+    const jobs = await queue.enqueueBatch(events(values.keys()));
+    let runs = 0;
+    await queue.work((job) => (runs++, job.publish(next.name, 1), values[job.data]), { ...drain, concurrency: 4 });
+    assert.equal(await queue.result(jobs.pop()), "fine");
+    for (const job of jobs) await assert.rejects(queue.result(job), { reason: /the result could not be stored/ });
+    assert.deepEqual([runs, (await next.backlog()).ready, count(logged, /could not be stored/)], [4, 4, 3]);
+  },
+);
+
+testIn(
+  [CLUSTER],
+  "jobs end with their follow-ups when the channel of results is full or gone",
+  async ({ client, name, logged }) => {
+    const [queue, next] = [client.queue(name, KEEP), client.queue(`${name}.next`)];
+    await next.ensure();
+    const jobs = await queue.enqueueBatch(events([1, 2, 3, 4]));
+    await client.ensureChannel(`${name}.results`, { qos: { max_queue_length: 1 }, update: true });
+    await client.ensureProxy(`${name}.results`, "idle");
+    await client.publish(`${name}.results`, 0);
+    await queue.work((job) => (job.progress(1), job.publish(next.name, 1)), { ...drain, concurrency: 4 });
+    await assert.rejects(queue.result(jobs[0], soon), { code: "not_found", hint: /was full/ });
+    await queue.enqueue(5);
+    await queue.work((job) => (job.publish(next.name, 1), api("DELETE", `${name}.results`)), drain);
+    assert.deepEqual([(await next.backlog()).ready, count(logged, /end without a result/)], [5, 1]);
+  },
+);
+
+testIn([CLUSTER], "a worker drains a full quota, also after jobs have failed for good", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  await queue.ensure();
+  await api("PUT", `/v1/quotas/${name}`, JSON.stringify({ channels: [`${name}*`], max_bytes: 20_000 }), 201);
+  const fill = "x".repeat(1_000);
+  const impatient = new Client(await order("urls"), { ...access, timeoutMs: 1_000, log: () => {} });
+  const isRefused = (error) => /max_bytes/.test(error.message);
+  await until(() => impatient.publish(name, fill).then(() => false, isRefused));
+  const began = performance.now();
+  await queue.work(({ seq }) => (seq <= 3 ? Promise.reject(new GiveUp("bad")) : fill + fill), drain);
+  assert.ok(performance.now() - began < 30_000);
+  assert.deepEqual(await queue.backlog(), { ready: 0, leased: 0, delayed: 0 });
+  await api("DELETE", `/v1/quotas/${name}`);
+});
