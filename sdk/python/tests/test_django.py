@@ -1,30 +1,36 @@
 """The backend for Django's tasks, with `django.tasks` or django-tasks, whichever is installed."""
 
 import json
+import logging
 import os
+import re
+import runpy
+import socket
 import sys
 import threading
 import uuid
 from asyncio import run
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import django
 import pytest
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
 from conftest import SOON, Cluster, python
 from django.conf import settings
 from django.core import checks
 from django.core.management import CommandError, call_command
-from django.db import connections
-from django.test import override_settings
+from django.db import connections, transaction
+from django.test import TestCase, override_settings
 from django.utils import timezone
 
-from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, Snooze
+from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, NewEvent, Snooze
+from aqueduct_client._session import Session
+from aqueduct_client.django import _backend, _declared, _interface
 from aqueduct_client.django._interface import InvalidTask, exceptions, signals, tasks
 from aqueduct_client.django.testing import in_memory
 
@@ -32,7 +38,10 @@ BACKEND = {"BACKEND": "aqueduct_client.django.AqueductBackend", "QUEUES": ["defa
 settings.configure(
     INSTALLED_APPS=["aqueduct_client.django"],
     TASKS={"default": BACKEND},
-    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"}},
+    DATABASES={
+        alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+        for alias in ("default", "other")
+    },
     LOGGING_CONFIG=None,
 )
 django.setup()
@@ -97,6 +106,26 @@ def finished(result: Any) -> Any:
     return result
 
 
+def channel_of(name: str = "default") -> str:
+    return f"{backend.options['PREFIX']}.{name}"
+
+
+def waiting() -> int:
+    with suppress(AqueductError):  # the first task creates the queue
+        return sum(backend.client.backlog(channel_of(), "workers"))
+    return 0
+
+
+def pull(cluster: Cluster) -> Any:
+    """Takes a task as another worker would."""
+    path = f"{channel_of()}/proxies/workers/pull"
+    return cluster.api("POST", path, json={"max": 1, "wait_ms": 20_000})["deliveries"][0]
+
+
+def settle(cluster: Cluster, **verdict: Any) -> None:
+    cluster.api("POST", f"{channel_of()}/proxies/workers/settle", json=verdict)
+
+
 def in_another_process(call: str) -> tuple[int, str]:
     """Makes a call in this module with the present options, and returns status and output."""
     code = f"from test_django import *\nwith options(**{backend.options!r}): {call}"
@@ -131,6 +160,26 @@ def sent() -> Iterator[list[str]]:
     for signal in (signals.task_enqueued, signals.task_started, signals.task_finished):
         signal.connect(receive)
     yield statuses  # a signal holds its receiver weakly
+
+
+@pytest.fixture
+def on_commit(nodes: None) -> Iterator[None]:
+    with options(ENQUEUE_ON_COMMIT=True), in_memory():
+        yield
+
+
+@pytest.fixture
+def paths(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The path of each request."""
+    asked: list[str] = []
+    attempt = Session.attempt
+
+    def note(session: Session, request: Any, *rest: Any) -> Any:
+        asked.append(request.path)
+        return attempt(session, request, *rest)
+
+    monkeypatch.setattr(Session, "attempt", note)
+    return asked
 
 
 def test_a_result_has_the_call_its_times_and_its_value(both: None) -> None:
@@ -228,6 +277,33 @@ def test_only_declared_tasks_run_and_nothing_is_imported(nodes: None) -> None:
     assert "the data of a task must be" in malformed
 
 
+def test_an_unknown_task_waits_for_a_newer_worker(
+    both: None, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    with options(MAX_ATTEMPTS=1):
+        result = act.enqueue("succeed")
+        echo.enqueue()
+        with monkeypatch.context() as older:
+            older.delitem(_declared._tasks, "test_django.act")
+            older.delitem(globals(), "act")
+            older.setattr("aqueduct_client._rules.snooze_of_unknown_type", lambda _: 0.2)
+            work("--max-tasks=1")
+            unknown = backend.get_result(result.id)
+            assert (unknown.status, unknown.task.module_path) == ("READY", "test_django.act")
+            with pytest.raises(InvalidTask, match="is not a declared task"):
+                unknown.task.using(priority=1).call()
+            assert _declared.find("test_django.act") is None
+        assert seen.pop() is None and "has no task 'test_django.act'" in caplog.text
+        assert (finished(result).status, result.attempts, seen) == ("SUCCESSFUL", 1, [1])
+
+
+def test_a_result_is_read_in_a_process_without_its_queue(both: None) -> None:
+    id = echo.using(queue_name="bulk").enqueue().id
+    entry = settings.TASKS["default"] | {"QUEUES": ["default"]}
+    with override_settings(TASKS={"default": entry}):
+        assert echo.get_result(id).task.queue_name == "bulk"
+
+
 def test_a_lambda_is_refused() -> None:
     with pytest.raises(InvalidTask, match="a lambda has none"):
         tasks.task(eval("lambda: None"))  # Django itself refuses one that is local
@@ -247,6 +323,255 @@ def test_tasks_run_without_results(both: None) -> None:
         with pytest.raises(NotImplementedError, match="KEEP_RESULTS"):
             finished(echo.enqueue(1))
         assert seen == [1] and not backend.supports_get_result
+
+
+def test_a_snooze_is_no_attempt_without_results(both: None, sent: list[str]) -> None:
+    with options(KEEP_RESULTS=None):
+        act.enqueue("snooze", "fail", "snooze", "fail", "fail")
+        work()
+    assert seen == [1, 1, 2, 2, 3]
+    assert sent == ["READY", "RUNNING"] * 5 + ["FAILED"]
+
+
+def test_a_delivery_that_never_ran_is_no_attempt(nodes: None, cluster: Cluster) -> None:
+    result = act.enqueue("fail", "fail")
+    settle(cluster, release=[pull(cluster)["token"]])
+    settle(cluster, nack=[pull(cluster)["token"]])
+    assert (finished(result).status, result.attempts, seen) == ("FAILED", 2, [1, 2])
+    assert [error.exception_class for error in result.errors] == [ValueError] * 2
+
+
+def test_a_task_waits_for_the_commit(on_commit: None, sent: list[str]) -> None:
+    with transaction.atomic():
+        value = [1]
+        result = echo.enqueue(value)
+        value.append(2)
+        async_to_sync(echo.aenqueue)("async")
+        result.refresh()
+        assert result.status == run(backend.aget_result(result.id, wait=SOON)).status == "READY"
+        assert (waiting(), sent) == (0, [])
+    assert (waiting(), sent) == (2, ["READY"] * 2)
+    assert finished(result).return_value == [1] and seen == [[1], "async"]
+
+
+def test_a_rollback_drops_its_tasks(on_commit: None) -> None:
+    with transaction.atomic():
+        echo.enqueue("before")
+        with transaction.atomic():
+            dropped = echo.enqueue("in a savepoint")
+            transaction.set_rollback(True)
+        with pytest.raises(exceptions.TaskResultDoesNotExist):
+            dropped.refresh()
+    with transaction.atomic():
+        echo.enqueue("in a transaction")
+        transaction.set_rollback(True)
+    work()
+    assert seen == ["before"]
+
+
+@pytest.mark.parametrize("rolled_back", [None, "default", "other"])
+def test_a_task_waits_for_all_databases(on_commit: None, rolled_back: str | None) -> None:
+    with transaction.atomic(using="other"):
+        with transaction.atomic():
+            echo.enqueue()
+            if rolled_back:
+                transaction.set_rollback(True, using=rolled_back)
+        assert waiting() == 0
+    assert waiting() == (0 if rolled_back else 1)
+
+
+def test_a_task_does_not_wait_without_autocommit(on_commit: None) -> None:
+    transaction.set_autocommit(False)
+    try:
+        with transaction.atomic():
+            echo.enqueue()
+        assert waiting() == 1
+    finally:
+        transaction.rollback()
+        transaction.set_autocommit(True)
+
+
+def test_a_test_case_needs_no_commit(on_commit: None) -> None:
+    blocks = TestCase._enter_atomics()
+    try:
+        echo.enqueue("plain")
+        assert waiting() == 1
+        with TestCase.captureOnCommitCallbacks(execute=True), transaction.atomic():
+            echo.enqueue("captured")
+        for is_rolled_back in (True, False):
+            with transaction.atomic():
+                echo.enqueue(is_rolled_back)
+                transaction.set_rollback(is_rolled_back)
+        work()
+    finally:
+        TestCase._rollback_atomics(blocks)
+    assert seen == ["plain", "captured", False]
+
+
+def test_a_refusal_after_the_commit_is_logged_and_stops_nothing_else(
+    on_commit: None, caplog: pytest.LogCaptureFixture
+) -> None:
+    with transaction.atomic():
+        with pytest.raises((TypeError, ValueError)):
+            echo.enqueue(float("nan"))
+        refused = echo.enqueue("x" * 2_000_000)
+        transaction.on_commit(lambda: seen.append("callback"))
+        echo.enqueue("task")
+    work()
+    assert seen == ["callback", "task"]
+    (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
+    assert refused.id in error.message and "event_too_large" in error.message
+
+
+def test_a_commit_waits_only_once_for_a_cluster_that_hangs(
+    nodes: None, paths: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with options(ENQUEUE_ON_COMMIT=True, URLS=url, TOKEN=None, CA=None, TIMEOUT=0.2):
+            with transaction.atomic():
+                ids = [echo.enqueue().id, echo.using(queue_name="bulk").enqueue().id]
+            assert all(id in caplog.text for id in ids)
+            assert paths and not any("bulk" in path for path in paths)
+            with transaction.atomic():
+                echo.using(queue_name="bulk").enqueue()
+            assert any("bulk" in path for path in paths)
+
+
+@pytest.mark.parametrize(("given", "count"), [({}, 1), ({"ENQUEUE_ON_COMMIT": False}, 0)])
+def test_an_enqueue_in_a_transaction_warns_once_without_the_option(
+    nodes: None, caplog: pytest.LogCaptureFixture, given: dict[str, bool], count: int
+) -> None:
+    _backend._warn_of_transaction.cache_clear()
+    with options(**given), in_memory():
+        echo.enqueue()
+        assert not caplog.text
+        with transaction.atomic():
+            echo.enqueue()
+            echo.enqueue()
+            assert waiting() == 3
+    assert caplog.text.count("Set ENQUEUE_ON_COMMIT") == count
+
+
+@pytest.mark.parametrize("history", [0, 100])
+def test_a_purged_task_fails_and_none_is_searched_by_id(
+    nodes: None, cluster: Cluster, paths: list[str], history: int
+) -> None:
+    backend.client.ensure_channel(channel_of(), qos={"history_events": history})
+    results = [echo.enqueue() for _ in range(3)]
+    assert [backend.get_result(result.id).status for result in results] == ["READY"] * 3
+    cluster.api("POST", f"{channel_of()}/proxies/workers/purge", json={})
+    later = echo.enqueue()
+    for result in results:
+        result.refresh()
+        assert (result.status, result.errors[-1].exception_class) == ("FAILED", JobFailed)
+    assert backend.get_result(later.id).status == "READY"
+    assert finished(act.enqueue("any", "succeed")).return_value == "RUNNING"
+    assert not [path for path in paths if "explain" in path and "id=" in path]
+
+
+def test_an_expired_task_fails(nodes: None) -> None:
+    with options(QOS={"default": {"timeout": "50ms"}}):
+        assert backend.get_result(echo.enqueue().id, wait=SOON).status == "FAILED"
+
+
+def test_a_task_is_found_among_many_of_the_same_instant(nodes: None) -> None:
+    first = echo.enqueue()
+    record = backend.client.last(channel_of("_results"), f"{first.id}.record").data
+    events = [(channel_of(), NewEvent({}, id=str(number))) for number in range(30)]
+    stored = NewEvent(record | {"id": "29"}, subject="29.record")
+    backend.client.transact([*events, (channel_of("_results"), stored)])
+    assert backend.get_result("29").status == "READY"
+
+
+def test_the_record_of_a_worker_of_release_0_4_0_is_read(
+    nodes: None, cluster: Cluster, paths: list[str]
+) -> None:
+    id = echo.enqueue().id
+    record = backend.client.last(channel_of("_results"), f"{id}.record").data
+    record |= {"status": "RUNNING", "started_at": 1.0, "last_attempted_at": 1.0, "attempts": 1}
+    del record["seq"], record["returned"], record["reserved"]
+    token = pull(cluster)["token"]
+    backend.client.publish(channel_of("_results"), record, subject=f"{id}.record")
+    assert backend.get_result(id).status == "RUNNING"
+    assert not [path for path in paths if "id=" in path]
+    settle(cluster, give_up=[token])
+    assert backend.get_result(id, wait=SOON).status == "FAILED"
+
+
+@pytest.mark.parametrize("limit", ["max_subjects", "keep_last_bytes"])
+def test_a_task_finishes_although_the_channel_of_results_is_full(
+    nodes: None, cluster: Cluster, limit: str
+) -> None:
+    failing = act.enqueue("give up")
+    small = echo.enqueue("small")
+    large = echo.enqueue("x" * 20_000)
+    cluster.api("PATCH", f"{channel_of('_results')}/qos", json={limit: 1})
+    assert finished(small).return_value == "small" and small.finished_at
+    failing.refresh()
+    assert (failing.status, failing.errors[-1].exception_class) == ("FAILED", GiveUp)
+    large.refresh()
+    assert large.status == "SUCCESSFUL"
+    with pytest.raises(ValueError, match="its value was not stored"):
+        _ = large.return_value
+
+
+def test_a_task_finishes_although_its_quota_is_full(
+    nodes: None, cluster: Cluster, paths: list[str]
+) -> None:
+    results = [echo.enqueue(number) for number in range(5)]
+    url = f"{cluster.leader_first()[0]}/v1/quotas/{backend.options['PREFIX']}"
+    quota = {"channels": [channel_of("*")], "max_bytes": 3000}
+    cluster._http.put(url, json=quota).raise_for_status()
+    try:
+        work()
+    finally:
+        cluster._http.delete(url).raise_for_status()
+    assert [echo.get_result(result.id).return_value for result in results] == [0, 1, 2, 3, 4]
+    # A refused record is not sent again, except in its brief form.
+    assert 2 * 5 < sum(path.endswith("._results/events") for path in paths) <= 3 * 5
+
+
+@pytest.mark.parametrize("concurrency", [1, 4])
+def test_the_worker_ends_after_max_tasks(both: None, concurrency: int) -> None:
+    with options(MAX_ATTEMPTS=1):
+        results = [echo.enqueue(number) for number in range(10)]
+        call_command("aqueduct_worker", max_tasks=3, concurrency=concurrency)
+        assert (len(seen), waiting()) == (3, 7)
+        work()
+    assert sorted(seen) == list(range(10))
+    assert {echo.get_result(result.id).attempts for result in results} == {1}
+    with pytest.raises(CommandError, match="at least 1"):
+        work("--max-tasks=0")
+
+
+def test_each_attempt_has_a_line_in_the_log(
+    nodes: None, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(logging.root, "handlers", [])  # as in a project without LOGGING
+    id = act.enqueue("snooze", "fail", "succeed").id
+    work()
+    line = rf"task test_django.act (.*) after \S+ s \(id {id}, queue default, attempt (\d)\)"
+    endings = [("has snoozed", "1"), ("has raised ValueError", "1"), ("has succeeded", "2")]
+    assert re.findall(line, capsys.readouterr().err) == endings
+
+
+def test_the_worker_names_a_property_that_qos_no_longer_has(
+    nodes: None, caplog: pytest.LogCaptureFixture
+) -> None:
+    with options(QOS={"default": {"rate_limit": "5/m"}}):
+        work()
+    assert not caplog.text
+    with options(QOS={}):
+        work()
+    (warning,) = caplog.messages
+    assert f"aqueduct qos unset {channel_of()} --proxy workers rate_limit`" in warning
+
+
+def test_the_renamed_errors_of_django_tasks_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(exceptions, "InvalidTaskError", raising=False)
+    monkeypatch.setattr(exceptions, "InvalidTask", InvalidTask, raising=False)
+    assert runpy.run_path(_interface.__file__)["InvalidTask"] is InvalidTask
 
 
 def test_middleware_wraps_a_task_and_a_rate_limit_needs_no_cluster(nodes: None) -> None:

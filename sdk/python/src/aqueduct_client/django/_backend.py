@@ -18,21 +18,31 @@ from django.utils.module_loading import import_string
 
 from .._admin import Qos
 from .._client import Client
-from .._errors import AqueductError, JobFailed
-from .._events import EventOptions, NewEvent
+from .._errors import AqueductError, seconds
+from .._events import EventOptions, NewEvent, encode
 from .._nodes import log
-from . import _declared
+from . import _commit, _declared
 from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
 from ._options import PROXY, Options
-from ._record import Record, subject
+from ._record import Record
+from ._results import Results
 
 APP = "aqueduct_client.django"
-ID_MAX = 512
 UNCHANGED = ("channel_exists", "proxy_exists", "not_allowed")
 
 # Django makes a backend for each thread and each async request, so they share these two.
 _shared_client = cache(Client)
 _ensured: WeakKeyDictionary[Client, set[tuple[str, str | None]]] = WeakKeyDictionary()
+
+
+@cache
+def _warn_of_transaction(alias: str) -> None:
+    log.warning(
+        "a task was enqueued within a database transaction, so it may run before the commit, or "
+        "despite a rollback. Set ENQUEUE_ON_COMMIT in TASKS[%r]['OPTIONS']: True waits for the "
+        "commit, and False ends this warning",
+        alias,
+    )
 
 
 class AqueductBackend(BaseTaskBackend):
@@ -53,6 +63,10 @@ class AqueductBackend(BaseTaskBackend):
         return Options(self.alias, self._queue_order, self.options)
 
     @property
+    def _results(self) -> Results:
+        return Results(self.client, self._options)
+
+    @property
     def client(self) -> Client:
         """The backend's client, for schedules and for events of your own."""
         options = self._options
@@ -67,7 +81,7 @@ class AqueductBackend(BaseTaskBackend):
         _declared.add(task)
 
     def enqueue(self, task: base.Task[..., Any], args: Any, kwargs: Any) -> base.TaskResult[Any]:
-        """Returns when a majority of the nodes has the task."""
+        """Returns when a majority of the nodes has the task, unless that waits for a commit."""
         self.validate_task(task)
         at = task.run_after.astimezone(timezone.utc) if task.run_after else None
         call = {
@@ -78,10 +92,30 @@ class AqueductBackend(BaseTaskBackend):
         }
         id = str(uuid.uuid4())
         record = Record(id, task.module_path, task.queue_name, int(task.priority), call)
-        self._publish(
-            record, {"id": id, "type": record.path, "priority": record.priority, "at": at}
-        )
+        options: EventOptions = {
+            "id": id,
+            "type": record.path,
+            "priority": record.priority,
+            "at": at,
+        }
         result = record.result(self.alias)
+        on_commit = self._options["ENQUEUE_ON_COMMIT"]
+        databases = _commit.open_transactions()
+
+        def send_after_commit() -> None:
+            self._publish(record, options)
+            signals.task_enqueued.send_robust(type(self), task_result=result)
+
+        if databases and on_commit:
+            # Mistakes must raise now, while the transaction can still roll back.
+            self._options.channel(record.queue)
+            encode(NewEvent(call, **options), None)
+            _commit.hold(record, self.client, databases, send_after_commit)
+            return result
+        if databases and on_commit is None:
+            _warn_of_transaction(self.alias)
+        _commit.send_within_test(self.client)
+        self._publish(record, options)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -89,32 +123,15 @@ class AqueductBackend(BaseTaskBackend):
         self, result_id: str, *, wait: float | timedelta | None = None
     ) -> base.TaskResult[Any]:
         """The state of a task, after waiting up to `wait` seconds for it to finish."""
-        results = self._options.results
-        if results is None:
+        if self._options.results is None:
             raise NotImplementedError("This backend keeps no results: set its KEEP_RESULTS.")
-        record = self._read(str(result_id))
-        if record is None:
+        _commit.send_within_test(self.client)
+        if held := _commit.held_record(str(result_id)):  # to wait would keep the commit away
+            return held.result(self.alias)
+        found = self._results.look_up(str(result_id), 0 if wait is None else seconds(wait))
+        if found is None:
             raise exceptions.TaskResultDoesNotExist(result_id)
-        # The record does not decide the outcome, because its worker may have died or been replaced.
-        channel = self._options.channel(record.queue)
-        value = None
-        failure = None
-        try:
-            value = self.client.result(results, record.id, wait=wait, channel=channel, proxy=PROXY)
-        except TimeoutError:
-            if wait:
-                return self.get_result(result_id)
-            if record.status == "SUCCESSFUL":  # its value has just expired
-                raise exceptions.TaskResultDoesNotExist(result_id) from None
-            return record.result(self.alias)
-        except JobFailed as error:
-            failure = error.with_traceback(None)
-        status = "FAILED" if failure else "SUCCESSFUL"
-        if record.status != status:
-            record = self._read(record.id) or record
-        if failure and record.status != status:
-            record.add_error(failure)
-        record.status = status
+        record, value = found
         return record.result(self.alias, value)
 
     async def aget_result(
@@ -174,18 +191,7 @@ class AqueductBackend(BaseTaskBackend):
             self._ensure(record.queue, update=False)
             ensured.add((channel, results))
         if results:
-            stored = NewEvent(vars(record), **record.event_options())
-            self.client.transact([(results, stored), (channel, NewEvent(record.call, **options))])
+            task = NewEvent(record.call, **options)
+            self.client.transact([(results, record.event()), (channel, task)])
         else:
             self.client.publish(channel, record.call, **options)
-
-    def _read(self, id: str) -> Record | None:
-        if not self._options.results or len(id) > ID_MAX:
-            return None
-        try:
-            event = self.client.last(self._options.results, subject(id))
-        except AqueductError as error:
-            if error.code != "unknown_channel":
-                raise
-            return None
-        return Record.of_event(event) if event else None

@@ -22,11 +22,14 @@ if TYPE_CHECKING or _uses_package():
     import django_tasks as tasks
     from django_tasks import base, exceptions, signals
     from django_tasks.backends.base import BaseTaskBackend
-    from django_tasks.exceptions import InvalidTaskError as InvalidTask
     from django_tasks.utils import normalize_json as to_json
 else:
     from django import tasks
     from django.tasks import base, exceptions, signals
     from django.tasks.backends.base import BaseTaskBackend
-    from django.tasks.exceptions import InvalidTask
     from django.utils.json import normalize_json as to_json
+
+# django-tasks 0.12 has the longer name.
+InvalidTask: type[Exception] = (
+    getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError
+)

@@ -23,6 +23,7 @@ OPTIONS: dict[str, tuple[Any, tuple[type, ...], str]] = {
     "MAX_ATTEMPTS": (3, (int,), "a whole number"),
     "QOS": ({}, (Mapping,), "a dict with the properties of each queue"),
     "KEEP_RESULTS": ("1d", (str, type(None)), "a duration such as '7d', or None"),
+    "ENQUEUE_ON_COMMIT": (None, (bool, type(None)), "True or False"),
     "MIDDLEWARE": ((), (list, tuple), "a list of dotted paths"),
 }
 

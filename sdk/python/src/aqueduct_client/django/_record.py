@@ -4,20 +4,28 @@ from __future__ import annotations
 
 import time
 import traceback
-from dataclasses import dataclass, field, fields, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, fields
 from datetime import datetime, timezone
 from typing import Any
 
 from django.conf import settings
 
+from .. import _json
 from .._errors import GiveUp
-from .._events import Delivery, Event, EventOptions
+from .._events import Delivery, Event, NewEvent
 from . import _declared
 from ._interface import base
 
 # A record is one event, so it keeps only the latest errors and workers.
 ATTEMPTS_KEPT = 10
 TRACEBACK_MAX = 8000
+BRIEF_TRACEBACK_MAX = 80
+# A full channel still takes a record that does not grow. So until its end, a record has at least
+# this size besides its call, which leaves room for the times, a worker and a small value.
+RESERVED_BYTES = 600
+# A larger value is stored only once, as the job's result.
+COPIED_VALUE_MAX = 16 << 10
 UNIX_TIME_MAX = 253_402_300_799
 
 
@@ -43,6 +51,26 @@ def _is_call(data: object) -> bool:
     )
 
 
+class NotStored:
+    """Stands for the value of a task that has succeeded while there was no room for it."""
+
+
+class Result(base.TaskResult[Any]):
+    """A result that does not pass off a missing value as `None`."""
+
+    __slots__ = ()
+
+    @property
+    def return_value(self) -> Any:
+        value = super().return_value
+        if value is NotStored:
+            raise ValueError(
+                "The task has succeeded, but its value was not stored, because the channel of "
+                "results was full. Shorten KEEP_RESULTS, or raise the limits of that channel."
+            )
+        return value
+
+
 @dataclass
 class Record:
     """The last value of a task's subject in the channel of results. Times are Unix times."""
@@ -59,8 +87,13 @@ class Record:
     finished_at: float | None = None
     attempts: int = 0
     snoozes: int = 0
+    """The deliveries that were no attempts. A worker of release 0.4.0 counts with it."""
     workers: list[str] = field(default_factory=list)
     errors: list[list[str]] = field(default_factory=list)
+    seq: int | None = None
+    """The sequence of the task's event. Only workers write it, and not those of release 0.4.0."""
+    returned: list[Any] = field(default_factory=list)
+    """A copy of the task's value, if there is one. It counts once the job is acknowledged."""
 
     @classmethod
     def of_delivery(cls, delivery: Delivery, queue: str) -> Record:
@@ -70,20 +103,30 @@ class Record:
             raise GiveUp('the data of a task must be {"args": [...], "kwargs": {...}}')
         priority = int(delivery.attributes.get("aqpriority", 0))
         priority = max(base.TASK_MIN_PRIORITY, min(priority, base.TASK_MAX_PRIORITY))
-        return cls(delivery.id, delivery.type, queue, priority, call)
+        return cls(delivery.id, delivery.type, queue, priority, call, seq=delivery.seq)
 
     @classmethod
     def of_event(cls, event: Event) -> Record:
         """A stored record, without the fields that a later release may add."""
-        return cls(**{known.name: event.data[known.name] for known in fields(cls)})
+        names = event.data.keys() & {known.name for known in fields(cls)}
+        return cls(**{name: event.data[name] for name in names})
 
-    def event_options(self) -> EventOptions:
-        return {"type": "aqueduct.django.record", "subject": subject(self.id)}
+    def event(self, *, is_brief: bool = False) -> NewEvent:
+        """The record as it is stored. The brief form is for a channel that is full."""
+        data = dict(vars(self))
+        if is_brief:
+            data["returned"] = []
+            data["workers"] = self.workers[-1:]
+            data["errors"] = [[of, text[-BRIEF_TRACEBACK_MAX:]] for of, text in self.errors[-1:]]
+        if self.finished_at is None:
+            used = len(_json.dumps(data | {"call": None}).encode())
+            data["reserved"] = " " * (RESERVED_BYTES - used)
+        return NewEvent(data, type="aqueduct.django.record", subject=subject(self.id))
 
     def resume(self, earlier: Record) -> None:
         """Takes over the earlier attempts. What is called depends only on the event."""
         self.started_at = earlier.started_at
-        self.snoozes = earlier.snoozes
+        self.attempts = earlier.attempts
         self.workers = earlier.workers
         self.errors = earlier.errors
 
@@ -91,9 +134,15 @@ class Record:
         self.status = "RUNNING"
         self.last_attempted_at = time.time()
         self.started_at = self.started_at or self.last_attempted_at
-        self.finished_at = None
-        self.attempts = max(delivery - self.snoozes, 1)
+        self.attempts += 1
+        self.snoozes = max(delivery - self.attempts, 0)
         self.workers = [*self.workers, worker][-min(self.attempts, ATTEMPTS_KEPT) :]
+
+    def keep(self, value: object) -> None:
+        """Adds a copy of the task's value, unless that is large or no JSON."""
+        with suppress(TypeError, ValueError):
+            if len(_json.dumps(value).encode()) <= COPIED_VALUE_MAX:
+                self.returned = [value]
 
     def snooze(self) -> None:
         self.status = "READY"
@@ -114,14 +163,14 @@ class Record:
 
     def result(self, backend: str, value: Any = None) -> base.TaskResult[Any]:
         """The record in Django's form."""
-        task = replace(
-            _declared.find(self.path),
+        task = _declared.describe(
+            self.path,
             backend=backend,
             queue_name=self.queue,
             priority=self.priority,
             run_after=_datetime(self.call.get("run_after")),
         )
-        result: base.TaskResult[Any] = base.TaskResult(
+        result = Result(
             task=task,
             id=self.id,
             status=base.TaskResultStatus(self.status),

@@ -1,5 +1,8 @@
 """`manage.py aqueduct_worker`"""
 
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
@@ -8,7 +11,23 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from ...._errors import AqueductError
 from ..._backend import AqueductBackend
 from ..._interface import tasks
-from ..._worker import Worker
+from ..._worker import Worker, task_log
+
+
+@contextmanager
+def _showing_tasks() -> Iterator[None]:
+    """Shows each task's line, as far as the project's `LOGGING` leaves that open."""
+    level = task_log.level
+    handler = logging.StreamHandler()
+    handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
+    if not task_log.hasHandlers():
+        task_log.addHandler(handler)
+    task_log.setLevel(level or logging.INFO)
+    try:
+        yield
+    finally:
+        task_log.setLevel(level)
+        task_log.removeHandler(handler)
 
 
 class Command(BaseCommand):
@@ -22,6 +41,7 @@ class Command(BaseCommand):
         add("--backend", default="default", help="The backend's name in TASKS.")
         add("--concurrency", type=int, default=1, help="How many tasks run at once. Default: 1.")
         add("--job-timeout", type=float, metavar="SECONDS", help="An attempt's time limit.")
+        add("--max-tasks", type=int, metavar="COUNT", help="Ends after so many attempts.")
         add("--until-empty", action="store_true", help="Ends when the queues have no task left.")
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -38,10 +58,14 @@ class Command(BaseCommand):
             raise CommandError(f"{min(unknown)!r} is not among the QUEUES {backend._queue_order}.")
         if options["concurrency"] < 1:
             raise CommandError("--concurrency must be at least 1.")
+        if options["max_tasks"] is not None and options["max_tasks"] < 1:
+            raise CommandError("--max-tasks must be at least 1.")
         if options["verbosity"] and not options["until_empty"]:
             self.stdout.write(f"Starting a worker for the queues {', '.join(queues)}.")
         passed = {name: options[name] for name in ("concurrency", "job_timeout", "until_empty")}
+        is_shown = options["verbosity"] and not backend.client._nodes.in_memory
         try:
-            Worker(backend).work(queues, **passed)
+            with _showing_tasks() if is_shown else nullcontext():
+                Worker(backend, options["max_tasks"]).work(queues, **passed)
         except (AqueductError, ImproperlyConfigured) as error:
             raise CommandError(str(error)) from error

@@ -1,0 +1,159 @@
+"""Stores the records of tasks, and works out a task's status and value."""
+
+import time
+from datetime import datetime
+from typing import Any
+
+from .._client import Client
+from .._errors import AqueductError, JobFailed, OutcomeUnknown
+from .._events import Event, NewEvent, encode
+from .._nodes import Cause, Failure
+from .._publisher import ONE
+from .._results import EXPLAIN_PAUSE, JOB
+from .._rules import RESULT, counts_as_result
+from .._runtime import complete
+from .._session import Request, route
+from ._options import Options
+from ._queue import Ending, Queue
+from ._record import NotStored, Record, subject
+
+ID_MAX = 512
+GONE = Ending(None, "The task has left its queue without a result. It was purged, or has expired.")
+
+
+class Results:
+    """A backend's channel of results. With `KEEP_RESULTS=None` it is always empty."""
+
+    def __init__(self, client: Client, options: Options) -> None:
+        self._client = client
+        self._options = options
+        self._channel = options.results
+
+    def store(self, record: Record) -> bool:
+        """Returns whether the record was stored. It does not wait for room, and never raises."""
+        if self._channel is None:
+            return False
+        try:
+            try:
+                self._publish(self._channel, record.event())
+            except AqueductError as error:
+                if isinstance(error, OutcomeUnknown) or not (record.returned or record.errors):
+                    raise
+                self._publish(self._channel, record.event(is_brief=True))
+        except AqueductError as error:  # it must not cost an attempt or hide the task's error
+            message = (
+                f"the status of a task could not be stored in {self._channel!r} ({error.code})"
+            )
+            self._client._nodes.warn({"message": message, "hint": error.hint or error.message})
+            return False
+        return True
+
+    def read(self, id: str) -> Record | None:
+        """A task's record, as its latest worker has left it."""
+        event = self._last(subject(id)) if len(id) <= ID_MAX else None
+        return Record.of_event(event) if event else None
+
+    def look_up(self, id: str, wait: float) -> tuple[Record, Any] | None:
+        """A task's record with its true status, and its value, after waiting for its end."""
+        end = time.monotonic() + wait
+        stored = self._last(subject(id)) if len(id) <= ID_MAX else None
+        if stored is None:
+            return None
+        # The record does not decide the outcome, because its worker may have died or been replaced.
+        record = Record.of_event(stored)
+        outcome = self._outcome(record)
+        ending = None
+        if outcome is None and record.status == "SUCCESSFUL":  # its value has just expired
+            return None
+        while outcome is None:
+            ending = self._ending(record, stored.accepted_at)
+            left = end - time.monotonic()
+            if ending is None and left <= 0:
+                break
+            outcome = self._outcome(record, 0 if ending else min(left, EXPLAIN_PAUSE))
+            if ending:
+                break
+        is_current = outcome is not None and record.status == "RUNNING" and record.finished_at
+        if not is_current and (wait or outcome or ending):
+            record = self.read(id) or record
+        if outcome or ending:
+            return record, _conclude(record, outcome, ending)
+        if record.status == "SUCCESSFUL":  # a worker of release 0.4.0 has finished it just now
+            return self.look_up(id, 0)
+        if record.status == "RUNNING":  # its acknowledgement may never come
+            record.finished_at = None
+        return record, None
+
+    def _ending(self, record: Record, stored_at: datetime | None) -> Ending | None:
+        """How the task has left its queue, if it has. The record keeps the sequence that is found."""
+        queue = Queue(self._client, self._options.channel(record.queue))
+        try:
+            if record.seq is None and record.last_attempted_at is None and stored_at:
+                # The first record and the task were accepted in one transaction.
+                record.seq = queue.find_accepted(record.id, stored_at)
+            elif record.seq is None:
+                record.seq = queue.find_started(record.id)
+            return GONE if record.seq is None else queue.ending(record.seq)
+        except OutcomeUnknown:
+            raise
+        except AqueductError:  # such as a missing right; a result can still come
+            return None
+
+    def _outcome(self, record: Record, wait: float = 0) -> Event | None:
+        job = (self._options.channel(record.queue), record.seq)
+        event = self._last(record.id, wait)
+        while event and not counts_as_result(event.type, event.attributes.get(JOB), *job):
+            event = self._last(record.id, wait, after=event.seq)
+        return event
+
+    def _last(self, subject: str, wait: float = 0, after: int | None = None) -> Event | None:
+        if self._channel is None:
+            return None
+        try:
+            return self._client.last(self._channel, subject, wait=wait, after=after)
+        except AqueductError as error:
+            if error.code != "unknown_channel":
+                raise
+            time.sleep(wait)  # or a caller that waits would ask without a pause
+            return None
+
+    def _publish(self, channel: str, event: NewEvent) -> None:
+        """Like the client's `publish`, which would wait for room."""
+        session = self._client._session()
+        request = Request("POST", f"{route(channel)}/events", "accepted", encode(event, None), ONE)
+
+        async def attempt(deadline: float) -> None:
+            try:
+                await session.attempt(request, deadline)
+            except Failure as failure:
+                if failure.cause is Cause.FULL:
+                    raise failure.error from None
+                raise
+
+        complete(session.repeat(attempt))
+
+
+def _conclude(record: Record, outcome: Event | None, ending: Ending | None) -> Any:
+    """Gives the record of a task that has ended its status, and returns the task's value."""
+    has_returned = record.status == "RUNNING" and record.finished_at is not None
+    if outcome and outcome.accepted_at and record.finished_at is None:
+        record.finished_at = outcome.accepted_at.timestamp()
+    if outcome and outcome.type == RESULT:
+        return _succeed(record, outcome.data)
+    if outcome:
+        reason = outcome.data.get("reason") if isinstance(outcome.data, dict) else outcome.data
+    else:
+        assert ending
+        if ending.is_acked or (ending.is_acked is None and has_returned):
+            return _succeed(record, record.returned[0] if record.returned else NotStored)
+        reason = ending.reason
+    if record.status != "FAILED":
+        record.add_error(JobFailed(record.id, str(reason)))
+    record.status = "FAILED"
+    return None
+
+
+def _succeed(record: Record, value: Any) -> Any:
+    record.status = "SUCCESSFUL"
+    record.attempts = max(record.attempts, 1)  # its worker may have found no room for a record
+    return value
