@@ -91,15 +91,9 @@ export class Attempt {
 
   async #process(): Promise<boolean> {
     const { source, pulled } = this.task;
-    // An event that was interrupted while it waited is not started.
-    const handled = this.task.interruption ? undefined : await this.#handle();
-    let verdict: Verdict | undefined;
-    try {
-      verdict = handled ? this.#verdictFor(handled) : this.#verdictForInterruption();
-    } finally {
-      this.#isOver = true;
-      this.shared.freeSlot();
-    }
+    // `finally` lets the worker ask for its next turn before the settlement does, so that the next pull can carry it.
+    const { verdict: first, value } = await this.#decide().finally(this.shared.freeSlot);
+    let verdict = first;
     const events = this.#close();
     if (!verdict) {
       source.leases.end(pulled);
@@ -107,7 +101,7 @@ export class Attempt {
     }
     if (verdict.action === "release") return false;
     if (verdict.action === "ack" && (events.length > 0 || this.shared.results)) {
-      const refusal = await this.#commit(events, handled?.value);
+      const refusal = await this.#commit(events, value);
       if (!refusal) {
         source.leases.end(pulled);
         return true;
@@ -124,6 +118,15 @@ export class Attempt {
       verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
     if (isSettled && mayBeDead) this.shared.results?.storeFailure(this.#fields);
     return true;
+  }
+
+  /** Runs the handler, unless the job was interrupted while it waited. Without a verdict, nothing is sent. */
+  async #decide(): Promise<{ verdict?: Verdict; value?: unknown }> {
+    const handled = this.task.interruption ? undefined : await this.#handle();
+    this.#isOver = true;
+    return handled
+      ? { verdict: this.#verdictFor(handled), value: handled.value }
+      : { verdict: this.#verdictForInterruption() };
   }
 
   /** Acknowledges the job together with its follow-ups and its result. */
