@@ -55,7 +55,7 @@ class NotStored:
     """Stands for the value of a task that has succeeded while there was no room for it."""
 
 
-class Result(base.TaskResult[Any]):
+class Result(base.TaskResult):  # type: ignore[type-arg]  # Django's own class is not generic
     """A result that does not pass off a missing value as `None`."""
 
     __slots__ = ()
