@@ -52,6 +52,11 @@ class Cluster:
         made = self._http.post(url, json={"name": uuid.uuid4().hex, **rights}).raise_for_status()
         return Client(self.leader_first(), made.json()["token"], ca=self.access["ca"])
 
+    def quota(self, name: str, **limits: int) -> None:
+        """Limits the channels whose names begin with this one and a dot."""
+        url = f"{self.leader_first()[0]}/v1/quotas/{name}"
+        self._http.put(url, json={"channels": [f"{name}.*"], **limits}).raise_for_status()
+
     def has(self, path: str) -> bool:
         return self._http.get(f"{self.leader_first()[0]}/v1/channels/{path}").is_success
 

@@ -141,3 +141,27 @@ def test_an_ack_goes_by_itself_if_its_pull_is_answered_without_results(
     behind.publish(channel, 1)
     behind.work(channel, "q", id, until_empty=True)
     assert [len(settle["ack"]) for settle in sent(gateway, "/settle")] == [1]
+
+
+def test_acks_go_with_pulls_while_another_verdict_is_slow(
+    gateway: Gateway, client: Client, channel: str
+) -> None:
+    client.ensure_proxy(channel, "q", qos={"max_deliveries": 1}, update=True)
+    client.publish_batch(channel, map(NewEvent, range(4)))
+    last_began = threading.Event()
+    alone = []
+
+    def delay_nack(body: bytes) -> None:
+        if b"nack" in body:
+            last_began.wait(SOON)
+
+    def handle(job: Delivery) -> float:
+        if job.data == 3:
+            alone.extend(body for _, body in gateway.requests if body.startswith(b'{"ack"'))
+            last_began.set()
+        return 1 / job.data
+
+    gateway.own_status = delay_nack
+    with Client(gateway.url, gateway.token) as own:
+        own.work(channel, "q", handle, until_empty=True)
+    assert last_began.is_set() and alone == []

@@ -1,0 +1,319 @@
+"""Queues, with their results and their progress, in memory and on a cluster."""
+
+import asyncio
+import itertools
+import json
+import math
+import threading
+import uuid
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from conftest import SOON, Cluster
+from gateway import Gateway
+
+from aqueduct_client import (
+    AqueductError,
+    AsyncClient,
+    Client,
+    Delivery,
+    GiveUp,
+    JobFailed,
+    NewEvent,
+    _mistakes,
+)
+from aqueduct_client.testing import AsyncMemoryClient, MemoryClient
+
+
+@pytest.fixture(params=["cluster", "memory"])
+def either(request: pytest.FixtureRequest, client: Client) -> Client:
+    return MemoryClient() if request.param == "memory" else client
+
+
+@pytest.fixture
+def name() -> str:
+    _mistakes._log_once.cache_clear()
+    return f"q{uuid.uuid4().hex}"
+
+
+def settings(cluster: Cluster, path: str) -> dict[str, Any]:
+    return {of["property"]: of["effective"] for of in cluster.api("GET", path)["properties"]}
+
+
+def test_a_job_has_a_result_and_its_last_progress(either: Client, name: str) -> None:
+    def count(job: Delivery) -> int:
+        for done in range(1, job.data + 1):
+            job.progress({"done": done})
+        return job.data
+
+    queue = either.queue(name, keep_results="1d")
+    job = queue.enqueue(500)
+    [idle] = queue.enqueue_batch([NewEvent(0)])
+    assert (queue.name, queue.backlog(), queue.progress(job)) == (name, (2, 0, 0), None)
+    with pytest.raises(TimeoutError):
+        queue.result(job)
+    queue.work(count, until_empty=True)
+    assert queue.result(job) == queue.result(job.id) == 500
+    assert queue.progress(job) == queue.progress(job.id) == {"done": 500}
+    assert (queue.result(idle), queue.progress(idle)) == (0, None)
+
+
+@pytest.mark.parametrize("kind", ["cluster", "memory"])
+def test_an_async_queue_has_the_same_calls(cluster: Cluster, name: str, kind: str) -> None:
+    async def double(job: Delivery) -> int:
+        job.progress("began")
+        return 2 * job.data
+
+    async def main() -> None:
+        real = AsyncClient(cluster.urls, **cluster.access)
+        async with AsyncMemoryClient() if kind == "memory" else real as client:
+            queue = client.queue(name, keep_results=timedelta(hours=1))
+            await queue.ensure()
+            job = await queue.enqueue(2)
+            [unwanted] = await queue.enqueue_batch([NewEvent(3)])
+            assert (await queue.cancel(unwanted), await queue.backlog()) == ("waiting", (1, 0, 0))
+            await queue.work(double, until_empty=True)
+            assert (await queue.result(job), await queue.progress(job)) == (4, "began")
+
+    asyncio.run(main())
+
+
+def test_progress_is_sent_in_order_and_once_a_second() -> None:
+    client = MemoryClient()
+    queue = client.queue("exports", keep_results="1d")
+    sent = queue.enqueue(0)
+    given = [0]
+
+    def export(job: Delivery) -> None:
+        while len(client.events("exports.results")) < 2:
+            given[0] += 1
+            job.progress(given)
+        job.progress("last")
+
+    queue.work(export, until_empty=True)
+    stored = [of for of in client.events("exports.results") if of.type == "aqueduct.progress"]
+    assert stored[0].data < stored[1].data and stored[-1].data == "last"
+    assert (stored[0].subject, stored[0].attributes["aqueductjob"]) == (
+        f"{sent.id}.progress",
+        "exports/1",
+    )
+    for earlier, later in itertools.pairwise(stored):
+        assert later.accepted_at - earlier.accepted_at >= timedelta(seconds=0.99)
+
+
+def test_a_queue_without_results_says_what_to_do(
+    name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = MemoryClient().queue(name)
+    job, _ = queue.enqueue_batch(map(NewEvent, range(2)))
+    queue.work(lambda job: job.progress(1), until_empty=True)
+    assert caplog.text.count("progress is dropped") == 1
+    for call in (queue.result, queue.progress):
+        with pytest.raises(ValueError, match="keep_results"):
+            call(job)
+
+
+def test_a_queue_has_safe_defaults_and_changes_only_with_update(
+    cluster: Cluster, client: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def attempts_and_age() -> tuple[int, int]:
+        proxy = settings(cluster, f"{name}/proxies/workers")
+        results = settings(cluster, f"{name}.results/qos")
+        assert (proxy["redelivery_delay_max"], results["history_events"]) == (3_600_000, 0)
+        return proxy["max_deliveries"], results["keep_last_age"]
+
+    queue = client.queue(name, keep_results=60)
+    assert not cluster.has(f"{name}/qos")
+    queue.ensure()
+    assert attempts_and_age() == (25, 60_000)
+    other: dict[str, Any] = {"keep_results": "2m", "qos": {"max_deliveries": 3}}
+    for _ in range(2):
+        client.queue(name, **other).enqueue(1)
+    assert attempts_and_age() == (25, 60_000)
+    assert caplog.text.count("update=True") == 2
+    client.queue(name, **other, update=True).enqueue(1)
+    client.queue(name, update=True).enqueue(1)
+    assert attempts_and_age() == (3, 120_000)
+    assert caplog.text.count("keeps its settings") == 2
+
+
+def test_a_default_does_not_hide_a_property_of_the_channel() -> None:
+    client = MemoryClient()
+    queue = client.queue("mails", channel_qos={"max_deliveries": 2})
+    queue.enqueue(0)
+    queue.work(lambda job: 1 / job.data, until_empty=True)
+    assert client.dead_letters("mails")[0].reason.startswith("max deliveries (2)")
+
+
+def test_a_removed_queue_is_created_again(cluster: Cluster, client: Client, name: str) -> None:
+    queue = client.queue(name)
+    queue.enqueue(1)
+    cluster.api("DELETE", name)
+    queue.enqueue(2)
+    assert queue.backlog() == (1, 0, 0)
+
+
+def test_the_right_to_publish_is_enough_once_the_queue_exists(
+    cluster: Cluster, client: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    options: dict[str, Any] = {
+        "keep_results": "1d",
+        "qos": {"ack_wait": "1m"},
+        "channel_qos": {"dedup_window": "5m"},
+    }
+    with cluster.user(publish=[name]) as user:
+        queue = user.queue(name, **options)
+        with pytest.raises(AqueductError, match="manage"):
+            queue.enqueue(1)
+        client.queue(name, **options).ensure()
+        assert queue.cancel(queue.enqueue(1)) == queue.cancel(queue.enqueue(2).id) == "waiting"
+    assert caplog.text == ""
+
+
+def test_a_queue_that_a_quota_leaves_incomplete_takes_no_job(
+    cluster: Cluster, client: Client, name: str
+) -> None:
+    cluster.quota(name, max_channels=1)
+    with pytest.raises(AqueductError, match="max_channels"):
+        client.queue(f"{name}.jobs", keep_results="1d").enqueue(1)
+
+
+def test_the_handle_of_a_duplicate_names_the_first_job(client: Client, name: str) -> None:
+    queue = client.queue(name, keep_results="1d", channel_qos={"on_same_subject": "keep_first"})
+    _, done, _, unwanted = [queue.enqueue(subject, subject=subject) for subject in "aabb"]
+    assert done.duplicate and queue.cancel(unwanted) == "waiting"
+    queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
+    assert (queue.result(done), queue.progress(done)) == ("a", 1)
+
+
+def test_a_waiting_job_is_cancelled_by_its_handle_or_its_id(either: Client, name: str) -> None:
+    queue = either.queue(name, keep_results="1d")
+    first, _, kept = [queue.enqueue(id, id=id) for id in "abc"]
+    was = [queue.cancel(job) for job in (first, "b", first, "b", "unknown")]
+    assert was == ["waiting", "waiting", "ended", "ended", "ended"]
+    ran: list[Delivery] = []
+    queue.work(ran.append, until_empty=True)
+    assert ([job.id for job in ran], queue.cancel(kept)) == (["c"], "ended")
+    with pytest.raises(JobFailed):
+        queue.result(first)
+    with pytest.raises(ValueError, match="not of the queue"):
+        either.queue("other").cancel(kept)
+
+
+def test_an_id_is_found_beyond_the_first_page(client: Client, name: str) -> None:
+    queue = client.queue(name)
+    for _ in range(9):
+        last = queue.enqueue_batch(map(NewEvent, range(1000)))[-1]
+    assert queue.cancel(last.id) == "waiting"
+
+
+def test_an_older_node_is_named_as_the_cause_of_a_refused_cancellation(
+    cluster: Cluster, name: str
+) -> None:
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
+        page = {"error": {"code": "not_found", "message": "there is no route", "hint": ""}}
+        gateway.own_page = json.dumps(page).encode()
+        gateway.own_status = lambda body: 404 if b"seqs" in body else None
+        queue = client.queue(name)
+        with pytest.raises(AqueductError, match="no cancellation of jobs.*0.5.0"):
+            queue.cancel(queue.enqueue(1))
+
+
+def test_a_job_of_an_unknown_type_is_snoozed_before_it_fails() -> None:
+    client = MemoryClient()
+    queue = client.queue("mails", qos={"max_deliveries": 1})
+    queue.enqueue(1, type="new")
+    runs = []
+
+    def note(job: Delivery, call_next: Any) -> object:
+        runs.append(threading.current_thread())
+        return call_next()
+
+    queue.work({"old": print}, middleware=[note], until_empty=True, stop_timeout=math.inf)
+    assert runs == [threading.current_thread()] * 61
+    assert "no handler for the type 'new'" in client.dead_letters("mails")[0].reason
+
+
+def test_a_result_is_neither_another_event_nor_that_of_an_earlier_job(name: str) -> None:
+    client = MemoryClient()
+    queue = client.queue(name, keep_results="1d")
+    queue.enqueue("morning", id="sales")
+    queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
+    client.advance(3600)
+    job = queue.enqueue("evening", id="sales")
+    assert (queue.progress(job), queue.result("sales")) == (None, "morning")
+    with pytest.raises(TimeoutError):
+        client.result(f"{name}.results", job)
+    client.publish(f"{name}.results", "running", subject="sales")
+    with pytest.raises(TimeoutError):
+        client.result(f"{name}.results", job)
+    queue.work(lambda job: job.data, until_empty=True)
+    assert queue.result(job) == "evening"
+
+
+def test_a_job_that_is_done_without_a_result_keeps_nobody_waiting(
+    either: Client, name: str
+) -> None:
+    queue = either.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+    either.queue(name).work(lambda _: 1, until_empty=True)
+    with pytest.raises(AqueductError, match="is done, but has no result.*not_found"):
+        queue.result(job, wait=SOON)
+
+
+def test_a_result_that_cannot_be_stored_does_not_repeat_its_job(
+    either: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    values = {"no data": object(), "too large": "x" * (2 << 20), "sound": 1}
+    queue = either.queue(name, keep_results="1d")
+    receipts = either.queue(f"{name}.receipts")
+    receipts.ensure()
+    *unstorable, sound = queue.enqueue_batch(map(NewEvent, values))
+    ran = []
+
+    def send(job: Delivery) -> object:
+        ran.append(job.data)
+        job.publish(receipts.name, job.data)
+        return values[job.data]
+
+    queue.work(send, concurrency=3, until_empty=True)
+    assert (sorted(ran), receipts.backlog().ready, queue.result(sound)) == (sorted(values), 3, 1)
+    for job in unstorable:
+        with pytest.raises(JobFailed, match="the result could not be stored"):
+            queue.result(job)
+    assert [record.levelname for record in caplog.records] == ["ERROR"] * 2
+
+
+@pytest.mark.parametrize("obstacle", ["full quota", "removed channel"])
+def test_a_channel_that_takes_no_results_stops_no_job(
+    cluster: Cluster, client: Client, name: str, obstacle: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = client.queue(f"{name}.jobs", keep_results="1d")
+    receipts = client.queue(f"receipts.{name}")
+    receipts.ensure()
+    queue.enqueue_batch(NewEvent("x" * 1000) for _ in range(20))
+    ran = []
+
+    def handle(job: Delivery) -> str:
+        ran.append(job.seq)
+        if len(ran) == 1 and obstacle == "full quota":
+            cluster.quota(name, max_bytes=1)
+        elif len(ran) == 1:
+            cluster.api("DELETE", f"{queue.name}.results")
+        job.progress(1)
+        if job.seq <= 3:
+            raise GiveUp("a bad job")
+        if job.seq % 2:
+            job.publish(receipts.name, job.seq)
+        return job.data * 5  # a full quota admits what frees as many bytes
+
+    stop = threading.Event()
+    timer = threading.Timer(SOON / 2, stop.set)  # a publish would wait for room for a minute
+    timer.start()
+    queue.work(handle, until_empty=True, stop=stop)
+    timer.cancel()
+    assert not stop.is_set()
+    assert (ran, receipts.backlog().ready) == (list(range(1, 21)), 8)
+    assert 1 <= caplog.text.count("acknowledged without its result") <= 2
+    assert "failure could not be stored" in caplog.text
