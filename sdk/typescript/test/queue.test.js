@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { Client, GiveUp, makeDelivery } from "aqueduct-client";
 import { MemoryClient } from "aqueduct-client/testing";
@@ -285,7 +286,7 @@ testIn([MEMORY], "progress without a channel of results is logged once", async (
 test("a hand-made delivery has progress and a signal, and can be interrupted", () => {
   const job = makeDelivery(1);
   job.progress(0.5);
-  assert.deepEqual([job.signal.aborted, job.interruption, structuredClone(job).data], [false, undefined, 1]);
+  assert.deepEqual([job.signal.aborted, job.interruption, globalThis.structuredClone(job).data], [false, undefined, 1]);
   const stopped = makeDelivery(1, { interruption: "stop" });
   assert.deepEqual([stopped.signal.aborted, stopped.interruption], [true, "stop"]);
 });
