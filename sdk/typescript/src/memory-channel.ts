@@ -201,7 +201,8 @@ export class MemoryProxy {
   cancel({ seqs, id }: { seqs?: number[]; id?: string }): { seq: number; was: string }[] {
     const pending = this.pending();
     return (seqs ?? pending.filter(({ event }) => event.id === id).map(({ seq }) => seq)).map((seq) => {
-      if (!this.channel.events[seq - 1]) refuse(404, "not_found", `channel '${this.channel.name}' has no event ${seq}`);
+      if (!this.channel.events[seq - 1])
+        refuse(400, "bad_request", `channel '${this.channel.name}' has no event ${seq}`);
       const entry = pending.find((each) => each.seq === seq);
       if (!entry) return { seq, was: "ended" };
       const was = entry.state === "in_flight" ? "running" : "waiting";

@@ -117,7 +117,7 @@ testIn([MEMORY, CLUSTER], "a waiting job is cancelled by its handle or its id", 
   const states = [];
   for (const job of [first, second.id, first, second.id]) states.push(await queue.cancel(job));
   assert.deepEqual(states, ["waiting", "waiting", "ended", "ended"]);
-  await assert.rejects(queue.cancel({ id: "x", seq: 99 }), { code: "not_found" });
+  await assert.rejects(queue.cancel({ id: "x", seq: 99 }), { code: "bad_request", message: /no event 99/ });
   await assert.rejects(queue.result(first, soon), { name: "JobFailed" });
   const done = [];
   await queue.work(({ data }) => done.push(data), drain);
