@@ -160,7 +160,7 @@ def test_the_right_to_publish_is_enough_once_the_queue_exists(
     options: dict[str, Any] = {
         "keep_results": "1d",
         "qos": {"ack_wait": "1m"},
-        "channel_qos": {"dedup_window": "5m"},
+        "channel_qos": {"max_deliveries": 5},
     }
     with cluster.user(publish=[name]) as user:
         queue = user.queue(name, **options)
