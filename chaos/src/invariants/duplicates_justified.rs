@@ -13,7 +13,7 @@
 //! *Limited*: `max_deliveries` limits failed attempts: nacks, expired leases and broken
 //! connections. Other returns (the client detached, it reconnected and had not got the event, its
 //! settlement failed, or the event was unreadable on a damaged disk) may raise the delivery count
-//! above the limit.
+//! above the limit. So may a nack that the leader had not confirmed when it was replaced.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -54,6 +54,10 @@ struct Consumer {
     ack_wait: u64,
     events: Table<Event>,
     nacks: HashMap<u64, u64>,
+    /// When each unconfirmed nack was sent.
+    open_nacks: HashMap<u64, u64>,
+    /// For each event, the nacks that were sent under one leader and confirmed under another.
+    resent_nacks: HashMap<u64, u64>,
     /// Times at which a client attached or detached.
     moves: Times,
     /// Times at which a client reconnected. Each returns what was lost on its way, once.
@@ -194,7 +198,9 @@ impl DuplicatesJustified {
         // A reconnect excuses only a delivery that no client has seen.
         let unseen = u64::from(delivery).saturating_sub(seen);
         let lost = consumer.reconnects.within(from, at).min(unseen);
-        let returned = consumer.moves.within(from, at) + consumer.unsettled.within(from, at) + lost;
+        let resent = consumer.resent_nacks.get(&seq).copied().unwrap_or(0);
+        let returned =
+            consumer.moves.within(from, at) + consumer.unsettled.within(from, at) + lost + resent;
         let unread = (at - from) / (limits::UNREADABLE_RETRY_MS * 1000);
         let allowed =
             consumer.max_deliveries + returned + if self.cluster.damaged { unread } else { 0 };
@@ -276,8 +282,20 @@ impl Invariant for DuplicatesJustified {
                 entry(&mut self.consumers, consumer).reconnects.0.push(at);
             }
             What::Settle { consumer, seqs, verdict: Verdict::Nack } => {
-                let nacks = &mut entry(&mut self.consumers, consumer).nacks;
-                seqs.iter().for_each(|seq| *nacks.entry(*seq).or_default() += 1);
+                let consumer = entry(&mut self.consumers, consumer);
+                for seq in seqs {
+                    *consumer.nacks.entry(*seq).or_default() += 1;
+                    consumer.open_nacks.insert(*seq, at);
+                }
+            }
+            What::Settled { consumer, seqs, verdict: Verdict::Nack, outcome: Outcome::Ok(()) } => {
+                let consumer = entry(&mut self.consumers, consumer);
+                for seq in seqs {
+                    let sent = consumer.open_nacks.remove(seq);
+                    if sent.is_some_and(|sent| self.cluster.leadership.within(sent, at) > 0) {
+                        *consumer.resent_nacks.entry(*seq).or_default() += 1;
+                    }
+                }
             }
             // An event dropped under the old definition may be delivered once more.
             What::Redefine { consumer, .. }

@@ -95,6 +95,13 @@ fn catches_more_deliveries_than_allowed() {
     let story = story.settle(&[1], Verdict::Nack);
     catches(one(), story.clone().redelivered(1, 1, 3), "delivery 3, with at most 2 and 0 returns");
     holds(one(), story.clone().detached().redelivered(1, 1, 3));
+    let confirmed = |story: HistoryBuilder| story.settled(&[1], Verdict::Nack, Outcome::Ok(()));
+    let resent = confirmed(story.clone().leads(2, 2)).redelivered(1, 1, 3);
+    holds(one(), resent.clone());
+    let again = confirmed(resent.wait(10).settle(&[1], Verdict::Nack)).redelivered(1, 1, 4);
+    catches(one(), again, "with at most 2 and 1 returns");
+    let counted = confirmed(story.clone()).wait(10).leads(2, 2).redelivered(1, 1, 3);
+    catches(one(), counted, "with at most 2 and 0 returns");
     let back = || What::Reconnected { consumer: "w".into(), away_ms: 1 };
     catches(one(), story.then(back()).redelivered(1, 1, 3), "with at most 2 and 0 returns");
     let back = first.then(back());
