@@ -28,7 +28,7 @@ pub enum Jobs {
     },
     /// Deliver jobs again now: end their leases, or their waits for a retry
     #[command(after_help = "No failure is counted. A worker that had the job cannot renew its \
-        lease, but is not stopped, and its acknowledgement still counts.
+        lease. Without `interrupt` it goes on, and its acknowledgement still counts.
 
 Examples:
   aqueduct jobs retry orders billing 17 20..25
@@ -49,6 +49,25 @@ Examples:
 Example:
   aqueduct jobs start orders billing 17")]
     Start(JobSelection),
+    /// Cancel jobs, whether they wait or run
+    #[command(
+        after_help = "The jobs become `skipped`, and publish nothing. A worker with `interrupt` \
+        tells its handler within five seconds.
+
+Examples:
+  aqueduct jobs cancel orders billing 17
+  aqueduct jobs cancel orders billing --id A-17"
+    )]
+    Cancel {
+        #[command(flatten)]
+        of: ProxyName,
+        /// Up to 1,000 sequences as shown by `jobs ls`: single (17) or inclusive ranges (20..25).
+        #[arg(required_unless_present = "id", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
+        seqs: Vec<SeqRange>,
+        /// The job's id. It is looked for among the running jobs, and then in the backlog.
+        #[arg(long, conflicts_with = "seqs", allow_hyphen_values = true)]
+        id: Option<String>,
+    },
     /// Make pending events dead letters
     #[command(after_help = "`aqueduct dead replay` brings them back.
 

@@ -1,4 +1,4 @@
-//! `jobs`: lists a proxy's jobs, retries or starts them, and gives them up.
+//! `jobs`: lists a proxy's jobs, retries, starts or cancels them, and gives them up.
 
 use std::time::Duration;
 
@@ -6,11 +6,13 @@ use crate::args::{Common, Jobs, ProxyName};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{EventIdentity, JobPage, JobQuery, JobState, Seq, SeqRange, SeqRanges, limits};
-use crate::wire::admin::{Answer, JobsChanged};
+use crate::types::{
+    EventIdentity, JobPage, JobQuery, JobState, Outcome, Seq, SeqRange, SeqRanges, limits,
+};
+use crate::wire::admin::{Answer, JobStage, JobsCancelled, JobsChanged};
 
 const NOT_STOPPED: &str =
-    "A worker that still runs such a job is not stopped. If it hangs, restart it.";
+    "A worker that still runs such a job stops it only with `interrupt`. If it hangs, restart it.";
 
 /// Runs a `jobs` command.
 pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
@@ -39,6 +41,19 @@ pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
             let ProxyName { channel, name } = &jobs.of;
             let note = "Such an event is now due for all consumers of the channel.";
             (admin.start_jobs(channel, name, expand(&jobs.seqs)?).await?, "started", note)
+        }
+        Jobs::Cancel { of, seqs, id } => {
+            let answer = match id {
+                Some(id) => cancel_by_id(&admin, of, id).await?,
+                None => admin.cancel_jobs(&of.channel, &of.name, expand(seqs)?).await?,
+            };
+            output::result(common.output, &answer, |answer| cancelled_text(&answer.value));
+            let jobs = &answer.value.jobs;
+            // A job that is skipped may have been cancelled by an earlier try of this command.
+            let is_skipped = jobs
+                .iter()
+                .all(|job| job.was != JobStage::Ended || job.outcome == Some(Outcome::Skipped));
+            return Ok(if is_skipped && !jobs.is_empty() { Exit::Ok } else { Exit::Refused });
         }
         Jobs::GiveUp { jobs, reason } => {
             let ProxyName { channel, name } = &jobs.of;
@@ -84,6 +99,22 @@ async fn retry_all(admin: &Admin, of: &ProxyName) -> Result<Answer<JobsChanged>,
         value.done.extend(admin.retry_waiting_jobs(&of.channel, &of.name, seqs).await?.value.done);
     }
     Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
+}
+
+/// Searches page by page, until the job is found or the backlog ends.
+async fn cancel_by_id(
+    admin: &Admin,
+    of: &ProxyName,
+    id: &str,
+) -> Result<Answer<JobsCancelled>, Failure> {
+    let mut from = None;
+    loop {
+        let answer = admin.cancel_job_by_id(&of.channel, &of.name, id.into(), from).await?;
+        from = answer.value.next;
+        if from.is_none() {
+            return Ok(answer);
+        }
+    }
 }
 
 fn expand(ranges: &[SeqRange]) -> Result<Vec<Seq>, Failure> {
@@ -166,4 +197,19 @@ fn changed_text(changed: &JobsChanged, verb: &str, note: &str) -> String {
         .map(|job| format!("{}: refused: {}; {}", job.seq, job.error.message, job.error.hint));
     let note = (!changed.done.is_empty()).then(|| note.to_string());
     done.chain(refused).chain(note).collect::<Vec<_>>().join("\n")
+}
+
+fn cancelled_text(cancelled: &JobsCancelled) -> String {
+    if cancelled.jobs.is_empty() {
+        return "no job with this id is pending; `aqueduct explain CHANNEL --id ID` says what became of it"
+            .into();
+    }
+    let lines = cancelled.jobs.iter().map(|job| match (job.was, job.outcome) {
+        (JobStage::Waiting, _) => format!("{}: cancelled while it was waiting", job.seq),
+        (JobStage::Running, _) => format!("{}: cancelled while it was running", job.seq),
+        (_, Some(outcome)) => format!("{}: it had ended, as {outcome}", job.seq),
+        (_, None) => format!("{}: it had ended", job.seq),
+    });
+    let has_running = cancelled.jobs.iter().any(|job| job.was == JobStage::Running);
+    lines.chain(has_running.then(|| NOT_STOPPED.to_string())).collect::<Vec<_>>().join("\n")
 }

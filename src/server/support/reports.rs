@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
+pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;
 use crate::client::{AdminClient, AdminError};

@@ -43,6 +43,8 @@ const PUBLISH: Grant = Grant { to: &[Publisher, Owner, Operator, Root, Node], ne
 const CONSUME: Grant = Grant { to: &[Consumer, Owner, Operator, Root, Node], needs: &["consume"] };
 const CONSUME_OR_MANAGE: Grant =
     Grant { to: &[Consumer, Manager, Owner, Operator, Root, Node], needs: &["consume"] };
+const PUBLISH_OR_MANAGE: Grant =
+    Grant { to: &[Publisher, Manager, Owner, Operator, Root, Node], needs: &["publish"] };
 const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
 const CONSUME_AND_MANAGE: Grant =
     Grant { to: &[Owner, Operator, Root, Node], needs: &["consume", "manage"] };
@@ -105,6 +107,9 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("StartJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("Identities", orders(json!({"seqs": [1]})), VIEW),
         ("GiveUpJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
+        ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), PUBLISH_OR_MANAGE),
+        ("CancelJobs", orders(json!({"proxy": "bridge.x", "seqs": [1]})), MANAGE),
+        ("CancelJobById", orders(json!({"proxy": "missing", "id": "a"})), PUBLISH_OR_MANAGE),
         ("FindLetters", orders(json!({"filter": {}, "from": 1, "limit": 1})), CONSUME_OR_MANAGE),
         ("FindLetters", orders(json!({"filter": {"reason": "x"}, "from": 1, "limit": 1})), CONSUME),
         ("FindProxies", json!({"search": {}}), USERS),

@@ -701,4 +701,17 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn records(&channel: Name) -> Answer<RecordsReport> = Records {
         kind: Read, on: Leader, since: Some((17, "the report of records in memory")), needs: View(channel)
     }
+
+    /// Settles jobs as `skipped`, whether they wait or run. A worker that runs one can no longer renew its
+    /// lease or publish with it.
+    pub fn cancel_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>) -> Answer<JobsCancelled> = CancelJobs {
+        kind: Idempotent, on: Leader, since: Some((17, "`jobs cancel`")), needs: of_cancellation(channel, proxy)
+    }
+
+    /// Like `cancel_jobs`, for the pending job with this CloudEvents id. Without `from`, it looks at the running
+    /// jobs first. It searches one page of the backlog, so repeat it while the answer has `next`.
+    pub fn cancel_job_by_id(&channel: Name, &proxy: Name, id: String, from: Option<Seq>)
+        -> Answer<JobsCancelled> = CancelJobById {
+        kind: Idempotent, on: Leader, since: Some((17, "`jobs cancel`")), needs: of_cancellation(channel, proxy)
+    }
 }}}

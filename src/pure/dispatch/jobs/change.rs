@@ -1,10 +1,10 @@
-//! Retries a job, or gives it up, for an operator.
+//! Retries a job, cancels it or gives it up, for an operator or an application.
 
 use super::list::recorded_failures;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::window::State;
 use crate::dispatch::{Dispatcher, StateView};
-use crate::types::{Code, JobState, ProxyId, Rejection, Seq, SeqRange, Timestamp};
+use crate::types::{Code, JobState, Outcome, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 
 impl Dispatcher {
     /// Ends a job's lease or its wait for a retry, without counting a failure. The caller ends the
@@ -98,6 +98,30 @@ impl Dispatcher {
         self.recent_work.note(proxy, true, now);
         self.run_queue.wake(Owner::Proxy(proxy));
         Ok(())
+    }
+
+    /// Settles a pending event as `skipped`, whoever has it.
+    pub fn cancel_job(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+    ) -> Result<(), Rejection> {
+        self.check_unsettled(view, proxy, seq)?;
+        let queue = self.queue(view, proxy)?;
+        let range = SeqRange::one(seq);
+        queue.block_keys(view, range, queue.window.holds(seq));
+        queue.settle_by_policy(range, Outcome::Skipped);
+        self.run_queue.wake(Owner::Proxy(proxy));
+        Ok(())
+    }
+
+    /// The sequences of the events that are at consumers, in ascending order.
+    pub fn running_jobs(&self, proxy: ProxyId) -> Vec<Seq> {
+        let running = self.window_of(proxy).filter(|entry| entry.state.is_in_flight());
+        let mut seqs: Vec<Seq> = running.map(|entry| entry.seq).collect();
+        seqs.sort_unstable();
+        seqs
     }
 
     /// Whether the settlement of an event waits for its commit.

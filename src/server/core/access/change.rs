@@ -198,6 +198,10 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
         Request::GiveUpJobs { channel, proxy, .. } => {
             (Other("jobs"), "given_up", Some(channel), proxy)
         }
+        Request::CancelJobs { channel, proxy, .. }
+        | Request::CancelJobById { channel, proxy, .. } => {
+            (Other("jobs"), "cancelled", Some(channel), proxy)
+        }
         Request::StartJobs { channel, proxy, .. } => {
             (Other("jobs"), "started", Some(channel), proxy)
         }

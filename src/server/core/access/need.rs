@@ -201,6 +201,15 @@ fn of_creation<'a>(channel: &'a Name, proxy: &'a ProxySpec) -> Need<'a> {
     }
 }
 
+/// Whoever may enqueue a job may cancel it, but not what a bridge is to export.
+fn of_cancellation<'a>(channel: &'a Name, proxy: &Name) -> Need<'a> {
+    if is_of_bridge(proxy) {
+        manage(channel)
+    } else {
+        Need::AnyOf(&[Right::Publish, Right::Manage], channel)
+    }
+}
+
 /// An unnamed consumer removes its private proxy when it ends.
 fn of_removal<'a>(channel: &'a Name, proxy: &'a Name) -> Need<'a> {
     if proxy.is_own() { Need::OnProxy(CONSUME_OR_MANAGE, channel, proxy) } else { manage(channel) }

@@ -7,7 +7,7 @@ use super::connections::Client;
 use super::values::Values;
 use crate::core::system::limits::RECORD_BYTES_MAX;
 use crate::types::{Code, ExpectedLoss};
-use crate::wire::admin::{AdminServiceResponse as Response, SubjectCancelled};
+use crate::wire::admin::{AdminServiceResponse as Response, JobStage, SubjectCancelled};
 
 /// The most losses in one record.
 const LOSSES_MAX: usize = 8;
@@ -73,6 +73,10 @@ impl Record {
             Response::Purge(Ok(answer)) => self.set_dropped(answer.value.purged),
             Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
             Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
+            Response::CancelJobs(Ok(answer)) | Response::CancelJobById(Ok(answer)) => {
+                let cancelled = answer.value.jobs.iter().filter(|job| job.was != JobStage::Ended);
+                self.set_dropped(cancelled.count() as u64);
+            }
             Response::CancelSubject(Ok(answer)) | Response::CancelPending(Ok(answer)) => {
                 let SubjectCancelled { cancelled, forgotten, .. } = answer.value;
                 // The response names only the last of several cancelled events.

@@ -168,6 +168,10 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.retry_jobs(&channel, &proxy, seqs, false).await),
             GiveUpJobs { channel, proxy, seqs, reason } =>
                 call.changed(admin.give_up_jobs(call.principal, &channel, &proxy, seqs, reason).await),
+            CancelJobs { channel, proxy, seqs } =>
+                call.changed(admin.cancel_jobs(&channel, &proxy, seqs).await),
+            CancelJobById { channel, proxy, id, from } =>
+                call.changed(admin.cancel_job_by_id(&channel, &proxy, &id, from).await),
             FindLetters { channel, filter, from, limit } =>
                 call.read(admin.find_letters(call.principal, channel, filter, from, limit)).await,
             FindProxies { search } =>

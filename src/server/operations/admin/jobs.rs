@@ -10,8 +10,8 @@ use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome};
 use crate::transport::Net;
 use crate::types::{
-    Code, JobPage, JobQuery, JobState, Name, Outcome, Rejection, Seq, SeqRanges, Tenure, Timestamp,
-    limits,
+    Code, JobPage, JobQuery, JobState, Name, Outcome, ProxyId, Rejection, Seq, SeqRanges, Tenure,
+    Timestamp, limits,
 };
 use crate::wire::admin::JobsChanged;
 
@@ -151,11 +151,7 @@ impl<N: Net> AdminContext<N> {
             (changed, dispatcher.tenure())
         });
         let (mut changed, tenure) = begun.await.ok_or_else(no_longer_leader)?;
-        let begun = changed.done.clone();
-        let is_committed = move |dispatcher: &Dispatcher| {
-            !begun.iter().any(|seq| dispatcher.is_settling(id, *seq))
-        };
-        self.await_commit(tenure, is_committed).await?;
+        self.await_settlements(tenure, id, changed.done.clone()).await?;
         let checked = self.read_proxy(channel, name, |machine, found, proxy| {
             for seq in std::mem::take(&mut changed.done) {
                 changed.add(seq, check_given_up(machine, found, proxy, seq));
@@ -163,6 +159,19 @@ impl<N: Net> AdminContext<N> {
             Ok(changed)
         });
         checked.map_err(after_change)
+    }
+
+    /// Waits until none of these events has a settlement under way.
+    pub(super) async fn await_settlements(
+        &self,
+        tenure: Tenure,
+        proxy: ProxyId,
+        seqs: Vec<Seq>,
+    ) -> Result<(), Rejection> {
+        let is_committed = move |dispatcher: &Dispatcher| {
+            !seqs.iter().any(|seq| dispatcher.is_settling(proxy, *seq))
+        };
+        self.await_commit(tenure, is_committed).await
     }
 
     /// Waits until the dispatcher of `tenure` says that a change is committed. The request's deadline
@@ -185,7 +194,7 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-fn distinct(mut seqs: Vec<Seq>) -> Result<Vec<Seq>, Rejection> {
+pub(super) fn distinct(mut seqs: Vec<Seq>) -> Result<Vec<Seq>, Rejection> {
     let max = limits::JOBS_PER_REQUEST_MAX;
     if !(1..=max).contains(&(seqs.len() as u64)) {
         let message = format!("the request names {} jobs", seqs.len());

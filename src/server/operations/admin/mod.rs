@@ -24,6 +24,7 @@ mod backups;
 mod bridge_reports;
 mod bridges;
 mod call;
+mod cancellations;
 mod channels;
 mod clusters;
 mod connections;

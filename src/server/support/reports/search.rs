@@ -60,16 +60,21 @@ pub async fn explain_by_id(
     Ok(answer)
 }
 
+/// The filter that selects the events with this CloudEvents id.
+pub(crate) fn id_filter(id: &str) -> String {
+    // A text of the filter language cannot have a backslash before its own kind of quote.
+    let quote = if id.contains("\\'") { "\"" } else { "'" };
+    format!("id = {quote}{}{quote}", id.replace(quote, &quote.repeat(2)))
+}
+
 /// The sequences of the events with this id, each with its original one if it is a dead letter.
 async fn with_id(
     admin: &AdminClient<Network>,
     channel: &Name,
     id: &str,
 ) -> Result<Vec<(Seq, Option<Seq>)>, AdminError> {
-    // A text of the filter language cannot have a backslash before its own kind of quote.
-    let quote = if id.contains("\\'") { "\"" } else { "'" };
     let mut query = EventQuery::default();
-    query.filter = Some(format!("id = {quote}{}{quote}", id.replace(quote, &quote.repeat(2))));
+    query.filter = Some(id_filter(id));
     query.max = Some(SAME_ID_MAX);
     let mut next = Some(query);
     let mut found = Vec::new();

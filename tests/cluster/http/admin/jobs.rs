@@ -266,3 +266,51 @@ async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
     .await;
     cluster.audit().await;
 }
+
+#[tokio::test]
+async fn a_job_is_cancelled_in_any_state_and_its_worker_can_neither_renew_nor_publish() {
+    let (mut cluster, http, token) = with_jobs(3).await;
+    must(&cluster, "qos set default deletion_protection=true").await;
+    must(&cluster, "pub default done --id done").await;
+    assert!(settle(&http, json!({"ack": [pull(&http, 4).await]})).await);
+    script(&http, r#"
+        POST W/jobs/cancel {} -> 400
+        POST W/jobs/cancel {"seqs":[1],"id":"x"} -> 400
+        POST W/jobs/cancel {"seqs":[1,5]} -> 400 {"error":{"message":"~no event 5"}}
+        POST W/jobs/cancel {"id":"done"} -> 200 {"jobs":[]}
+        POST W/jobs/cancel {"id":"it's"} -> 200 {"jobs":[{"seq":2,"was":"waiting"}]}
+        POST W/jobs/cancel {"seqs":[1,3,4]} -> 200 {"jobs":[{"was":"running"},{"was":"waiting"},{"was":"ended","outcome":"acked"}]}
+    "#).await;
+    cluster.replace_leader().await;
+    let http = http_of(&cluster);
+    let renewed = http.json("POST", &format!("/v1{PROXY}/settle"), json!({"touch": [token]})).await;
+    assert_eq!(renewed.json(200)["results"][0]["error"]["code"], "already_settled");
+    let event = json!({"specversion": "1.0", "id": "1", "source": "/w", "type": "next"});
+    let ack = json!({"channel": "default", "proxy": "w", "token": token});
+    let body = json!({"ack": [ack], "publish": [{"channel": "default", "event": event}]});
+    http.json("POST", "/v1/transactions", body).await.json(409);
+    let again = must(&cluster, "jobs cancel default w 1").await;
+    assert_eq!(again["jobs"], json!([{"seq": 1, "was": "ended", "outcome": "skipped"}]));
+    let late = cluster.run(&["jobs", "cancel", "default", "w", "4"]).await;
+    assert_eq!(late.status.code(), Some(3), "{}", both(&late));
+    script(&http, r#"GET C/explain?seq=1 -> 200 {"proxies":[{"state":"skipped"}]}"#).await;
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_job_is_found_by_its_id_behind_a_sealed_backlog_and_frees_its_key() {
+    let cluster = secured_cluster(1, "event_records_max = 2000").await;
+    must(&cluster, "proxy create default w --qos order_by_key=true").await;
+    must(&cluster, "pub default first --key k --id first").await;
+    must(&cluster, "pub default filler --key k --count 9000").await;
+    must(&cluster, "pub default last --key k --id last").await;
+    let http = http_of(&cluster);
+    pull(&http, 1).await;
+    let waiting = must(&cluster, "jobs cancel default w --id last").await;
+    assert_eq!(waiting["jobs"], json!([{"seq": 9002, "was": "waiting"}]));
+    must(&cluster, "jobs cancel default w 2..900").await;
+    let running = must(&cluster, "jobs cancel default w --id first").await;
+    assert_eq!(running["jobs"], json!([{"seq": 1, "was": "running"}]));
+    pull(&http, 901).await;
+    cluster.audit().await;
+}

@@ -1,4 +1,4 @@
-//! A proxy's jobs: listing them, retrying or starting them, and giving them up.
+//! A proxy's jobs: listing them, retrying, starting or cancelling them, and giving them up.
 
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -9,9 +9,9 @@ use super::{Reply, ok, warned};
 use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::warning::Warned;
-use crate::adapters::http::{Api, Caller};
+use crate::adapters::http::{Api, ApiError, Caller};
 use crate::types::{JobPage, JobQuery, JobState, Name, limits};
-use crate::wire::admin::{Answer, JobsChanged};
+use crate::wire::admin::{Answer, JobsCancelled, JobsChanged};
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
@@ -19,6 +19,7 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(retry_jobs))
         .routes(routes!(start_jobs))
         .routes(routes!(give_up_jobs))
+        .routes(routes!(cancel_jobs))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -120,4 +121,37 @@ async fn give_up_jobs(
     Json(body): Json<GiveUpJobsRequest>,
 ) -> Reply {
     ok(&caller.admin().give_up_jobs(&channel, &proxy, body.seqs, body.reason).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"seqs": [1, 2]})))]
+struct CancelJobsRequest {
+    /// The sequences of the events. Give either these or `id`.
+    #[schema(min_items = 1, max_items = 1000)]
+    seqs: Option<Vec<u64>>,
+    /// The CloudEvents id of a job. It is looked for among the running jobs, and then in one page of the backlog.
+    id: Option<String>,
+    /// The `next` of the previous answer, to continue the search for `id`.
+    from: Option<u64>,
+}
+
+/// Cancel jobs, whether they wait or run
+///
+/// They become `skipped`. It needs the right `publish` or `manage`, and is safe to repeat.
+#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/cancel", tag = "proxies",
+    request_body(content = CancelJobsRequest, description = "The jobs."),
+    responses((status = 200, description = "What was found.", body = Answer<JobsCancelled>)))]
+async fn cancel_jobs(
+    caller: Caller,
+    Path((channel, proxy)): Path<(Name, Name)>,
+    Json(body): Json<CancelJobsRequest>,
+) -> Reply {
+    let admin = caller.admin();
+    match (body.seqs, body.id, body.from) {
+        (Some(seqs), None, None) => ok(&admin.cancel_jobs(&channel, &proxy, seqs).await?),
+        (None, Some(id), from) => ok(&admin.cancel_job_by_id(&channel, &proxy, id, from).await?),
+        _ => Err(ApiError::malformed("a cancellation names its jobs either by seqs or by id")
+            .hint(r#"send {"seqs":[17]} or {"id":"A-17"}; from belongs to id"#)),
+    }
 }
