@@ -27,7 +27,7 @@ from typing import Any
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 # The tests of the two packages, `documents.rs` and `first_day.rs` run these.
-TESTED_ELSEWHERE = {"django", "express", "fastapi", "http", "rust"}
+TESTED_ELSEWHERE = {"django", "fastapi", "http", "rust"}
 # These commands change nothing, so they are repeated until their output is there.
 LOOKING = ("cat ", "grep ", "aqueduct explain ", "aqueduct dead ls ")
 OUTPUT = "# → "
@@ -93,10 +93,10 @@ def prepare(blocks: list[tuple[str, str]], language: str, folder: Path) -> list[
     folder.mkdir()
     steps: list[Step] = []
     for index, (kind, code) in enumerate(blocks):
-        named = re.match(r"(?:#|//) (\w+\.\w+)\n", code)
+        named = re.match(r"(?:#|//) (\w+\.[\w.]+)\n", code)
         if kind == "sh":
             steps += shell_steps(code, language)
-        elif kind == language and named:
+        elif kind in (language, "js") and named:
             (folder / named[1]).write_text(code, "utf-8")
         elif kind == language:
             name = f"example{index}"
@@ -154,8 +154,10 @@ def prepare_all(root: Path, language: str, ports: dict[str, str]) -> dict[Path, 
     guides = {}
     for page in [*sorted(DOCS.glob("guides/*.md")), DOCS / "operate/teams.md"]:
         blocks = code_blocks(page, ports)
+        kinds = dict(blocks).keys()
         # Pages with only shell commands run once, together with Python.
-        if page.stem not in TESTED_ELSEWHERE and (language == "python" or "ts" in dict(blocks)):
+        is_followed = bool(kinds & {"ts", "js"}) if language == "ts" else "js" not in kinds
+        if page.stem not in TESTED_ELSEWHERE and is_followed:
             guides[root / page.stem] = prepare([connect, *blocks], language, root / page.stem)
     assert guides, "no guide was found"
     return guides
