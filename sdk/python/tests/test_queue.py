@@ -166,6 +166,9 @@ def test_the_right_to_publish_is_enough_once_the_queue_exists(
         queue = user.queue(name, **options)
         with pytest.raises(AqueductError, match="manage"):
             queue.enqueue(1)
+        client.ensure_channel(name, qos=options["channel_qos"])
+        with pytest.raises(AqueductError, match="consume"):  # no proxy would keep the job
+            queue.enqueue(1)
         client.queue(name, **options).ensure()
         assert queue.cancel(queue.enqueue(1)) == queue.cancel(queue.enqueue(2).id) == "waiting"
     assert caplog.text == ""

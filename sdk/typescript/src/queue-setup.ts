@@ -32,10 +32,12 @@ function channelPart(name: string, qos: Qos, defaults: Qos = {}): Part {
   };
 }
 
-function proxyPart(channel: string, qos: Qos): Part {
+function proxyPart(channel: string, qos: Qos, ofChannel: Qos): Part {
   const path = proxyPath(channel, QUEUE.proxy);
   const ensure: Part["ensure"] = (send, qos, update) => ensureProxy(send, path, { qos, update, start: "all" });
-  return { report: path, qos, defaults: QUEUE.qos, ensure };
+  // A proxy's own default would hide what the program has given for the channel.
+  const defaults = Object.fromEntries(Object.entries(QUEUE.qos).filter(([name]) => !(name in ofChannel)));
+  return { report: path, qos, defaults, ensure };
 }
 
 /** Resolves with the refusal of a call if it has one of these statuses. */
@@ -63,10 +65,8 @@ export class QueueSetup {
     const { keepResults, qos, channelQos, update } = given(options, ["keepResults", "qos", "channelQos", "update"]);
     checkType("update", update, "boolean");
     this.#update = update;
-    this.#parts = [
-      channelPart(name, givenEntries("channelQos", channelQos)),
-      proxyPart(name, givenEntries("qos", qos)),
-    ];
+    const ofChannel = givenEntries("channelQos", channelQos);
+    this.#parts = [channelPart(name, ofChannel), proxyPart(name, givenEntries("qos", qos), ofChannel)];
     if (keepResults === undefined) return;
     if (typeof keepResults !== "string" && typeof keepResults !== "number") {
       throw new TypeError('keepResults must be a duration, such as "1d", or a number of milliseconds');

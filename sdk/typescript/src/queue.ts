@@ -7,7 +7,7 @@ import { AqueductError, OutcomeUnknown, Snooze } from "./errors.js";
 import type { Accepted, EventOptions, Job, NewEvent, QueueJob } from "./events.js";
 import type { Nodes, Send } from "./nodes.js";
 import { QueueSetup } from "./queue-setup.js";
-import { identify, progress, result, type ResultOptions } from "./results.js";
+import { checkOwn, identify, progress, result, type ResultOptions } from "./results.js";
 import { QUEUE, unknownTypeSnoozeMs } from "./rules.js";
 import { backlogOf, reportRequest, type Backlog, type Qos } from "./settings.js";
 import { WORK_OPTIONS, type WorkOptions, type WorkSource } from "./work-options.js";
@@ -127,6 +127,7 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   async result(job: Accepted | string, options?: Pick<ResultOptions, "waitMs" | "signal">): Promise<Result> {
     const { nodes, send } = this.#backend;
     const path = this.#resultsPath();
+    checkOwn(job, this.name);
     const all = { ...given(options, ["waitMs", "signal"]), channel: this.name, proxy: QUEUE.proxy };
     return await this.#guard(() => result<Result>(nodes, send, path, job, all, true));
   }
@@ -134,10 +135,12 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   async progress<T = unknown>(job: Accepted | string): Promise<T | undefined> {
     const { nodes, send } = this.#backend;
     const path = this.#resultsPath();
+    checkOwn(job, this.name);
     return await this.#guard(() => progress<T>(nodes, send, path, job, this.name));
   }
 
   async cancel(job: Accepted | string): Promise<"waiting" | "running" | "ended"> {
+    checkOwn(job, this.name);
     const { id, seq } = identify(job);
     const request = {
       method: "POST",

@@ -80,6 +80,13 @@ export function identify(job: Accepted | string): { id: string; seq?: number; ac
   return { id: distinctText("the job's id", accepted?.id ?? job), seq: accepted?.seq ?? undefined, accepted };
 }
 
+/** Refuses the job of another queue, whose sequence would name a wrong job here. */
+export function checkOwn(job: Accepted | string, queue: string): void {
+  const channel = typeof job === "object" ? channels.get(job) : undefined;
+  if (channel !== undefined && channel !== queue)
+    throw new TypeError(`this job is of '${channel}', and not of the queue '${queue}'`);
+}
+
 /** The answer or the refusal: the caller may lack the right to read the job, and the channel may retain it no more. */
 async function ask<A>(send: Send, request: Request, signal?: AbortSignal): Promise<A | AqueductError> {
   try {

@@ -283,6 +283,21 @@ testIn([MEMORY], "progress without a channel of results is logged once", async (
   assert.deepEqual([logged.length, count(logged, /give the queue keepResults/)], [1, 1]);
 });
 
+testIn([MEMORY], "the job of another queue is refused", async ({ client, name }) => {
+  const job = await client.queue(name).enqueue(1);
+  const other = client.queue(`${name}2`, KEEP);
+  await other.enqueue(1);
+  for (const call of ["cancel", "result", "progress"]) await assert.rejects(other[call](job), /not of the queue/);
+});
+
+testIn([MEMORY], "a default does not hide a property of the channel", async ({ client, name }) => {
+  const queue = client.queue(name, { channelQos: { max_deliveries: 2 } });
+  await queue.enqueue(1);
+  let runs = 0;
+  await queue.work(() => Promise.reject(new Error(`run ${++runs}`)), drain);
+  assert.equal(runs, 2);
+});
+
 test("a hand-made delivery has progress and a signal, and can be interrupted", () => {
   const job = makeDelivery(1);
   job.progress(0.5);

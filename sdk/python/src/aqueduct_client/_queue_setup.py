@@ -57,18 +57,15 @@ class QueueSetup:
         await self._ensure(f"the channel {self.name!r}", channel, {}, self._channel_qos)
         # A proxy's own default would hide what the caller has given for the channel.
         defaults = {name: of for name, of in QUEUE_QOS.items() if name not in self._channel_qos}
-        parts: list[tuple[str, Ensure, Qos, Qos]] = [
-            (f"the proxy of {self.name!r}", partial(self._proxy, session), defaults, self._qos)
-        ]
+        proxy = partial(self._proxy, session)
+        await self._ensure(f"the proxy of {self.name!r}", proxy, defaults, self._qos)
         if self.results is not None:
             results = partial(_admin.ensure_channel, session, self.results)
             what = f"the channel {self.results!r}"
-            parts.append((what, results, {"history_events": 0}, self._results_qos))
-        for part in parts:
             try:
-                await self._ensure(*part)
+                await self._ensure(what, results, {"history_events": 0}, self._results_qos)
             except AqueductError as error:
-                # A user who only enqueues needs neither. Calls that do are refused themselves.
+                # A user who only enqueues does not need it. Calls that do are refused themselves.
                 if not _lacks_right(error):
                     raise
         self._is_ensured = True
