@@ -146,6 +146,11 @@ def test_a_default_does_not_hide_a_property_of_the_channel() -> None:
     assert client.dead_letters("mails")[0].reason.startswith("max deliveries (2)")
 
 
+def test_none_is_not_taken_for_an_id() -> None:
+    with pytest.raises(TypeError, match="not None"):
+        MemoryClient().queue("mails").cancel(None)  # type: ignore[arg-type]
+
+
 def test_a_removed_queue_is_created_again(cluster: Cluster, client: Client, name: str) -> None:
     queue = client.queue(name)
     queue.enqueue(1)

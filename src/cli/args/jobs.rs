@@ -62,7 +62,7 @@ Examples:
         #[command(flatten)]
         of: ProxyName,
         /// Up to 1,000 sequences as shown by `jobs ls`: single (17) or inclusive ranges (20..25).
-        #[arg(required_unless_present = "id", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
+        #[arg(required_unless_present = "id", value_name = "SEQ", value_delimiter = ',', value_parser = range_not_id)]
         seqs: Vec<SeqRange>,
         /// The job's id. It is looked for among the running jobs, and then in the backlog.
         #[arg(long, conflicts_with = "seqs", allow_hyphen_values = true)]
@@ -97,4 +97,8 @@ fn state(text: &str) -> Result<JobState, String> {
         .into_iter()
         .find(|state| state.as_str().eq_ignore_ascii_case(text.trim()))
         .ok_or_else(|| "use running, retrying or delayed".into())
+}
+
+fn range_not_id(text: &str) -> Result<SeqRange, String> {
+    range(text).map_err(|why| format!("{why}; give an id with --id"))
 }

@@ -47,7 +47,7 @@ pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
                 Some(id) => cancel_by_id(&admin, of, id).await?,
                 None => admin.cancel_jobs(&of.channel, &of.name, expand(seqs)?).await?,
             };
-            output::result(common.output, &answer, |answer| cancelled_text(&answer.value));
+            output::result(common.output, &answer, |answer| cancelled_text(of, &answer.value));
             let jobs = &answer.value.jobs;
             // A job that is skipped may have been cancelled by an earlier try of this command.
             let is_skipped = jobs
@@ -199,10 +199,10 @@ fn changed_text(changed: &JobsChanged, verb: &str, note: &str) -> String {
     done.chain(refused).chain(note).collect::<Vec<_>>().join("\n")
 }
 
-fn cancelled_text(cancelled: &JobsCancelled) -> String {
+fn cancelled_text(of: &ProxyName, cancelled: &JobsCancelled) -> String {
     if cancelled.jobs.is_empty() {
-        return "no job with this id is pending; `aqueduct explain CHANNEL --id ID` says what became of it"
-            .into();
+        let explain = format!("aqueduct explain {} --id ID", of.channel);
+        return format!("no job with this id is pending; `{explain}` says what became of it");
     }
     let lines = cancelled.jobs.iter().map(|job| match (job.was, job.outcome) {
         (JobStage::Waiting, _) => format!("{}: cancelled while it was waiting", job.seq),

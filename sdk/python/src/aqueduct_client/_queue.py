@@ -122,6 +122,8 @@ class _Calls:
 
     def _check_own(self, job: Accepted | str) -> None:
         """The sequence of another queue's job would name a wrong job here."""
+        if job is None:
+            raise TypeError("a job must be what `enqueue` has returned, or an id, not None")
         channel = getattr(job, "_channel", None)
         if channel is not None and channel_name(channel) != self.name:
             raise ValueError(f"this job is of {channel!r}, and not of the queue {self.name!r}")

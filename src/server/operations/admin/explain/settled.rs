@@ -36,7 +36,7 @@ impl Case<'_> {
             RecordedOutcome::Known(Outcome::Expired) => self.expired(),
             RecordedOutcome::Known(Outcome::Discarded) => self.discarded(),
             RecordedOutcome::Known(Outcome::DeadLettered) => self.dead_lettered(),
-            RecordedOutcome::Known(Outcome::Skipped) => self.skipped(seq),
+            RecordedOutcome::Known(Outcome::Skipped) => self.skipped(),
             RecordedOutcome::AckedOrFiltered { selection_unchanged: true } => self.evaluated(),
             RecordedOutcome::AckedOrFiltered { selection_unchanged: false } => {
                 self.acked_or_filtered("the subscription has changed since it was accepted")
@@ -176,30 +176,33 @@ impl Case<'_> {
         explanation
     }
 
-    fn skipped(&self, seq: Seq) -> ProxyExplanation {
+    fn skipped(&self) -> ProxyExplanation {
         if self.channel.is_cancelled {
             let reason = "The event was cancelled, or a later event of its subject replaced it.";
             return self.say(EventState::Skipped, "cancelled", reason.into());
         }
         let by = match self.channel.slot {
             _ if self.channel.is_superseded => {
-                "A newer event of its subject superseded it, or a purge or a seek passed over it."
+                "A newer event of its subject superseded it, it was cancelled, or a purge or a seek \
+                 passed over it."
             }
             Some(slot) if slot.mark.again => {
-                "It is a dead letter that was replayed for another proxy, or a purge or a seek \
-                 passed over it."
+                "It is a dead letter that was replayed for another proxy, it was cancelled, or a \
+                 purge or a seek passed over it."
             }
             _ if is_of_bridge(&self.proxy.name) => {
                 "It was purged, or the bridge would have sent it back to where it came from."
             }
-            Some(_) => "A purge or a seek passed over it, or a move task took it.",
+            Some(_) => {
+                "It was cancelled, a purge or a seek passed over it, or a move task took it."
+            }
             None => {
                 "A purge or a seek passed over it, it was cancelled, replaced or moved, it was a replay for \
                  another proxy, or it was gone before the proxy could get it."
             }
         };
-        let reason = format!("The event was skipped. {by}{}", self.how_to_seek(seq));
-        self.say(EventState::Skipped, "skipped", reason)
+        // Somebody wanted this, so there is no advice to seek, which would also repeat later jobs.
+        self.say(EventState::Skipped, "skipped", format!("The event was skipped. {by}"))
     }
 
     fn not_recorded(&self) -> ProxyExplanation {

@@ -323,7 +323,7 @@ fn rare_outcomes_give_their_cause_where_it_is_known() {
     check_all(
         known(Outcome::Skipped),
         Some(SEQ),
-        &[(|_| (), "skipped/skipped: A purge or a seek")],
+        &[(|_| (), "skipped/skipped: It was cancelled, a purge or a seek")],
     );
     check_all(
         known(Outcome::Discarded),
