@@ -106,6 +106,7 @@ async fn transactions_schedules_and_subjects_hold_through_failovers() {
 
 /// Each round is played once, however short the run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn certificates_and_their_ca_change_under_load() {
     let _turn = BUSY.lock().await;
     let dir = tempfile::tempdir().unwrap();
@@ -121,6 +122,7 @@ async fn certificates_and_their_ca_change_under_load() {
 
 /// Each round is played once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn an_orchestrator_wipes_moves_and_restarts_nodes() {
     let _turn = BUSY.lock().await;
     let dir = tempfile::tempdir().unwrap();
