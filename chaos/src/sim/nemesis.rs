@@ -20,23 +20,25 @@ const REMOVAL_MAX_MS: u64 = 3_000;
 
 /// Spawns a task for each fault of the schedule. Each fault undoes itself.
 ///
-/// Returns the number of power cuts at a removal that have not ended. They can come seconds after their
-/// time in the schedule.
+/// Returns the number of power cuts at a removal, and of full disks, that have not ended. The former can
+/// come seconds after their time in the schedule. Under the latter, nodes are up for moments only.
 pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) -> Arc<AtomicUsize> {
-    let open_cuts = Arc::new(AtomicUsize::new(0));
+    let open_faults = Arc::new(AtomicUsize::new(0));
     // An edit must not be recorded as a fault, which would excuse duplicates.
     for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
-        let open_cuts = open_cuts.clone();
-        let cuts = usize::from(matches!(timed.step, Step::CutPowerAtRemoval { .. }));
-        open_cuts.fetch_add(cuts, Ordering::Relaxed);
+        let open_faults = open_faults.clone();
+        let is_awaited =
+            matches!(timed.step, Step::CutPowerAtRemoval { .. } | Step::FullDisk { .. });
+        let count = usize::from(is_awaited);
+        open_faults.fetch_add(count, Ordering::Relaxed);
         executor::spawn(async move {
             executor::sleep(Duration::from_millis(timed.at_ms)).await;
             cluster.suffer(timed.step).await;
-            open_cuts.fetch_sub(cuts, Ordering::Relaxed);
+            open_faults.fetch_sub(count, Ordering::Relaxed);
         });
     }
-    open_cuts
+    open_faults
 }
 
 fn ms(millis: u64) -> Duration {

@@ -201,14 +201,14 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     running.watch(&probe_and_control, &slots, ASK_EVERY, ASK_EVERY);
     running.operate(&probe_and_control);
     phase(Phase::Faults);
-    let open_cuts = schedule_faults(&cluster, &plan.steps);
+    let open_faults = schedule_faults(&cluster, &plan.steps);
     schedule_edits(&cluster, plan);
     watch_stalled_leader(&cluster, plan, &scribe);
     if violation_within(&scribe, plan.faults_for()).await {
         return Ended::Alarmed;
     }
-    if !until(converge_max(&cluster), || open_cuts.load(Ordering::Relaxed) == 0).await {
-        return Ended::Stuck(format!("a power cut does not end: {}", cluster.describe()));
+    if !until(converge_max(&cluster), || open_faults.load(Ordering::Relaxed) == 0).await {
+        return Ended::Stuck(format!("a fault does not end: {}", cluster.describe()));
     }
     if let Err(what) = heal(&cluster, plan.seed.is_multiple_of(2)).await {
         return if scribe.has_violation() { Ended::Alarmed } else { Ended::Stuck(what) };
