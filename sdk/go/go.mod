@@ -1,0 +1,3 @@
+module aqueduct.invalid/aqueduct
+
+go 1.21

@@ -1,0 +1,187 @@
+package aqueduct
+
+// A worker's leases: they are renewed until they are settled.
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// verdict is what becomes of an event. Without an action, nothing is sent.
+type verdict struct {
+	action  string
+	DelayMs int64  `json:"delay_ms,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+	BackOff bool   `json:"back_off,omitempty"`
+}
+
+type settled struct {
+	warned
+	Results []itemResult
+	count   int
+}
+
+func (s *settled) isOfNode() bool { return len(s.Results) == s.count }
+
+func (w *worker) forget(t *task) {
+	w.locked(func() {
+		delete(w.leases, t)
+		delete(w.started, t)
+	})
+	notify(w.changed)
+}
+
+// settle outlasts an outage, after which an unsettled job would run again. It returns whether the job is settled.
+func (w *worker) settle(t *task, v verdict) bool {
+	defer w.forget(t)
+	if v.action == "" {
+		return false
+	}
+	if v.action == "release" {
+		<-w.pullsClosed
+	}
+	t.isEnding.Store(true)
+	// The key is the request up to its tokens, so equal verdicts share one.
+	key := jsonOf(v)
+	if key = key[:len(key)-1]; len(key) > 1 {
+		key = append(key, ',')
+	}
+	key = fmt.Appendf(key, "%q:", v.action)
+	e := w.client.repeat(w.settling, NoLimit, func(ctx context.Context) *Error {
+		_, e := w.settlements.do(ctx, string(key), t.Token, 1, len(t.Token))
+		return e
+	})
+	if e != nil {
+		w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
+	}
+	return e == nil
+}
+
+func (w *worker) settleRequest(body []byte, answer *settled) request {
+	// A load balancer may pick a node that hangs several times before the lease ends.
+	silence := min(max(w.renewalInterval()/2, 500*time.Millisecond), silenceMax)
+	return request{method: "POST", path: w.path + "/settle", body: body, silence: silence, into: answer}
+}
+
+func (w *worker) sendSettlement(key string, parts []*part[string, struct{}]) {
+	tokens := make([]string, len(parts))
+	for i, p := range parts {
+		tokens[i] = p.in
+	}
+	answer := &settled{count: len(parts)}
+	e := w.client.attempt(w.settling, w.settleRequest(fmt.Appendf(nil, "%s%s}", key, jsonOf(tokens)), answer))
+	for i, p := range parts {
+		if e == nil && answer.Results[i].Error != nil && answer.Results[i].Error.Code != "already_settled" {
+			p.finish(struct{}{}, answer.Results[i].Error.ofItem())
+		} else {
+			p.finish(struct{}{}, e)
+		}
+	}
+}
+
+func (w *worker) renewalInterval() time.Duration {
+	return max(renewalInterval(time.Duration(w.lease.Load()), !w.options.NoInterrupt), time.Millisecond)
+}
+
+func (w *worker) renewLeases() {
+	interval := w.renewalInterval()
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-w.settling.Done():
+			return
+		case <-ticker.C:
+			w.renewUntilAnswered()
+		case <-w.leaseChanged:
+			// Renewals never get rarer, because leases of the former length may be held.
+			interval = min(interval, w.renewalInterval())
+			ticker.Reset(interval)
+			w.renewUntilAnswered()
+		}
+	}
+}
+
+// renewUntilAnswered asks another node every second, because a new leader waits only five for a renewal.
+// Earlier renewals stay open, because the cluster may only be slow.
+func (w *worker) renewUntilAnswered() {
+	ctx, answered := context.WithCancel(w.settling)
+	defer answered()
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	for ctx.Err() == nil {
+		n := w.client.current.Load()
+		turn, next := context.WithTimeout(ctx, time.Second)
+		spawn(&renewals, func() {
+			if w.renew(ctx) {
+				answered()
+			} else if sleep(turn, tick) {
+				next()
+			}
+		})
+		<-turn.Done()
+		if turn.Err() == context.DeadlineExceeded {
+			w.client.leave(n)
+		}
+		next()
+	}
+}
+
+// renew returns whether each lease is now renewed, or known to be lost.
+func (w *worker) renew(ctx context.Context) bool {
+	var tasks []*task
+	w.locked(func() {
+		for t := range w.leases {
+			tasks = append(tasks, t)
+		}
+	})
+	isComplete := true
+	for len(tasks) > 0 {
+		some := tasks[:min(len(tasks), 10_000)]
+		tasks = tasks[len(some):]
+		tokens := make([]string, len(some))
+		for i, t := range some {
+			tokens[i] = t.Token
+		}
+		body := object{"touch": tokens, "lease_ms": time.Duration(w.lease.Load()).Milliseconds(), "consumer": w.name}
+		answer := &settled{count: len(some)}
+		e := w.client.attempt(ctx, w.settleRequest(jsonOf(body), answer))
+		if e != nil && !e.isFinal {
+			if ctx.Err() == nil {
+				w.client.warn("leases could not be renewed; trying again", "error", e)
+			}
+			return false
+		}
+		for i, t := range some {
+			var refusal *problem
+			if e != nil {
+				refusal = &problem{Code: e.Code, Message: e.Message}
+			} else {
+				refusal = answer.Results[i].Error
+			}
+			repeat, interruption := afterRenewal(refusal)
+			isComplete = isComplete && !repeat
+			if interruption != nil && !t.isEnding.Load() {
+				w.lose(t, interruption, refusal.Message)
+			}
+		}
+	}
+	return isComplete
+}
+
+func (w *worker) lose(t *task, interruption error, message string) {
+	var wasHeld bool
+	w.locked(func() {
+		_, wasHeld = w.leases[t]
+		delete(w.leases, t)
+	})
+	if !wasHeld {
+		return
+	}
+	if !w.options.NoInterrupt {
+		t.interrupt(interruption)
+	}
+	w.client.log.Warn("a job is no longer this worker's", w.fields(t, "cause", interruption, "reason", message)...)
+}

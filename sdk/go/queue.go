@@ -1,0 +1,218 @@
+package aqueduct
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+)
+
+// QueueOptions are the settings of a queue.
+type QueueOptions struct {
+	_ struct{}
+	// KeepResults keeps results and progress for so long, in the channel NAME.results.
+	KeepResults time.Duration
+	// QoS has properties of the proxy "workers". By default a job has 25 attempts, with delays that double up to an hour.
+	QoS QoS
+	// ChannelQoS has properties of the channel.
+	ChannelQoS QoS
+	// Update changes the given settings if they differ. Without it, a difference is only logged.
+	Update bool
+}
+
+// Queue is a job queue: a channel with the proxy "workers". Its jobs have data of the type T. Goroutines may share it.
+type Queue[T any] struct {
+	client        *Client
+	name, results string
+	parts         []queuePart
+	update        bool
+}
+
+// queuePart is a channel or the proxy of a queue.
+type queuePart struct {
+	path, report, start string
+	qos, defaults       QoS
+	isOptional          bool // A user who only enqueues needs no right on it.
+}
+
+// JobState is the state in which [Queue.Cancel] has found a job.
+type JobState string
+
+// The states of a job.
+const (
+	JobWaiting JobState = "waiting"
+	JobRunning JobState = "running"
+	JobEnded   JobState = "ended"
+)
+
+// NewQueue returns a queue, and creates those of its parts that are missing.
+func NewQueue[T any](ctx context.Context, client *Client, name string, options *QueueOptions) (*Queue[T], error) {
+	o := or(options, &QueueOptions{})
+	if name == "" || o.KeepResults < 0 {
+		return nil, errors.New("aqueduct: a queue's name must not be empty, and KeepResults must not be negative")
+	}
+	defaults := queueQoS()
+	// A proxy's own default would hide what the program has given for the channel.
+	maps.DeleteFunc(defaults, func(name string, _ any) bool { return o.ChannelQoS[name] != nil })
+	proxy := proxyPath(name, queueProxy)
+	q := &Queue[T]{client: client, name: name, update: o.Update, parts: []queuePart{
+		{path: channelPath(name), report: channelPath(name) + "/qos", qos: maps.Clone(o.ChannelQoS)},
+		{path: proxy, report: proxy, start: "all", qos: maps.Clone(o.QoS), defaults: defaults},
+	}}
+	if o.KeepResults > 0 {
+		q.results = name + ".results"
+		q.parts = append(q.parts, queuePart{
+			path: channelPath(q.results), report: channelPath(q.results) + "/qos", isOptional: true,
+			qos: QoS{"keep_last": true, "keep_last_age": o.KeepResults}, defaults: QoS{"history_events": 0},
+		})
+	}
+	if e := q.ensure(ctx, client.call); e != nil {
+		return nil, e
+	}
+	return q, nil
+}
+
+func (q *Queue[T]) ensure(ctx context.Context, call caller) *Error {
+	for _, p := range q.parts {
+		_, e := call.report(ctx, p.report)
+		if e.has(403) {
+			continue // The user may still have the right for its own call, which otherwise says what is lacking.
+		}
+		if e.has(404) {
+			all := QoS{}
+			maps.Copy(all, p.defaults)
+			maps.Copy(all, p.qos)
+			e = call.ensure(ctx, p.path, ProxyOptions{QoS: all, Start: p.start})
+			if e == nil || e.has(403) && p.isOptional {
+				continue
+			}
+			if strings.HasSuffix(e.Code, "_exists") {
+				e = nil // Another process has just created it.
+			}
+		}
+		if e == nil && len(p.qos) > 0 {
+			e = call.ensure(ctx, p.path, ProxyOptions{QoS: p.qos, Start: p.start, Update: q.update})
+			if e.has(403, 409) {
+				q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, e.Message),
+					"hint", "to change them, give it Update, as a user with the right manage")
+				continue
+			}
+		}
+		if e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+// guarded creates the queue once more if a call finds it removed.
+func guarded[T, R any](ctx context.Context, q *Queue[T], call func() (R, error)) (R, error) {
+	result, err := call()
+	var e *Error
+	if !errors.As(err, &e) || e.Code != "unknown_channel" || e.isUnknown {
+		return result, err
+	}
+	if e := q.ensure(ctx, q.client.call); e != nil {
+		return result, e
+	}
+	return call()
+}
+
+// Name returns the name of the queue's channel, to which a handler can publish a follow-up.
+func (q *Queue[T]) Name() string { return q.name }
+
+// Enqueue adds a job, as [Client.Publish] does.
+func (q *Queue[T]) Enqueue(ctx context.Context, data T, options *PublishOptions) (Accepted, error) {
+	return guarded(ctx, q, func() (Accepted, error) { return q.client.Publish(ctx, q.name, data, options) })
+}
+
+// EnqueueBatch adds up to 1,000 jobs, as [Client.PublishBatch] does.
+func (q *Queue[T]) EnqueueBatch(ctx context.Context, jobs []Message[T]) ([]Accepted, error) {
+	messages := make([]Message[any], len(jobs))
+	for i, job := range jobs {
+		messages[i] = Message[any]{Data: job.Data, Options: job.Options}
+	}
+	return guarded(ctx, q, func() ([]Accepted, error) { return q.client.PublishBatch(ctx, q.name, messages) })
+}
+
+// Work runs the queue's jobs, as the function [Work] does.
+func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOptions) error {
+	if handler == nil {
+		return errors.New("aqueduct: the handler is nil")
+	}
+	o := *or(options, &WorkOptions{})
+	o.JobTimeout = or(o.JobTimeout, queueJobTimeout)
+	o.StopTimeout = or(o.StopTimeout, queueStopTimeout)
+	w := &worker{client: q.client, channel: q.name, proxy: queueProxy, handle: handler.run, isOfQueue: true}
+	e := q.ensure(ctx, q.client.insist)
+	if e == nil && q.results != "" {
+		w.results = newResultWriter(q.client, q.results)
+		defer w.results.cancel()
+		// Without this channel, or a right on it, every result would be dropped.
+		_, e = caller(q.client.insist).report(ctx, channelPath(q.results)+"/qos")
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	if e != nil {
+		return e
+	}
+	return w.run(ctx, o)
+}
+
+// Backlog counts the jobs that have not ended.
+func (q *Queue[T]) Backlog(ctx context.Context) (Backlog, error) {
+	return guarded(ctx, q, func() (Backlog, error) { return q.client.Backlog(ctx, q.name, queueProxy) })
+}
+
+// own refuses the job of another queue, whose sequence would name a wrong job here.
+func (q *Queue[T]) own(job Accepted) (Accepted, error) {
+	if job.Channel = or(job.Channel, q.name); job.Channel != q.name {
+		return job, fmt.Errorf("aqueduct: this job is of %q, and not of the queue %q", job.Channel, q.name)
+	}
+	if job.ID == "" {
+		return job, errors.New("aqueduct: the job has no ID; give what Enqueue has returned, or Accepted{ID: id}")
+	}
+	return job, nil
+}
+
+type cancelled struct {
+	warned
+	Jobs []struct{ Was JobState }
+	Next uint64
+}
+
+func (c *cancelled) isOfNode() bool { return c.Jobs != nil }
+
+// Cancel cancels a job, and returns the state that it was in. An id that no pending job has counts as ended.
+func (q *Queue[T]) Cancel(ctx context.Context, job Accepted) (JobState, error) {
+	job, err := q.own(job)
+	if err != nil {
+		return "", err
+	}
+	body := object{"id": job.ID}
+	if job.Seq != 0 {
+		body = object{"seqs": []uint64{job.Seq}}
+	}
+	for {
+		answer, err := guarded(ctx, q, func() (*cancelled, error) {
+			answer := &cancelled{}
+			path := proxyPath(q.name, queueProxy) + "/jobs/cancel"
+			return answer, q.client.call(ctx, request{method: "POST", path: path, body: jsonOf(body), into: answer}).orNil()
+		})
+		if err != nil {
+			return "", err
+		}
+		for _, found := range answer.Jobs {
+			if found.Was != JobEnded {
+				return found.Was, nil
+			}
+		}
+		if len(answer.Jobs) > 0 || answer.Next == 0 {
+			return JobEnded, nil
+		}
+		body["from"] = answer.Next
+	}
+}

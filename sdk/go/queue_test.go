@@ -1,0 +1,260 @@
+package aqueduct
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestEachEndingHasItsVerdict(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[string](r, QoS{"max_deliveries": 1})
+	check(r.EnsureChannel(r.ctx, r.name+"-next", nil))
+	work(r, q, &WorkOptions{Concurrency: 8}, func(ctx context.Context, job *Job[string]) error {
+		check(job.Publish(ctx, r.name+"-next", job.Data, nil))
+		switch job.Data {
+		case "error":
+			return errors.New("broken")
+		case "panic":
+			panic("at the disco")
+		case "exit":
+			runtime.Goexit()
+		case "retry":
+			return Retry(time.Millisecond)
+		case "give up":
+			return fmt.Errorf("wrapped: %w", GiveUp(errors.New("hopeless")))
+		case "lost follow-up":
+			return job.Publish(ctx, r.name+"-missing", 1, nil)
+		case "bad result":
+			job.SetResult(func() {})
+		case "large result":
+			job.SetResult(strings.Repeat("x", 2<<20))
+		case "snooze":
+			if job.SetResult(job.Attempt); job.Attempt == 1 {
+				return Snooze(time.Millisecond)
+			}
+		}
+		return nil
+	})
+	for data, reason := range map[string]string{
+		"error": "broken", "panic": "panic: at the disco", "exit": "Goexit", "retry": "asked for a retry", "give up": "wrapped: hopeless",
+		"lost follow-up": "-missing", "bad result": "could not be stored", "large result": "could not be stored",
+	} {
+		err := q.Result(r.ctx, must(q.Enqueue(r.ctx, data, nil)), nil)
+		says(t, err, reason)
+		equal(t, errors.As(err, new(*JobFailedError)), true)
+	}
+	var attempt int
+	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, "snooze", nil)), &attempt))
+	equal(t, attempt, 2)
+	followUps := map[string]int{}
+	for _, e := range r.history(r.name + "-next") {
+		followUps[string(e.Body)]++
+	}
+	equal(t, followUps, map[string]int{"bad result": 1, "large result": 1, "snooze": 1})
+}
+
+func TestACancellationReachesTheHandler(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, QoS{"ack_wait": "4s"})
+	causes := make(chan error, 1)
+	work(r, q, nil, func(ctx context.Context, job *Job[int]) error {
+		job.Progress(1)
+		job.Progress(2)
+		<-ctx.Done()
+		causes <- context.Cause(ctx)
+		return nil
+	})
+	first := must(q.Enqueue(r.ctx, 1, nil))
+	until(t, "the last progress is stored", func() bool {
+		var progress int
+		return must(q.Progress(r.ctx, first, &progress)) && progress == 2
+	})
+	second := must(q.Enqueue(r.ctx, 2, nil))
+	equal(t, must(q.Progress(r.ctx, second, nil)), false)
+	equal(t, must(q.Cancel(r.ctx, Accepted{ID: second.ID})), JobWaiting)
+	equal(t, must(q.Cancel(r.ctx, first)), JobRunning)
+	is(t, receive(t, causes), ErrJobCancelled)
+	equal(t, must(q.Cancel(r.ctx, first)), JobEnded)
+	equal(t, errors.As(q.Result(r.ctx, first, nil), new(*JobFailedError)), true)
+	_, err := q.Cancel(r.ctx, Accepted{Channel: "other", ID: "1", Seq: 1})
+	says(t, err, "not of the queue")
+}
+
+func TestATimeoutFreesThePlaceOfAHandlerThatHangs(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, QoS{"max_deliveries": 1})
+	contexts := make(chan context.Context, 2)
+	work(r, q, &WorkOptions{JobTimeout: 50 * time.Millisecond}, func(ctx context.Context, _ *Job[int]) error {
+		contexts <- ctx
+		<-r.ctx.Done()
+		return nil
+	})
+	for i := 0; i < 2; i++ {
+		says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, i, nil)), nil), "took more than 50ms")
+		is(t, context.Cause(receive(t, contexts)), ErrJobTimeout)
+	}
+}
+
+func TestAStopWaitsForHandlersAndThenGivesTheirJobsBack(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[string](r, QoS{"max_deliveries": 1})
+	jobs := must(q.EnqueueBatch(r.ctx, []Message[string]{{Data: "finishes"}, {Data: "obeys"}, {Data: "hangs"}}))
+	var begun sync.WaitGroup
+	begun.Add(3)
+	stopping, stop := context.WithCancel(r.ctx)
+	defer stop()
+	causes := make(chan error, 1)
+	check(q.Work(stopping, func(ctx context.Context, job *Job[string]) error {
+		begun.Done()
+		begun.Wait()
+		stop()
+		switch job.Data {
+		case "obeys":
+			<-ctx.Done()
+			causes <- context.Cause(ctx)
+		case "hangs":
+			<-r.ctx.Done()
+		}
+		return ctx.Err()
+	}, &WorkOptions{Concurrency: 4, StopTimeout: 2 * time.Second}))
+	is(t, receive(t, causes), ErrStopped)
+	check(q.Result(r.ctx, jobs[0], nil))
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 2})
+}
+
+func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	queueOf[int](r, nil)
+	q := queueOf[int](r, QoS{"max_deliveries": 3})
+	limit := func() int {
+		proxy, _ := caller(r.call).report(r.ctx, proxyPath(r.name, queueProxy))
+		return proxy.MaxDeliveries
+	}
+	equal(t, []any{limit(), strings.Contains(r.logged.String(), "keeps its present settings")}, []any{25, true})
+	plain := must(NewQueue[int](r.ctx, r.Client, r.name, &QueueOptions{QoS: QoS{"max_deliveries": 4}, Update: true}))
+	equal(t, limit(), 4)
+	r.remove(channelPath(r.name))
+	job := must(q.Enqueue(r.ctx, 1, nil))
+	equal(t, limit(), 3)
+	hasty, cancel := context.WithTimeout(r.ctx, 200*time.Millisecond)
+	defer cancel()
+	is(t, q.Result(hasty, job, nil), context.DeadlineExceeded)
+	check(plain.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, &WorkOptions{UntilEmpty: true}))
+	is(t, q.Result(r.ctx, job, nil), ErrNotFound)
+	says(t, plain.Result(r.ctx, job, nil), "give it KeepResults")
+}
+
+func TestAQueueSnoozesAnUnknownType(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[any](r, QoS{"max_deliveries": 1})
+	work(r, q, nil, ByType(On("double", func(_ context.Context, job *Job[int]) error {
+		job.SetResult(2 * job.Data)
+		return nil
+	})))
+	var result int
+	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, 21, &PublishOptions{Type: "double"})), &result))
+	equal(t, result, 42)
+	says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, "x", &PublishOptions{Type: "double"})), nil), "does not fit")
+	must(q.Enqueue(r.ctx, 1, &PublishOptions{Type: "newer"}))
+	until(t, "the job is snoozed", func() bool { return must(q.Backlog(r.ctx)) == Backlog{Delayed: 1} })
+}
+
+func TestPythonAndGoWorkForEachOther(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	if os.Getenv("PYTHON") == "" {
+		t.Skip("it needs PYTHON, with the package for Python")
+	}
+	work(r, queueOf[any](r, nil), nil, func(_ context.Context, job *Job[any]) error {
+		job.SetResult(job.Data)
+		return nil
+	})
+	back := must(NewQueue[any](r.ctx, r.Client, r.name+"-back", &QueueOptions{KeepResults: time.Hour}))
+	jobs := must(back.EnqueueBatch(r.ctx, []Message[any]{{Data: []byte{255}}, {Data: "<é>"}, {Data: object{"n": uint64(1<<64 - 1)}}}))
+	output, err := exec.CommandContext(r.ctx, os.Getenv("PYTHON"), "-S", "-B", "-c", `
+import os, sys
+from aqueduct_client import Client
+client = Client(os.environ["NODE_URLS"], token=os.environ["TOKEN"], ca=os.environ["CA_FILE"])
+queue = client.queue(sys.argv[1], keep_results="1h")
+for data in [b"\xff", "<é>", {"n": 10**30}, None]:
+    assert queue.result(queue.enqueue(data), wait=60) == data, data
+client.queue(sys.argv[1] + "-back", keep_results="1h").work(lambda job: repr(job.data), until_empty=True)
+`, r.name).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	for i, want := range []string{`b'\xff'`, `'<é>'`, `{'n': 18446744073709551615}`} {
+		var result string
+		check(back.Result(r.ctx, jobs[i], &result))
+		equal(t, result, want)
+	}
+}
+
+// It is not parallel, because its faults would disturb the others.
+func TestNothingIsLostOrRepeatedThroughAFaultOfTheLeader(t *testing.T) {
+	for _, fault := range []string{"kill", "pause"} {
+		t.Run(fault, func(t *testing.T) {
+			r := connect(t)
+			defer order("resume")
+			q := queueOf[int](r, nil)
+			next := r.name + "-next"
+			check(r.EnsureChannel(r.ctx, next, nil))
+			begun := make(chan bool, 2)
+			causes := make(chan error, 2)
+			// Each has its own client, and so must find another node by itself.
+			working := connect(t)
+			working.name = r.name
+			stop := work(working, queueOf[int](working, nil), &WorkOptions{Concurrency: 8}, func(ctx context.Context, job *Job[int]) error {
+				if job.Data < 0 {
+					begun <- true
+					<-ctx.Done()
+					causes <- context.Cause(ctx)
+				}
+				return job.Publish(ctx, next, job.Data, nil)
+			})
+			const count = 200
+			seen := map[string]bool{}
+			streamed := make(chan error, 1)
+			reading := connect(t)
+			go func() {
+				streamed <- reading.Stream(r.ctx, next, func(e *Event) error {
+					if seen[string(e.Body)] {
+						return fmt.Errorf("%s came twice", e.Body)
+					}
+					seen[string(e.Body)] = true
+					return nil
+				}, &StreamOptions{Start: "all", Until: fmt.Sprint("seq:", count)})
+			}()
+			long := must(q.Enqueue(r.ctx, -1, nil))
+			receive(t, begun)
+			var calls sync.WaitGroup
+			for i := 0; i < count; i++ {
+				if i == count/2 {
+					spawn(&calls, func() { order(fault) })
+				}
+				must(q.Enqueue(r.ctx, i, nil))
+			}
+			calls.Wait()
+			is(t, receive(t, streamed), nil)
+			equal(t, len(seen), count)
+			equal(t, must(q.Cancel(r.ctx, long)), JobRunning)
+			is(t, receive(t, causes), ErrJobCancelled)
+			stop()
+			equal(t, []any{len(r.history(r.name)), len(r.history(next)), must(q.Backlog(r.ctx))}, []any{count + 1, count, Backlog{}})
+		})
+	}
+}

@@ -1,0 +1,150 @@
+package aqueduct
+
+// A job's acknowledgement, together with its follow-ups and its result.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// step is a finished job with its events.
+type step struct {
+	task      *task
+	events    [][]byte
+	hasResult bool // It is the last event.
+}
+
+// commit returns the verdict that is still to be sent for a job that has succeeded.
+func (w *worker) commit(t *task, id string, out *output) verdict {
+	var result []byte
+	job := Accepted{Channel: w.channel, ID: id, Seq: t.Seq}
+	unstorable := func(err error) []byte {
+		w.client.log.Error("a job is done, but its result could not be stored", w.fields(t, "error", err)...)
+		reason := asReason(fmt.Errorf("the result could not be stored: %w", err))
+		event, _ := w.results.encode(t.ctx, failureType, job, object{"reason": reason})
+		return addressed(w.results.channel, event)
+	}
+	unstored := func(cause any) {
+		w.client.warn("jobs end without a result in "+w.results.channel, "cause", cause)
+	}
+	if w.results != nil && len(out.events) == eventsMax {
+		unstored("a job has published 1,000 events, which is all that a transaction takes")
+	} else if w.results != nil {
+		event, err := w.results.encode(t.ctx, resultType, job, out.result)
+		if err == nil && out.bytes+len(event) > requestBytesMax {
+			err = errors.New("a job's result and events can have at most 16 MiB")
+		}
+		if result = addressed(w.results.channel, event); err != nil {
+			result = unstorable(err)
+		}
+	}
+	wasReplaced := false
+	wasFull := false
+	for {
+		s := &step{t, slices.Clip(out.events), result != nil}
+		if s.hasResult {
+			s.events = append(s.events, result)
+		}
+		var e *Error
+		if wasFull {
+			e = w.transact([]*step{s}) // By itself, it delays no others.
+		} else {
+			_, e = w.steps.do(w.settling, "", s, max(len(s.events), 1), out.bytes+len(result))
+		}
+		switch {
+		case e == nil:
+		case slices.Contains([]string{"already_settled", "fenced", "lease_ended", "unknown_proxy"}, e.Code):
+			w.client.log.Warn("a job is no longer this worker's", w.fields(t, "reason", e.Message)...)
+		case !e.isFinal && !e.has(429) || e.isUnknown || e.Status == 0:
+			w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
+		case s.isResultRefused(e):
+			if e.has(400, 413) && !wasReplaced {
+				wasReplaced = true
+				result = unstorable(e)
+			} else {
+				unstored(e)
+				result = nil
+			}
+			continue
+		case e.has(429):
+			w.client.warn("the follow-ups of jobs wait for room", "error", e)
+			wasFull = true
+			if sleep(w.stopping, tick) {
+				continue
+			}
+			w.client.log.Warn("a job is given back, because the worker stops and its follow-ups have no room", w.fields(t)...)
+			return verdict{action: "release"}
+		default:
+			return w.backOff(t, e)
+		}
+		return verdict{}
+	}
+}
+
+// isResultRefused blames the largest event if a request is too large as a whole.
+func (s *step) isResultRefused(e *Error) bool {
+	last := len(s.events) - 1
+	if e.at != nil {
+		return s.hasResult && e.at.Publish != nil && *e.at.Publish == last
+	}
+	isLarger := func(event []byte) bool { return len(event) > len(s.events[last]) }
+	return s.hasResult && e.Status == 413 && !slices.ContainsFunc(s.events, isLarger)
+}
+
+// sendSteps halves a refused transaction until each step has its own outcome.
+// New ids are safe, because only one transaction can acknowledge an event.
+func (w *worker) sendSteps(_ string, parts []*part[*step, struct{}]) {
+	steps := make([]*step, len(parts))
+	seqs := map[uint64]bool{}
+	for i, p := range parts {
+		steps[i] = p.in
+		seqs[p.in.task.Seq] = true
+	}
+	// Two deliveries of one event must not succeed together.
+	if len(seqs) == len(parts) {
+		if e := w.transact(steps); e == nil || len(parts) == 1 {
+			for _, p := range parts {
+				p.finish(struct{}{}, e)
+			}
+			return
+		}
+	}
+	w.sendSteps("", parts[:len(parts)/2])
+	w.sendSteps("", parts[len(parts)/2:])
+}
+
+// transact repeats one transaction until the cluster answers.
+func (w *worker) transact(steps []*step) *Error {
+	var acks []object
+	var events [][]byte
+	var owners []*task
+	for _, s := range steps {
+		acks = append(acks, object{"channel": w.channel, "proxy": w.proxy, "token": s.task.Token})
+		events = append(events, s.events...)
+		for range s.events {
+			owners = append(owners, s.task)
+		}
+	}
+	body := fmt.Appendf(nil, `{"id":%q,"ack":%s,"publish":%s}`, newID(), jsonOf(acks), jsonList(events))
+	answer := &published{count: len(events)}
+	var refusal *Error
+	e := w.client.repeat(w.settling, NoLimit, func(ctx context.Context) *Error {
+		e := w.client.attempt(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer})
+		if e != nil && (e.has(429) || e.isFinal && e.Status != 0) {
+			refusal = e
+			return nil
+		}
+		return e
+	})
+	if e = or(e, refusal); e != nil {
+		return e
+	}
+	for i, result := range answer.Accepted {
+		if result.Duplicate {
+			w.client.log.Warn("a job's follow-up is left out as a duplicate", w.fields(owners[i], "duplicate_of", result.Seq)...)
+		}
+	}
+	return nil
+}

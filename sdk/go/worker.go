@@ -1,0 +1,407 @@
+package aqueduct
+
+// A worker's loop: when it pulls, and which events it starts.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// NoLimit switches off a JobTimeout or a StopTimeout.
+const NoLimit time.Duration = -1
+
+const (
+	pullWait   = 2 * time.Second // A node that hangs is noticed only when its answer is overdue.
+	tick       = 250 * time.Millisecond
+	overdueMax = 100
+)
+
+// WorkOptions say how a worker runs.
+type WorkOptions struct {
+	_ struct{}
+	// Concurrency is the number of handlers that run at once: by default 1.
+	Concurrency int
+	// JobTimeout fails an attempt that takes so long. The default is 30 minutes for a queue, and else NoLimit.
+	JobTimeout time.Duration
+	// StopTimeout is how long a stop waits before it interrupts the handlers.
+	// The default is 25 seconds for a queue, and else NoLimit.
+	StopTimeout time.Duration
+	// NoInterrupt lets a handler run on when its job is cancelled, or has lost its lease.
+	NoInterrupt bool
+	// UntilEmpty ends the worker when no event is ready, leased or delayed.
+	UntilEmpty bool
+	// Middleware runs around each attempt, the first one outermost.
+	Middleware []Middleware
+}
+
+// Work calls handler for each event of a proxy, through any outage. When ctx ends, it pulls no more,
+// lets the handlers finish, settles their events, and returns nil. A lasting error, such as a removed proxy,
+// ends it in the same way, and is returned. A handler's context has the values of ctx, but does not end with it.
+func Work[T any](ctx context.Context, client *Client, channel, proxy string, handler Handler[T], options *WorkOptions) error {
+	if handler == nil {
+		return errors.New("aqueduct: the handler is nil")
+	}
+	w := &worker{client: client, channel: channel, proxy: proxy, handle: handler.run}
+	return w.run(ctx, *or(options, &WorkOptions{}))
+}
+
+type worker struct {
+	client         *Client
+	channel, proxy string
+	handle         func(context.Context, *Delivery) error
+	isOfQueue      bool
+	results        *resultWriter // It is nil unless a queue keeps results.
+
+	options       WorkOptions
+	name, path    string
+	stopping      context.Context // It ends at the stop.
+	stop          context.CancelCauseFunc
+	expired       context.Context // It ends StopTimeout later.
+	settling      context.Context // It ends the client's timeout after the last handler of a stop.
+	pullsClosed   chan struct{}   // No pull can take a released event again.
+	changed       chan struct{}
+	leaseChanged  chan struct{}
+	lease         atomic.Int64
+	maxDeliveries atomic.Int64
+	settlements   batcher[string, struct{}]
+	steps         batcher[*step, struct{}]
+	handlers      sync.WaitGroup // The jobs that have a place.
+	jobs          sync.WaitGroup // The jobs that are not yet settled.
+	warnOnce      sync.Once
+
+	mu      sync.Mutex
+	leases  map[*task]struct{}
+	started map[*task]struct{}
+	busy    int // The places that are taken.
+	overdue int // The handlers that still run, and are no longer awaited.
+	carries bool
+	acks    []*task // While carries is set, they wait here for the next pull.
+	fault   error
+}
+
+// task is an event that is leased to the worker.
+type task struct {
+	listed
+	Token            string
+	Delivery         int
+	MaybeRedelivered bool `json:"maybe_redelivered"`
+	Suspect          bool // It may have killed its earlier workers, and is alone in its answer.
+
+	since     time.Time
+	ctx       context.Context // Its cause is the job's interruption.
+	interrupt context.CancelCauseFunc
+	isEnding  atomic.Bool // From now on, a renewal may be refused because of the job's own verdict.
+	carried   chan bool   // It says whether a pull has settled the job.
+}
+
+type pulled struct {
+	settled
+	Deliveries []*task
+	PullError  *problem `json:"pull_error"`
+}
+
+func (p *pulled) isOfNode() bool { return p.Deliveries != nil }
+
+func workerName() string {
+	host, _ := os.Hostname()
+	host = regexp.MustCompile(`[^A-Za-z0-9]+`).ReplaceAllString(or(host, "worker"), "-")
+	return fmt.Sprintf("%.64s-%d-%.8s", host, os.Getpid(), newID())
+}
+
+func (w *worker) run(ctx context.Context, o WorkOptions) error {
+	o.Concurrency = or(o.Concurrency, 1)
+	o.JobTimeout = or(o.JobTimeout, NoLimit)
+	o.StopTimeout = or(o.StopTimeout, NoLimit)
+	if o.Concurrency < 0 || o.JobTimeout < NoLimit || o.StopTimeout < NoLimit {
+		return errors.New("aqueduct: Concurrency, JobTimeout and StopTimeout must not be negative; NoLimit switches a timeout off")
+	}
+	w.options = o
+	w.name = workerName()
+	w.path = proxyPath(w.channel, w.proxy)
+	w.pullsClosed = make(chan struct{})
+	w.changed = make(chan struct{}, 1)
+	w.leaseChanged = make(chan struct{}, 1)
+	w.leases = map[*task]struct{}{}
+	w.started = map[*task]struct{}{}
+	w.settlements = batcher[string, struct{}]{senders: 2, send: w.sendSettlement}
+	w.steps = batcher[*step, struct{}]{senders: 1, send: w.sendSteps}
+	w.stopping, w.stop = context.WithCancelCause(ctx)
+	defer w.stop(nil)
+	if e := w.readSettings(w.stopping, w.client.insist); e != nil {
+		w.fail(e)
+		return w.fault
+	}
+	var cancel, endSettling func()
+	if w.expired = context.Background(); o.StopTimeout != NoLimit {
+		w.expired, cancel = outlive(w.stopping, o.StopTimeout)
+		defer cancel()
+	}
+	w.settling, endSettling = context.WithCancel(context.WithoutCancel(ctx))
+	var upkeep sync.WaitGroup
+	spawn(&upkeep, w.renewLeases)
+	spawn(&upkeep, w.followSettings)
+
+	open := w.pullUntilStopped()
+	w.stop(nil)
+	w.carry(false)
+	closing := time.AfterFunc(open, func() { close(w.pullsClosed) })
+	w.handlers.Wait()
+	giveUp := time.AfterFunc(w.client.timeout+open, endSettling)
+	w.jobs.Wait()
+	closing.Stop()
+	giveUp.Stop()
+	endSettling()
+	upkeep.Wait()
+	if w.results != nil {
+		w.results.close()
+	}
+	return w.fault
+}
+
+func spawn(group *sync.WaitGroup, f func()) {
+	group.Add(1)
+	go func() {
+		defer group.Done()
+		f()
+	}()
+}
+
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (w *worker) locked(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+// fail ends the worker with an error, unless it is stopping anyway.
+func (w *worker) fail(e *Error) {
+	w.locked(func() {
+		if w.stopping.Err() == nil {
+			w.fault = e
+			w.stop(e)
+		}
+	})
+}
+
+func (w *worker) readSettings(ctx context.Context, call caller) *Error {
+	proxy, e := call.report(ctx, w.path)
+	if e != nil {
+		return e
+	}
+	if proxy.Exclusive {
+		message := fmt.Sprintf("the proxy %q is exclusive, which the package for Go does not support", w.proxy)
+		return &Error{Code: "unsupported", Message: message, Hint: "use another client, or order_by_key"}
+	}
+	w.maxDeliveries.Store(int64(proxy.MaxDeliveries))
+	lease := int64(min(time.Duration(proxy.AckWaitMs)*time.Millisecond, 12*time.Hour))
+	if w.lease.Swap(lease) > lease {
+		notify(w.leaseChanged)
+	}
+	return nil
+}
+
+// followSettings leaves other errors to the pulls.
+func (w *worker) followSettings() {
+	for sleep(w.stopping, 10*time.Second) {
+		if e := w.readSettings(w.stopping, w.client.attempt); e != nil && e.Code == "unsupported" {
+			w.fail(e)
+		}
+	}
+}
+
+// pullUntilStopped returns for how long its last pull may still take events at the leader.
+func (w *worker) pullUntilStopped() (open time.Duration) {
+	// A pull that is under way may be bringing events, so a stop waits for it briefly.
+	ctx, cancel := outlive(w.stopping, tick)
+	defer cancel()
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	wait := pullWait
+	if w.options.UntilEmpty {
+		wait = tick
+	}
+	var suspect *task
+	givenBack := map[uint64]time.Time{}
+	for w.stopping.Err() == nil {
+		var away time.Duration
+		if suspect != nil && !givenBack[suspect.Seq].IsZero() {
+			away = time.Since(givenBack[suspect.Seq])
+		}
+		free, jobs := w.state()
+		step, mayPull := turn(jobs, suspect != nil, away)
+		switch {
+		case step == "give_back":
+			if away == 0 {
+				if len(givenBack) >= 1024 {
+					clear(givenBack)
+				}
+				givenBack[suspect.Seq] = time.Now()
+				w.client.log.Warn("an event that may have killed a worker is put off while other jobs run", w.fields(suspect)...)
+			}
+			t := suspect
+			spawn(&w.jobs, func() { w.settle(t, verdict{action: "snooze", DelayMs: suspectSnooze.Milliseconds()}) })
+			suspect = nil
+		case step == "start" && free > 0:
+			delete(givenBack, suspect.Seq)
+			w.start([]*task{suspect})
+			suspect = nil
+		case !mayPull || free <= 0:
+			w.carry(false)
+			w.carry(mayPull)
+			select {
+			case <-w.changed:
+			case <-ticker.C:
+			case <-w.stopping.Done():
+			}
+		default:
+			tasks, e := w.pull(ctx, free, wait)
+			if e != nil {
+				w.fail(e)
+				open = wait + 2*tick
+			} else if len(tasks) == 1 && tasks[0].Suspect {
+				suspect = tasks[0]
+			} else if len(tasks) > 0 {
+				w.start(tasks)
+			} else if w.options.UntilEmpty {
+				if proxy, e := caller(w.client.attempt).report(ctx, w.path); e == nil && proxy.Backlog == (Backlog{}) {
+					w.stop(nil)
+				}
+			}
+		}
+	}
+	if suspect != nil {
+		spawn(&w.jobs, func() { w.settle(suspect, verdict{action: "release"}) })
+	}
+	return open
+}
+
+// state returns how many events the worker can start. It does not await the last acks, so that a pull can carry them.
+func (w *worker) state() (free int, jobs []running) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	for t := range w.started {
+		jobs = append(jobs, running{now.Sub(t.since), t.Suspect})
+	}
+	if w.overdue >= overdueMax {
+		return 0, jobs
+	}
+	return min(w.options.Concurrency-w.busy, 2*w.options.Concurrency-len(jobs), eventsMax), jobs
+}
+
+// carry says whether a pull is about to follow. If not, the acks that wait for one go by themselves.
+func (w *worker) carry(carries bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.carries = carries; !carries {
+		for _, t := range w.acks {
+			t.carried <- false
+		}
+		w.acks = nil
+	}
+}
+
+// pull repeats a pull under one id. Its first attempt carries the acks that wait, and then does not wait for events.
+func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*task, *Error) {
+	id := newID()
+	var acks []*task
+	w.locked(func() {
+		acks = w.acks
+		w.acks = nil
+		w.carries = len(acks) > 0
+	})
+	var answer *pulled
+	attempt := func(ctx context.Context, wait time.Duration, settle object) *Error {
+		body := object{
+			"id": id, "max": count, "wait_ms": wait.Milliseconds(), "consumer": w.name, "body_base64": true,
+			"lease_ms": time.Duration(w.lease.Load()).Milliseconds(),
+		}
+		if settle != nil {
+			body["settle"] = settle
+		}
+		answer = &pulled{}
+		return w.client.attempt(ctx, request{
+			method: "POST", path: w.path + "/pull", body: jsonOf(body), headers: map[string]string{"Prefer": "body-once"},
+			wait: wait, silence: 3 * time.Second, into: answer,
+		})
+	}
+	isDone := false
+	if len(acks) > 0 {
+		tokens := make([]string, len(acks))
+		for i, t := range acks {
+			tokens[i] = t.Token
+		}
+		isAnswered := attempt(ctx, 0, object{"ack": tokens}) == nil && len(answer.Results) == len(acks)
+		for i, t := range acks {
+			isSettled := isAnswered && answer.Results[i].Error == nil
+			if isSettled {
+				w.forget(t)
+			}
+			t.carried <- isSettled
+		}
+		isDone = isAnswered && answer.PullError == nil
+	}
+	if !isDone {
+		w.carry(false)
+		if e := w.client.repeat(ctx, NoLimit, func(ctx context.Context) *Error { return attempt(ctx, wait, nil) }); e != nil {
+			return nil, e
+		}
+	}
+	w.locked(func() {
+		for _, t := range answer.Deliveries {
+			t.ctx, t.interrupt = context.WithCancelCause(context.WithoutCancel(ctx))
+			w.leases[t] = struct{}{}
+		}
+	})
+	return answer.Deliveries, nil
+}
+
+func (w *worker) start(tasks []*task) {
+	now := time.Now()
+	w.locked(func() {
+		w.carries = true
+		w.busy += len(tasks)
+		for _, t := range tasks {
+			t.since = now
+			w.started[t] = struct{}{}
+		}
+	})
+	w.handlers.Add(len(tasks))
+	for _, t := range tasks {
+		t := t
+		spawn(&w.jobs, func() { w.process(t) })
+	}
+	if len(tasks) == 1 {
+		return
+	}
+	// Quick jobs end together, so that one pull carries their acks and fills their places.
+	linger := time.NewTimer(time.Millisecond)
+	defer linger.Stop()
+	for isBusy := true; isBusy; w.locked(func() { isBusy = w.busy > 0 }) {
+		select {
+		case <-w.changed:
+		case <-linger.C:
+			return
+		}
+	}
+}
+
+// fields describes a job for the log.
+func (w *worker) fields(t *task, more ...any) []any {
+	e := t.event()
+	return append([]any{
+		"channel", w.channel, "proxy", w.proxy, "event_type", e.Type, "event_id", e.ID, "attempt", t.Delivery, "seq", t.Seq,
+	}, more...)
+}
