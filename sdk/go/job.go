@@ -19,6 +19,7 @@ type Middleware func(ctx context.Context, delivery *Delivery, next func(context.
 
 // Job is a delivery with its data. The test of a handler may make one itself.
 type Job[T any] struct {
+	_ struct{}
 	Delivery
 	// Data is the body, as [Event.Decode] reads it. Data that does not fit fails the attempt.
 	Data T
@@ -39,6 +40,7 @@ type Delivery struct {
 
 // FollowUp is an event that a handler has published.
 type FollowUp struct {
+	_ struct{}
 	Message[any]
 	// Channel is where it goes.
 	Channel string
@@ -80,7 +82,7 @@ func (d *Delivery) Publish(ctx context.Context, channel string, data any, option
 	if len(out.events) == eventsMax || out.bytes+len(event) > requestBytesMax {
 		return errors.New("aqueduct: a job can publish at most 1,000 events and 16 MiB; split it")
 	}
-	out.followUps = append(out.followUps, FollowUp{Message[any]{Data: data, Options: options}, channel})
+	out.followUps = append(out.followUps, FollowUp{Message: Message[any]{Data: data, Options: options}, Channel: channel})
 	out.events = append(out.events, event)
 	out.bytes += len(event)
 	return nil

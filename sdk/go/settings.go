@@ -84,7 +84,7 @@ func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Err
 			if d%time.Millisecond != 0 {
 				return &Error{Code: "bad_request", Message: fmt.Sprintf("%s must be whole milliseconds, and is %v", name, d)}
 			}
-			value = d.Milliseconds()
+			value = fmt.Sprintf("%dms", d.Milliseconds())
 		}
 		qos[name] = value
 	}

@@ -1,4 +1,4 @@
-//! Checks the example workers in Go and Java, and runs them against a real cluster.
+//! Checks the example worker in Java, and runs it against a real cluster.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -16,62 +16,48 @@ use super::packages::shell;
 use super::tools;
 use crate::support::{Cluster, SOON, both, secured_cluster};
 
-/// Each is the name of a worker's proxy, and begins the worker's own name.
-const LANGUAGES: [&str; 2] = ["go", "java"];
-
-/// Lints both workers, and compiles them into a new directory.
+/// Lints the worker, and compiles it into a new directory.
 fn build() -> Option<tempfile::TempDir> {
-    for program in ["go", "gofmt", "java", "javac"] {
+    for program in ["java", "javac"] {
         tools::on_path(program)?;
     }
     let dir = tempfile::tempdir().unwrap();
-    let go = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go");
-    let script = r#"
-        cp "$ROOT"/examples/{go/worker.go,java/Worker.java} .
-        gofmt worker.go | diff worker.go -
-        go vet worker.go
-        go build worker.go
-        javac -Xlint -Werror Worker.java"#;
-    shell(dir.path(), &[("GOPATH", go.as_path()), ("GOCACHE", go.join("cache").as_path())], script);
+    shell(dir.path(), &[], r#"javac -Xlint -Werror -d . "$ROOT"/examples/java/Worker.java"#);
     Some(dir)
 }
 
 /// A running worker, which prints its events. Killed when dropped.
 struct Worker {
-    language: &'static str,
     printed: BufReader<ChildStdout>,
     _child: Child,
 }
 
 impl Worker {
-    fn start(dir: &Path, language: &'static str, urls: &str, token: &str) -> Worker {
-        let mut command = Command::new(dir.join("worker"));
-        if language == "java" {
-            command = Command::new("java");
-            // The JVM would print its own warnings among the events.
-            command.args(["-Xlog:disable", "-cp"]).arg(dir).arg("Worker");
-        }
-        command.args(["orders", language]).env("NODE_URLS", urls).env("TOKEN", token);
+    fn start(dir: &Path, urls: &str, token: &str) -> Worker {
+        let mut command = Command::new("java");
+        // The JVM would print its own warnings among the events.
+        command.args(["-Xlog:disable", "-cp"]).arg(dir).arg("Worker");
+        command.args(["orders", "java"]).env("NODE_URLS", urls).env("TOKEN", token);
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().unwrap();
         let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
         tokio::spawn(async move {
             while let Ok(Some(line)) = log.next_line().await {
-                eprintln!("{language}: {line}");
+                eprintln!("java: {line}");
             }
         });
-        Worker { language, printed: BufReader::new(child.stdout.take().unwrap()), _child: child }
+        Worker { printed: BufReader::new(child.stdout.take().unwrap()), _child: child }
     }
 
     async fn until_job_begins(&mut self) {
         let read = timeout(SOON, self.printed.fill_buf()).await;
-        assert!(matches!(read, Ok(Ok([_, ..]))), "{} began no job: {read:?}", self.language);
+        assert!(matches!(read, Ok(Ok([_, ..]))), "the worker began no job: {read:?}");
     }
 
     async fn next_data(&mut self) -> Value {
         let mut line = String::new();
         let read = timeout(SOON, self.printed.read_line(&mut line)).await;
-        assert!(matches!(read, Ok(Ok(1..))), "{} printed no event: {read:?}", self.language);
+        assert!(matches!(read, Ok(Ok(1..))), "the worker printed no event: {read:?}");
         serde_json::from_str::<Value>(&line).unwrap()["data"].clone()
     }
 }
@@ -95,11 +81,11 @@ async fn publish(cluster: &Cluster, id: &str, data: &Value) {
 }
 
 /// A new leader learns the name of a lease's holder only from a renewal.
-async fn until_both_renew(cluster: &Cluster) {
+async fn until_it_renews(cluster: &Cluster) {
     let deadline = Instant::now() + SOON;
     loop {
         let said = both(&cluster.run(&["explain", "orders", "1", "--output", "jsonl"]).await);
-        if LANGUAGES.iter().all(|language| said.contains(&format!(r#""consumer":"{language}-"#))) {
+        if said.contains(r#""consumer":"java-"#) {
             return;
         }
         assert!(Instant::now() < deadline, "a lease was not renewed: {said}");
@@ -107,19 +93,17 @@ async fn until_both_renew(cluster: &Cluster) {
     }
 }
 
-async fn until_both_finish(cluster: &Cluster, workers: &mut [Worker], seq: u64, data: &Value) {
-    for worker in workers {
-        assert!(worker.next_data().await == *data, "{} got other data", worker.language);
-    }
-    let are_acked = |status: &Value| LANGUAGES.iter().all(|p| ledger(status, p)["acked"] == seq);
-    cluster.until("both have acknowledged the event", are_acked).await;
+async fn until_it_finishes(cluster: &Cluster, worker: &mut Worker, seq: u64, data: &Value) {
+    assert!(worker.next_data().await == *data, "the worker got other data");
+    let is_acked = |status: &Value| ledger(status, "java")["acked"] == seq;
+    cluster.until("the worker has acknowledged the event", is_acked).await;
 }
 
 /// Gives a worker a job that runs on, because nobody reads its output, and answers no renewal.
-async fn assert_renews_at_a_node_that_hangs(dir: &Path, language: &'static str) {
+async fn assert_renews_at_a_node_that_hangs(dir: &Path) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let _worker = Worker::start(dir, language, &url, "");
+    let _worker = Worker::start(dir, &url, "");
     let (mut pull, _) = timeout(SOON, listener.accept()).await.unwrap().unwrap();
     while pull.read_u8().await.unwrap() != b'}' {}
     let job = json!({ "deliveries": [{ "token": "t", "event": { "data": "x".repeat(200_000) } }] });
@@ -130,22 +114,18 @@ async fn assert_renews_at_a_node_that_hangs(dir: &Path, language: &'static str) 
     for _ in 0..2 {
         // A new leader waits five seconds for a renewal.
         let next = timeout(Duration::from_secs(4), listener.accept()).await;
-        renewals.push(next.unwrap_or_else(|_| panic!("{language} renews too late")).unwrap());
+        renewals.push(next.expect("the worker renews too late").unwrap());
     }
 }
 
 #[tokio::test]
-async fn go_and_java_pass_their_linters_and_work_through_a_lost_answer_a_hang_and_a_kill() {
+async fn java_passes_its_linter_and_works_through_a_lost_answer_a_hang_and_a_kill() {
     let Some(dir) = build() else { return };
-    let renewing =
-        LANGUAGES.map(|language| assert_renews_at_a_node_that_hangs(dir.path(), language));
-    futures::future::join_all(renewing).await;
+    assert_renews_at_a_node_that_hangs(dir.path()).await;
     let mut cluster = secured_cluster(3, "").await;
     // With one attempt, only the pull's id can bring back the event of a lost answer.
     cluster.lines(&["channel", "create", "orders", "--qos", "max_deliveries=1"]).await;
-    for language in LANGUAGES {
-        cluster.lines(&["proxy", "create", "orders", language]).await;
-    }
+    cluster.lines(&["proxy", "create", "orders", "java"]).await;
     let token = cluster.add_user("billing", &["--consume", "orders"]).await;
     // It is larger than a pipe's buffer, so its job runs until the test reads it.
     let large = json!({ "token": "crème \"}\\".repeat(10_000) });
@@ -158,21 +138,18 @@ async fn go_and_java_pass_their_linters_and_work_through_a_lost_answer_a_hang_an
     let mut urls = vec![format!("http://{}", listener.local_addr().unwrap())];
     urls.extend(nodes.iter().map(|node| format!("http://{}", node.http_addr)));
     tokio::spawn(lose_answers(listener, nodes[0].http_addr.clone()));
-    let mut workers =
-        LANGUAGES.map(|language| Worker::start(dir.path(), language, &urls.join(","), &token));
-    for worker in &mut workers {
-        worker.until_job_begins().await;
-    }
+    let mut worker = Worker::start(dir.path(), &urls.join(","), &token);
+    worker.until_job_begins().await;
 
     cluster.local.node(leader).unwrap().signal(Signal::STOP).unwrap();
     cluster.until("another leads", |s| s["leader"].is_u64() && s["leader"] != leader).await;
-    until_both_renew(&cluster).await;
+    until_it_renews(&cluster).await;
     cluster.local.node(leader).unwrap().signal(Signal::CONT).unwrap();
-    until_both_finish(&cluster, &mut workers, 1, &large).await;
+    until_it_finishes(&cluster, &mut worker, 1, &large).await;
 
-    // The hang has moved the workers to this node.
+    // The hang has moved the worker to this node.
     cluster.local.node(nodes[1].node_id).unwrap().kill().await.unwrap();
     let small = json!({ "order": 2 });
     publish(&cluster, "small", &small).await;
-    until_both_finish(&cluster, &mut workers, 2, &small).await;
+    until_it_finishes(&cluster, &mut worker, 2, &small).await;
 }

@@ -22,6 +22,18 @@ pub fn script() -> Option<PathBuf> {
     if cfg!(target_os = "linux") { on_path("script") } else { skip("it needs util-linux") }
 }
 
+/// `go`, of release 1.21 or later.
+pub fn go() -> Option<PathBuf> {
+    let go = on_path("go")?;
+    let output = std::process::Command::new(&go).args(["env", "GOVERSION"]).output().unwrap();
+    let version = String::from_utf8_lossy(&output.stdout);
+    let minor = version.split(|c: char| !c.is_ascii_digit()).filter(|part| !part.is_empty()).nth(1);
+    match minor.and_then(|minor| minor.parse::<u32>().ok()) {
+        Some(21..) => Some(go),
+        _ => skip(&format!("it needs Go 1.21 or later, and found '{}'", version.trim())),
+    }
+}
+
 /// A program of the Python environment, such as `python` or `schemathesis`.
 pub fn python_program(name: &str) -> Option<PathBuf> {
     installed(&format!("python/bin/{name}"))
