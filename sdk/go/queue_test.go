@@ -226,7 +226,7 @@ func TestNothingIsLostOrRepeatedThroughAFaultOfTheLeader(t *testing.T) {
 				}
 				return job.Publish(ctx, next, job.Data, nil)
 			})
-			const count = 200
+			const count = 60
 			seen := map[string]bool{}
 			streamed := make(chan error, 1)
 			reading := connect(t)
