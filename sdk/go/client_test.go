@@ -68,6 +68,17 @@ func TestAnOlderNodeIsRefused(t *testing.T) {
 	says(t, err, "older than release 0.5.0")
 }
 
+func TestAStreamThatNeverBeganSaysWhy(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	r := rigOf(t, Config{URLs: []string{mock(t, func(w http.ResponseWriter, _ *http.Request) {
+		cancel()
+	})}})
+	err := r.Stream(ctx, "c", nil, nil)
+	is(t, err, context.Canceled)
+	says(t, err, r.nodes[0].url)
+}
+
 func TestALostAnswerIsRepeatedUnderItsIDAndThenUnknown(t *testing.T) {
 	t.Parallel()
 	bodies := make(chan string, 100)

@@ -93,7 +93,7 @@ func (e *Event) Decode(into any) error {
 		err = errors.New("more follows the JSON value")
 	}
 	if err != nil {
-		return fmt.Errorf("aqueduct: the data of event %d does not fit %T: %w", e.Seq, into, err)
+		return fmt.Errorf("aqueduct: the %s data of event %d does not fit %T: %w", or(e.format, "json"), e.Seq, into, err)
 	}
 	return nil
 }

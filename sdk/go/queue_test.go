@@ -90,6 +90,49 @@ func TestACancellationReachesTheHandler(t *testing.T) {
 	says(t, err, "not of the queue")
 }
 
+func TestAFullChannelOfResultsHoldsNoJobBack(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	check(r.EnsureChannel(r.ctx, r.name+".results", &ChannelOptions{QoS: QoS{"max_subjects": 1}, Update: true}))
+	check(r.EnsureChannel(r.ctx, r.name+"-next", nil))
+	work(r, q, nil, func(ctx context.Context, job *Job[int]) error {
+		return job.Publish(ctx, r.name+"-next", job.Data, nil)
+	})
+	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), nil))
+	is(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, 2, nil)), nil), ErrNotFound)
+	equal(t, len(r.history(r.name+"-next")), 2)
+}
+
+func TestAHandlerLearnsOfALostLeaseAndItsJobRunsAgain(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, QoS{"ack_wait": "4s"})
+	causes := make(chan error, 1)
+	work(r, q, nil, func(ctx context.Context, job *Job[int]) error {
+		if job.SetResult(job.Attempt); job.Attempt > 1 {
+			return nil
+		}
+		retry := request{method: "POST", path: proxyPath(r.name, queueProxy) + "/jobs/retry", into: &retried{}}
+		retry.body = jsonOf(object{"seqs": []uint64{job.Seq}})
+		check(r.call(r.ctx, retry).orNil())
+		<-ctx.Done()
+		causes <- context.Cause(ctx)
+		return nil
+	})
+	var attempt int
+	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), &attempt))
+	is(t, receive(t, causes), ErrLeaseLost)
+	equal(t, attempt, 2)
+}
+
+type retried struct {
+	warned
+	Done []uint64
+}
+
+func (r *retried) isOfNode() bool { return r.Done != nil }
+
 func TestATimeoutFreesThePlaceOfAHandlerThatHangs(t *testing.T) {
 	t.Parallel()
 	r := connect(t)

@@ -60,6 +60,8 @@ func (c *Client) Stream(ctx context.Context, channel string, each func(*Event) e
 		switch {
 		case s.isOver:
 			return s.err
+		case ctx.Err() != nil && e != nil && s.channelID == nil:
+			return e // It says why the stream never began, and matches the context's error too.
 		case e == nil || ctx.Err() != nil:
 		case e.Code == "unknown_channel" && s.channelID != nil && s.Until == "":
 			c.warn(e.Message, "hint", "the stream keeps trying")
