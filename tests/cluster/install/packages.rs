@@ -55,7 +55,9 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     let doc = tree.join("share/doc/aqueduct");
     for page in files(&doc, &doc).iter().filter(|name| name.ends_with(".md")) {
         let (page, text) = (doc.join(page), read(doc.join(page)));
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        // A block of code has no links, but Go's `New[T](x)` looks like one.
+        let prose: String = text.split("\n```").step_by(2).collect();
+        let links = prose.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
         for link in links.filter(|link| !link.contains("://")) {
             let target = page.parent().unwrap().join(link);
             assert!(target.exists(), "{} links to {link}, which is not packaged", page.display());
