@@ -152,7 +152,7 @@ impl StateView for MachinePair<'_> {
     }
 
     fn skipping_proxies(&self, channel: ChannelId) -> Vec<ProxyId> {
-        let Some(found) = self.channel(channel).filter(|of| of.has_subjects()) else {
+        let Some(found) = self.channel(channel).filter(|channel| channel.has_subjects()) else {
             return Vec::new();
         };
         let may_skip = |proxy: &&Proxy| {
@@ -344,7 +344,8 @@ impl StateView for MachinePair<'_> {
         let Some(proxy) = self.replicated().proxy(proxy) else { return false };
         let label = format!("aws:{}:RedrivePolicy", proxy.name());
         let channel = self.replicated().channel(proxy.channel());
-        !proxy.service().by_key && channel.is_some_and(|of| of.labels().contains_key(&label))
+        !proxy.service().by_key
+            && channel.is_some_and(|channel| channel.labels().contains_key(&label))
     }
 
     fn is_dead_letter(&self, proxy: ProxyId, seq: Seq) -> bool {

@@ -42,7 +42,8 @@ async fn a_drill_passes_handovers_and_hangs_under_tls() {
         assert!(
             rounds
                 .iter()
-                .all(|of| of["gap_ms"].as_u64() > Some(0) && of["successor"] != of["node"])
+                .all(|round| round["gap_ms"].as_u64() > Some(0)
+                    && round["successor"] != round["node"])
         );
     }
 }

@@ -53,7 +53,7 @@ async fn the_command_line_warns_of_what_has_no_effect() {
     cluster.lines(&["qos", "set", "a", "--proxy", "w", "timeout=1h"]).await;
     let values = cluster.lines(&["qos", "get", "a", "--proxy", "w"]).await.remove(0);
     let mut properties = values["properties"].as_array().unwrap().iter();
-    let timeout = properties.find(|of| of["property"] == "timeout").unwrap();
+    let timeout = properties.find(|entry| entry["property"] == "timeout").unwrap();
     assert_eq!(
         (&timeout["effective"], &timeout["effective_from"]),
         (&60_000.into(), &"channel".into())

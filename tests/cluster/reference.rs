@@ -17,16 +17,16 @@ use crate::support::cluster;
 
 #[test]
 fn the_page_of_properties_is_current() {
-    let rows = PropertyList::all().properties.into_iter().map(|of| {
-        let levels: Vec<_> = of.levels.iter().map(ToString::to_string).collect();
-        let name = format!("`{}`", of.property);
+    let rows = PropertyList::all().properties.into_iter().map(|property| {
+        let levels: Vec<_> = property.levels.iter().map(ToString::to_string).collect();
+        let name = format!("`{}`", property.property);
         [
             name,
-            of.omg.into(),
+            property.omg.into(),
             levels.join(", "),
-            of.allowed,
-            of.default.to_string(),
-            of.meaning.into(),
+            property.allowed,
+            property.default.to_string(),
+            property.meaning.into(),
         ]
     });
     let head = ["property", "other name", "levels", "values", "default", "meaning"];
@@ -126,7 +126,8 @@ pub fn metrics_table(scrape: &str) -> String {
         let mut lines = family.lines();
         let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
         let (_, kind) = lines.next().unwrap().rsplit_once(' ').unwrap();
-        let pairs = lines.next().unwrap().split(['{', ',']).filter_map(|of| of.split_once("=\""));
+        let pairs =
+            lines.next().unwrap().split(['{', ',']).filter_map(|pair| pair.split_once("=\""));
         let labels: Vec<_> = pairs.map(|(label, _)| format!("`{label}`")).collect();
         let suffix = if kind == "counter" { "_total" } else { "" };
         [format!("`{name}{suffix}`"), kind.to_string(), labels.join(", "), help.to_string()]

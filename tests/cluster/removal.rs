@@ -37,7 +37,12 @@ async fn with_backlog() -> Cluster {
 
 async fn backlogs(cluster: &Cluster) -> Vec<u64> {
     let report = must(cluster, "channel show c").await;
-    report["proxies"].as_array().unwrap().iter().map(|of| of["pending"].as_u64().unwrap()).collect()
+    report["proxies"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|proxy| proxy["pending"].as_u64().unwrap())
+        .collect()
 }
 
 async fn at_terminal(cluster: &Cluster, line: &str, answer: &str) -> Output {

@@ -60,8 +60,14 @@ async fn a_worker_retries_failures_panics_and_timeouts_and_gives_up_when_told() 
     cluster.until("all end", |s| ledger(s)["acked"] == 5 && ledger(s)["dead_lettered"] == 1).await;
     drop(stop);
     soon(worker).await.unwrap().unwrap();
-    let times =
-        |seq| attempts.lock().iter().filter(|of| of.0 == seq).map(|of| of.1).collect::<Vec<_>>();
+    let times = |seq| {
+        attempts
+            .lock()
+            .iter()
+            .filter(|attempt| attempt.0 == seq)
+            .map(|attempt| attempt.1)
+            .collect::<Vec<_>>()
+    };
     assert_eq!([1, 2, 3, 4, 5, 6].map(|seq| times(seq).len()), [1, 2, 2, 2, 2, 1]);
     assert!(times(2)[1] - times(2)[0] >= Duration::from_millis(900), "it backs off");
 }
@@ -118,7 +124,7 @@ async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
 
     // Another consumer gets the rest, and for longer than a lease nothing else.
     let others: Vec<_> =
-        cluster.drain("default", "w", "4").await.iter().map(|of| of["seq"].clone()).collect();
+        cluster.drain("default", "w", "4").await.iter().map(|event| event["seq"].clone()).collect();
     assert_eq!(others, [3, 4, 5]);
     may_end.add_permits(2);
     soon(worker).await.unwrap().unwrap();
@@ -167,7 +173,7 @@ async fn a_cancellation_reaches_only_its_handler_after_a_kill_and_a_hang_of_the_
     assert_eq!(soon(reports.recv()).await, Some((3, Some(Interruption::Stop))));
     soon(worker).await.unwrap().unwrap();
     let left: Vec<_> =
-        cluster.drain("default", "w", "1").await.iter().map(|of| of["seq"].clone()).collect();
+        cluster.drain("default", "w", "1").await.iter().map(|event| event["seq"].clone()).collect();
     assert_eq!(left, [3], "the stopped job is released, and no job has published");
 }
 
@@ -221,8 +227,12 @@ async fn a_guarded_job_keeps_its_lease_after_its_subscriber_is_dropped() {
     let job = soon(subscriber.next()).await.unwrap();
     let (settler, lease) = (subscriber.settler(), subscriber.keep_leased(&[job.seq]));
     drop(subscriber);
-    let mut others: Vec<_> =
-        cluster.drain("default", "w", "3").await.iter().map(|of| of["seq"].as_u64()).collect();
+    let mut others: Vec<_> = cluster
+        .drain("default", "w", "3")
+        .await
+        .iter()
+        .map(|event| event["seq"].as_u64())
+        .collect();
     others.sort_unstable();
     assert_eq!(others, [Some(2), Some(3)]);
     settler.ack(&[job.seq]).await.unwrap();

@@ -167,7 +167,7 @@ async fn a_fifo_queue_keeps_its_order_when_its_delay_is_lowered() {
         let message = &answer["Messages"][0];
         let times = ["SentTimestamp", "ApproximateFirstReceiveTimestamp"];
         let [sent, received] =
-            times.map(|of| message["Attributes"][of].as_str().unwrap().parse::<u64>().unwrap());
+            times.map(|name| message["Attributes"][name].as_str().unwrap().parse::<u64>().unwrap());
         assert!(
             message["Body"] == body && (body == "second" || received - sent > 1900),
             "{message}"
@@ -292,7 +292,8 @@ async fn access_keys_are_listed_without_secrets_and_revoked() {
     assert_eq!(refusal(&http, "ListQueues", json!({})).await, "MissingAuthenticationToken;Sender");
     let root = http.token(CLIENT_TOKEN);
     let added = root.send("POST", "/v1/users/app/keys", "").await.json(201);
-    let [id, secret] = ["access_key_id", "secret_access_key"].map(|of| added[of].as_str().unwrap());
+    let [id, secret] =
+        ["access_key_id", "secret_access_key"].map(|field| added[field].as_str().unwrap());
     let listed = both(&cluster.run(&["user", "key", "ls"]).await);
     assert!(listed.contains(id) && !listed.contains(secret), "{listed}");
 

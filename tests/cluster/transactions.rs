@@ -38,12 +38,19 @@ async fn transact(http: &Http, request: &Value) -> Answer {
 
 async fn data_in(http: &Http, channel: &str) -> Vec<Value> {
     let page = http.get(&format!("/v1/channels/{channel}/events")).await.json(200);
-    page["events"].as_array().unwrap().iter().map(|of| of["event"]["data"]["of"].clone()).collect()
+    page["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|entry| entry["event"]["data"]["of"].clone())
+        .collect()
 }
 
 fn ledger<'a>(status: &'a Value, channel: &str) -> &'a Value {
     let mut channels = status["channels"].as_array().into_iter().flatten();
-    channels.find(|of| of["name"] == channel).map_or(&Value::Null, |of| &of["proxies"][0])
+    channels
+        .find(|report| report["name"] == channel)
+        .map_or(&Value::Null, |report| &report["proxies"][0])
 }
 
 #[tokio::test]
@@ -182,7 +189,8 @@ async fn a_worker_publishes_once_for_each_job_through_failures_a_hang_and_a_kill
     cluster.until("all are done", |s| ledger(s, "default")["acked"] == 60).await;
     worker.abort();
     let results = cluster.drain("out", "w", "1").await;
-    let bodies: BTreeSet<_> = results.iter().map(|of| of["body_base64"].to_string()).collect();
+    let bodies: BTreeSet<_> =
+        results.iter().map(|result| result["body_base64"].to_string()).collect();
     assert_eq!((results.len(), bodies.len()), (60, 60));
     assert_eq!(first.publish(name("out"), &first.event).unwrap_err().code, Code::BadRequest);
 }

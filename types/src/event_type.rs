@@ -129,7 +129,9 @@ pub enum PatternError {
 impl TypePattern {
     /// Whether the pattern matches this type, either as given or [qualified](TypeRef::qualified).
     pub fn picks(&self, of: TypeRef) -> bool {
-        let matches = |of: TypeRef| glob(&self.domain, of.domain) && glob(&self.kind, of.kind);
+        let matches = |event_type: TypeRef| {
+            glob(&self.domain, event_type.domain) && glob(&self.kind, event_type.kind)
+        };
         matches(of) || of.qualified().is_some_and(matches)
     }
 

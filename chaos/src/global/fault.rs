@@ -114,9 +114,13 @@ impl GlobalFault {
             }
             GlobalFault::Hang(place) => {
                 let leaders = leaders(world, place).await?;
-                leaders.iter().try_for_each(|(of, id)| world.testbed_mut(*of).pause(&[*id]))?;
+                leaders
+                    .iter()
+                    .try_for_each(|(cluster, id)| world.testbed_mut(*cluster).pause(&[*id]))?;
                 watch(world).await;
-                leaders.iter().try_for_each(|(of, id)| world.testbed_mut(*of).resume(&[*id]))
+                leaders
+                    .iter()
+                    .try_for_each(|(cluster, id)| world.testbed_mut(*cluster).resume(&[*id]))
             }
             GlobalFault::DeadConnections => leave_dead_connections(world).await,
             GlobalFault::Narrow => {

@@ -183,8 +183,10 @@ impl JudgedRightly {
         let changes = self.definitions.changes(name).iter();
         let mut policies = changes.filter_map(|change| change.to.property("discard_policy"));
         let at_start = self.definitions.changes(name).first();
-        let policy = at_start.and_then(|of| of.to.property("discard_policy")).unwrap_or("fifo");
-        let channel = self.consumers.get(name).and_then(|of| self.channels.get(of.channel));
+        let policy =
+            at_start.and_then(|change| change.to.property("discard_policy")).unwrap_or("fifo");
+        let channel =
+            self.consumers.get(name).and_then(|consumer| self.channels.get(consumer.channel));
         let last = channel.map_or(0, |channel| channel.published);
         let is_constant = policies.all(|other| other == policy);
         let is_wrong = |seq: &&u64| match policy {

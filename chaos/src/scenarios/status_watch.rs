@@ -20,8 +20,9 @@ pub async fn watch(admin: Admin, recorder: &dyn Recorder, limit: Duration) {
         let mut leaders = None;
         while leaders.is_none() && began.elapsed() < limit {
             if let Ok(Ok(answer)) = tokio::time::timeout(patience, admin.status(false)).await {
-                leaders =
-                    Some(answer.value.nodes.iter().filter(|of| of.role == Role::Leader).count());
+                leaders = Some(
+                    answer.value.nodes.iter().filter(|node| node.role == Role::Leader).count(),
+                );
             }
         }
         let waited = began.elapsed();

@@ -69,7 +69,8 @@ impl Cluster {
             if replica.read(has_thin_chunks) {
                 self.note("thin_chunks", "");
             }
-            if replica.read(|machine| machine.channels().any(|of| of.sealed_pages() > 0)) {
+            if replica.read(|machine| machine.channels().any(|channel| channel.sealed_pages() > 0))
+            {
                 self.note("states_with_sealed_pages", "");
             }
         }

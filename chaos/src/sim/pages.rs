@@ -111,7 +111,8 @@ pub async fn with_pages_loaded(replica: &Replica<SimEnv>) -> (Machine, Vec<Unloa
     for channel in machine.channels() {
         let pages = channel.sealed_from(0).map(|sealed| &sealed.page);
         let name = channel.name();
-        sealed.extend(pages.map(|of| (channel.id(), name.to_string(), of.range.first, of.id)));
+        sealed
+            .extend(pages.map(|page| (channel.id(), name.to_string(), page.range.first, page.id)));
     }
     let mut unloadable = Vec::new();
     for (channel, name, first, key) in sealed {

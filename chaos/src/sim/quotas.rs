@@ -51,7 +51,8 @@ pub fn add_quotas(mut plan: Plan) -> Plan {
     }
     let suppliers = &plan.load.suppliers;
     let rate: u64 = suppliers.iter().map(|supplier| supplier.rate).sum();
-    let bytes_per_s = |of: &SupplierSpec| of.rate * (of.bytes.least + of.bytes.most) / 2;
+    let bytes_per_s =
+        |supplier: &SupplierSpec| supplier.rate * (supplier.bytes.least + supplier.bytes.most) / 2;
     let bytes: u64 = suppliers.iter().map(bytes_per_s).sum();
     let (has_bytes, has_rate) = *pick(rng, &[(true, false), (false, true), (true, true)]);
     plan.properties.quotas = Quotas {

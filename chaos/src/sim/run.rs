@@ -268,7 +268,9 @@ async fn begin_unique(
     scribe: &SimRecorder,
 ) -> anyhow::Result<Option<Arc<UniqueJobs>>> {
     let Some(mode) = plan.properties.unique else { return Ok(None) };
-    let net = |of: &Cluster| of.fabric().client_host("c-unique".to_string()).aliased(of.aliases());
+    let net = |cluster: &Cluster| {
+        cluster.fabric().client_host("c-unique".to_string()).aliased(cluster.aliases())
+    };
     let jobs = UniqueJobs::begin(cluster, scribe, mode, net).await?;
     jobs.supply().await?;
     Ok(Some(jobs))

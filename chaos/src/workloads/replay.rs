@@ -45,7 +45,9 @@ pub async fn run<N: Net, E: Runtime>(actor: Actor<N, E>) {
 
 /// Replays the drained channel to its last event.
 pub async fn finish<N: Net, E: Runtime>(actor: Actor<N, E>, view: &ClusterView) {
-    let Some(channel) = view.channels.iter().find(|of| of.name == CHANNEL) else { return };
+    let Some(channel) = view.channels.iter().find(|channel| channel.name == CHANNEL) else {
+        return;
+    };
     tokio::select! {
         biased;
         () = replay(&actor, channel.last_seq) => actor.note(REPLAYED_WHOLE, ""),

@@ -53,7 +53,8 @@ impl Puller {
             let mut state = attachment.client_guard.shared.lock();
             state.conversation.consumer(attachment.key)?.suspect
         };
-        lease.delivery > 1 && latest().is_some_and(|of| of.seq == delivery.seq && of.lease == lease)
+        lease.delivery > 1
+            && latest().is_some_and(|suspect| suspect.seq == delivery.seq && suspect.lease == lease)
     }
 
     /// Detaches, and releases `unprocessed` and any events that arrived but were not fetched. They

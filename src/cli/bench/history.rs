@@ -60,7 +60,7 @@ pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failu
     let drained = on_own_thread(move || Box::pin(replay(load, channel, count))).await?;
     let during = steady.take_all().await;
 
-    let p99_ms = |of: &Histogram<u64>| of.value_at_quantile(0.99) as f64 / 1000.0;
+    let p99_ms = |histogram: &Histogram<u64>| histogram.value_at_quantile(0.99) as f64 / 1000.0;
     (history.before_p99_ms, history.during_p99_ms) = (p99_ms(&before), p99_ms(&during));
     history.p99_ratio = history.during_p99_ms / history.before_p99_ms.max(f64::EPSILON);
     (history.replay_rate, history.memory_replayed_bytes) = (drained.rate, memory(&bench));

@@ -51,9 +51,9 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             let records = if_supported(admin.records(name).await)?;
             let ids = records.iter().map(records_line).collect::<String>() + &ids;
             let added = if_supported(admin.labels(name).await)?;
-            let labels = added.iter().flat_map(|of| label_lines(&of.labels));
+            let labels = added.iter().flat_map(|list| label_lines(&list.labels));
             let ids = labels.fold(ids, |text, label| format!("{text}label        {label}\n"));
-            let added = added.map(|of| BTreeMap::from([("labels", of.labels)]));
+            let added = added.map(|list| BTreeMap::from([("labels", list.labels)]));
             let report = Extended { report: &answer, added };
             let added = records.map(|records| BTreeMap::from([("records", records)]));
             let shown = Extended { report, added };

@@ -85,7 +85,9 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
 /// The JSON of the list, in which each member has its details.
 fn with_details(answer: &Answer<ClusterList>, details: &MemberDetailList) -> Value {
     let mut document = json!(answer);
-    for (place, cluster) in answer.value.clusters.iter().enumerate().filter(|(_, of)| of.member) {
+    for (place, cluster) in
+        answer.value.clusters.iter().enumerate().filter(|(_, cluster)| cluster.member)
+    {
         let details = details.members.get(&cluster.name).cloned().unwrap_or_default();
         output::merge(&mut document["clusters"][place], &details);
     }
@@ -247,8 +249,9 @@ fn table(answer: &Answer<ClusterList>, details: &MemberDetailList) -> String {
     for cluster in clusters {
         table.add_row(row(cluster));
     }
-    let of_members =
-        || clusters.iter().map(|of| details.members.get(&of.name).filter(|_| of.member));
+    let of_members = || {
+        clusters.iter().map(|cluster| details.members.get(&cluster.name).filter(|_| cluster.member))
+    };
     let relays: Vec<_> = of_members().map(|member| member?.relay.then_some("yes")).collect();
     table.add_optional_column("relays", &relays);
     let ends: Vec<_> =

@@ -51,7 +51,7 @@ pub async fn run(common: &Common, command: &Cron) -> Result<Exit, Failure> {
         Cron::Pause(of) => admin.pause_schedule(&of.channel, &of.name, true).await?,
         Cron::Resume(of) => admin.pause_schedule(&of.channel, &of.name, false).await?,
     };
-    answer.value.warnings.iter().for_each(|of| output::warn(&of.message, &of.hint));
+    answer.value.warnings.iter().for_each(|warning| output::warn(&warning.message, &warning.hint));
     let text = schedule_text(&answer.value);
     let event = answer.value.cloud_event.take().and_then(|json| RawValue::from_string(json).ok());
     output::result(common.output, &Shown { answer, event }, |_| text);

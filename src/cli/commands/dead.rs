@@ -275,7 +275,8 @@ async fn apply_to_all(
     let mut done = Some(DeadLettersDone::new(first.list.ledger.dead_channel));
     let (mut letters, mut left) = (first.list.letters, first.matched);
     while left > 0
-        && let Some(last) = letters.iter().rfind(|of| of.seq <= through).map(|of| of.seq)
+        && let Some(last) =
+            letters.iter().rfind(|letter| letter.seq <= through).map(|letter| letter.seq)
     {
         letters.retain(|letter| letter.seq <= through);
         letters.truncate(usize::try_from(left).unwrap_or(usize::MAX));

@@ -159,8 +159,9 @@ fn scope(flags: &DefinitionScope) -> Scope {
 
 /// Asks before any change with a warning, and fails if nobody can answer.
 async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
-    let mut losses =
-        changes.iter().filter_map(|of| Some(format!("{}: {}", of.key, of.warnings().next()?)));
+    let mut losses = changes
+        .iter()
+        .filter_map(|change| Some(format!("{}: {}", change.key, change.warnings().next()?)));
     // An empty file is often the output of a command that failed.
     let emptied = is_file_empty.then(|| "the file is empty, so --prune keeps nothing".to_string());
     let Some(first) = emptied.or_else(|| losses.next()) else { return Ok(()) };
@@ -225,7 +226,8 @@ fn report_failure(format: Format, done: &[&Change], planned: usize, mut failure:
     );
     failure.hint = hint.trim_start().into();
     if format == Format::Table {
-        done.iter().for_each(|of| output::say(format_args!("{}d {}", of.action(), of.key)));
+        done.iter()
+            .for_each(|change| output::say(format_args!("{}d {}", change.action(), change.key)));
         failure.print(format);
     } else {
         let mut document = failure.to_json();

@@ -30,7 +30,9 @@ fn to_text(report: &ExplainReport) -> String {
             condition => condition.as_str(),
         };
         text.push_str(&format!("\n\n{}: {state}\n  {reason}", proxy.name));
-        if let Some(last) = proxy.details.webhook.as_ref().and_then(|of| of.last_answer.as_ref()) {
+        if let Some(last) =
+            proxy.details.webhook.as_ref().and_then(|webhook| webhook.last_answer.as_ref())
+        {
             text.push_str(&format!("\n  Last answer: {}", output::escape(&answer(last))));
         }
     }

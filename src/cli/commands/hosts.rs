@@ -17,7 +17,11 @@ pub async fn run(common: &Common, command: &Hosts) -> Result<Exit, Failure> {
             answer.value.hosts.retain(|host| pool.is_none() || host.pool == *pool);
             output::result(common.output, &answer, |answer| table(&answer.value.hosts));
             if common.output == output::Format::Table {
-                answer.value.warnings.iter().for_each(|of| output::warn(&of.message, &of.hint));
+                answer
+                    .value
+                    .warnings
+                    .iter()
+                    .for_each(|warning| output::warn(&warning.message, &warning.hint));
             }
         }
         Hosts::Drain { name } => {

@@ -178,7 +178,7 @@ pub(super) fn add_identities<'a>(
     table: &mut output::Table,
     rows: impl Iterator<Item = &'a EventIdentity>,
 ) {
-    let rows: Vec<_> = rows.map(|of| [&of.key, &of.kind, &of.id]).collect();
+    let rows: Vec<_> = rows.map(|identity| [&identity.key, &identity.kind, &identity.id]).collect();
     for (i, heading) in ["key", "type", "id"].into_iter().enumerate() {
         let cells: Vec<_> = rows.iter().map(|row| row[i].as_deref()).collect();
         table.insert_optional_column(1, heading, &cells);

@@ -60,12 +60,13 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         bridges => format!("\n\n{}", bridge::table(bridges, &answer.value.bridge_details)),
     };
     let clocks = answer.value.clocks.warnings.iter();
-    let warnings: String = clocks.map(|of| warning(&of.message, &of.hint)).collect();
+    let warnings: String = clocks.map(|clock| warning(&clock.message, &clock.hint)).collect();
     let stretched: String = answer.value.stretched_timing.iter().map(stretched_timing).collect();
-    let hosts = answer.value.host_warnings.iter().map(|of| warning(&of.message, &of.hint));
+    let hosts = answer.value.host_warnings.iter().map(|host| warning(&host.message, &host.hint));
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
-    let differences: String = differences.map(|of| warning(&of.message, &of.hint)).collect();
+    let differences: String =
+        differences.map(|difference| warning(&difference.message, &difference.hint)).collect();
     let disks = largest_channel(status).unwrap_or_default();
     let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
@@ -79,7 +80,8 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
 fn largest_channel(status: &ClusterStatus) -> Option<String> {
     let is_lack = |state: &str| state == DISK_SHORT || state.starts_with(DISK_FULL);
     status.nodes.iter().find(|node| is_lack(&node.state))?;
-    let stored = status.channels.iter().filter(|of| !of.best_effort && of.retained_bytes > 0);
+    let stored =
+        status.channels.iter().filter(|channel| !channel.best_effort && channel.retained_bytes > 0);
     let channel = stored.max_by_key(|channel| channel.retained_bytes)?;
     let name = &channel.name;
     let message = format!(
@@ -113,7 +115,7 @@ fn troubled_proxies(report: &StatusReport) -> String {
 fn stalled_schedules(report: &StatusReport) -> String {
     let stalled = &report.stalled_schedules;
     let mut text: String =
-        stalled.schedules.iter().map(|of| warning(&of.to_string(), &of.hint)).collect();
+        stalled.schedules.iter().map(|stall| warning(&stall.to_string(), &stall.hint)).collect();
     if stalled.omitted > 0 {
         let message = format!("more schedules do not fire: {}", stalled.omitted);
         text += &warning(&message, "`aqueduct cron ls` lists all");

@@ -236,7 +236,8 @@ pub async fn admin_at_leader(common: &Common) -> Result<(Admin, ClusterId), Fail
         let is_member = info.members.iter().any(|member| member.client_addr == address);
         server.strip_suffix(address).filter(|_| is_member)
     });
-    let leader = scheme.zip(info.leader).map(|(scheme, of)| format!("{scheme}{}", of.client_addr));
+    let leader =
+        scheme.zip(info.leader).map(|(scheme, leader)| format!("{scheme}{}", leader.client_addr));
     let others = given.iter().filter(|server| Some(*server) != leader.as_ref());
     let mut options = AdminOptions::new(leader.iter().chain(others));
     options.cluster = Some(info.cluster_id);

@@ -238,8 +238,12 @@ impl Dispatcher {
     /// Whether an owner's next delivery waits for a page.
     pub(super) fn awaits_page(&self, owner: Owner) -> bool {
         match owner {
-            Owner::Proxy(proxy) => self.queues.get(&proxy).is_some_and(|of| of.pages.is_stalled),
-            Owner::Volatile(key) => self.cursors.get(&key).is_some_and(|of| of.awaited.is_some()),
+            Owner::Proxy(proxy) => {
+                self.queues.get(&proxy).is_some_and(|queue| queue.pages.is_stalled)
+            }
+            Owner::Volatile(key) => {
+                self.cursors.get(&key).is_some_and(|cursor| cursor.awaited.is_some())
+            }
         }
     }
 

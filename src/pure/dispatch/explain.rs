@@ -163,7 +163,8 @@ impl Dispatcher {
         let unevaluated = view.next_unsettled(proxy, queue.watermark());
         let mut inherited = self.inherited_retries(view, proxy);
         inherited.retain(|seq| view.delay(proxy, *seq).is_some_and(|delay| delay.until > now));
-        let delayed = queue.window.iter().filter(|of| matches!(of.state, State::Delayed { .. }));
+        let delayed =
+            queue.window.iter().filter(|entry| matches!(entry.state, State::Delayed { .. }));
         let failures = self.failed_attempts(proxy);
         Some(Explanation {
             activity,

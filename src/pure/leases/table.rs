@@ -98,7 +98,8 @@ impl<T: Clone + Ord + Serialize> Serialize for RunTable<T> {
             runs.push((range.first - *start, range.last - range.first));
             *start = range.first;
         }
-        let encoded: Encoded<&T> = groups.into_iter().map(|(record, of)| (record, of.1)).collect();
+        let encoded: Encoded<&T> =
+            groups.into_iter().map(|(record, group)| (record, group.1)).collect();
         encoded.serialize(out)
     }
 }

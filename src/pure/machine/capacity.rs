@@ -70,7 +70,7 @@ impl Machine {
 
     /// Each limit on the replicated state: its name, its use and its size.
     pub fn capacities(&self) -> Vec<(&'static str, usize, usize)> {
-        let templates = self.schedules.values().map(|of| of.definition.template.len());
+        let templates = self.schedules.values().map(|schedule| schedule.definition.template.len());
         vec![
             ("channels", self.counted_channels(), limits::CHANNELS_MAX),
             ("lanes", self.lanes.len(), limits::LANES_MAX),

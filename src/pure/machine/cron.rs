@@ -134,7 +134,7 @@ impl Machine {
     pub fn overlap(&self, channel: &Channel, schedule: &Schedule) -> Option<(Seq, &Proxy)> {
         self.own_overlap(channel, schedule).or_else(|| {
             let seq = channel.pending_of_subject(&schedule.definition.template)?;
-            Some((seq, self.proxies(channel.id()).find(|of| self.is_pending(of.id(), seq))?))
+            Some((seq, self.proxies(channel.id()).find(|proxy| self.is_pending(proxy.id(), seq))?))
         })
     }
 
@@ -154,7 +154,7 @@ impl Machine {
                 channel.slot(seq).filter(|slot| slot.waiting > 0)?;
             }
             let mut proxies = self.proxies(channel.id());
-            Some((seq, proxies.find(|of| counts(of) && self.is_pending(of.id(), seq))?))
+            Some((seq, proxies.find(|proxy| counts(proxy) && self.is_pending(proxy.id(), seq))?))
         })
     }
 

@@ -85,8 +85,9 @@ impl Machine {
         if self.hosts.len() < HOSTS_MAX || self.host(name).is_some() || is_host_of_node(name) {
             return None;
         }
-        let silent =
-            self.hosts().filter_map(|(name, of)| Some((of.drained, of.silent_since()?, name)));
+        let silent = self
+            .hosts()
+            .filter_map(|(name, host)| Some((host.drained, host.silent_since()?, name)));
         silent.min().map(|(.., name)| name)
     }
 

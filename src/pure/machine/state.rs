@@ -336,8 +336,10 @@ impl Machine {
         let clusters = self
             .member_clusters()
             .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
-        let member_extras =
-            self.member_extras.iter().map(|of| state_hash::of_value(HashKind::MemberExtras, &of));
+        let member_extras = self
+            .member_extras
+            .iter()
+            .map(|extras| state_hash::of_value(HashKind::MemberExtras, &extras));
         let cluster_reports =
             self.cluster_reports().map(|seen| state_hash::of_value(HashKind::Sighting, &seen));
         let bridges = self.bridges().map(Bridge::hash);

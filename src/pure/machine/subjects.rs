@@ -17,8 +17,10 @@ impl Machine {
         channel: ChannelId,
         subject: SubjectKey,
     ) -> impl Iterator<Item = Seq> {
-        let events =
-            self.channel(channel).into_iter().flat_map(move |of| of.slots.subjects.events(subject));
+        let events = self
+            .channel(channel)
+            .into_iter()
+            .flat_map(move |channel| channel.slots.subjects.events(subject));
         events.filter(move |seq| self.waiting_proxies(channel, *seq).next().is_some())
     }
 
@@ -26,7 +28,7 @@ impl Machine {
     pub fn waiting_proxies(&self, channel: ChannelId, seq: Seq) -> impl Iterator<Item = &Proxy> {
         let kind = self
             .channel(channel)
-            .and_then(|of| Some(of.type_of(&of.slot(seq)?)))
+            .and_then(|channel| Some(channel.type_of(&channel.slot(seq)?)))
             .unwrap_or_default();
         self.proxies(channel).filter(move |proxy| {
             self.is_pending(proxy.id(), seq) && proxy.selection.interest.wants(kind.borrow())

@@ -80,7 +80,8 @@ impl Machine {
     /// The answer for a transaction whose id is that of a committed one.
     pub fn repeat_of(&self, id: &TransactionId) -> Option<TransactionResult> {
         let generations = self.transaction_ids.0.get(&id.user)?;
-        let answer = generations.0.values().find_map(|of| of.answers.get(&id.number))?;
+        let answer =
+            generations.0.values().find_map(|generation| generation.answers.get(&id.number))?;
         if answer.digest != id.digest {
             let message =
                 "the id belongs to a committed transaction with other tokens, channels or events";
@@ -118,7 +119,7 @@ impl TransactionIds {
 
     fn forget_excess(&mut self) {
         while self.0.values().map(Generations::size).fold(0, u64::saturating_add) > SIZE_MAX
-            && let Some(largest) = self.0.values_mut().max_by_key(|of| of.size())
+            && let Some(largest) = self.0.values_mut().max_by_key(|generations| generations.size())
         {
             largest.0.pop_first();
         }
@@ -129,7 +130,9 @@ impl TransactionIds {
     pub fn sweep(&mut self, before: Timestamp, now: Timestamp) {
         if before.0 / SWEEP_EVERY_US < now.0 / SWEEP_EVERY_US {
             self.0.retain(|_, generations| {
-                generations.0.retain(|_, of| of.last_used.plus_millis(AGE_MS_MAX) > now);
+                generations
+                    .0
+                    .retain(|_, generation| generation.last_used.plus_millis(AGE_MS_MAX) > now);
                 !generations.0.is_empty()
             });
         }
@@ -138,8 +141,14 @@ impl TransactionIds {
     /// Its terms of the state hash, from the cached sums.
     pub fn terms(&self) -> impl Iterator<Item = u64> {
         self.0.iter().flat_map(|(user, generations)| {
-            generations.0.iter().map(move |(number, of)| {
-                let words = [*number, of.size, of.size_max, of.last_used.0, of.sum.value()];
+            generations.0.iter().map(move |(number, generation)| {
+                let words = [
+                    *number,
+                    generation.size,
+                    generation.size_max,
+                    generation.last_used.0,
+                    generation.sum.value(),
+                ];
                 state_hash::of_value(HashKind::TransactionIds, &(user, words))
             })
         })
@@ -147,9 +156,14 @@ impl TransactionIds {
 
     /// Recomputes the cached sums.
     pub fn resum(&mut self) {
-        for generation in self.0.values_mut().flat_map(|of| of.0.values_mut()).map(Arc::make_mut) {
+        for generation in self
+            .0
+            .values_mut()
+            .flat_map(|generations| generations.0.values_mut())
+            .map(Arc::make_mut)
+        {
             generation.sum =
-                generation.answers.iter().map(|(number, of)| of.term(*number)).collect();
+                generation.answers.iter().map(|(number, answer)| answer.term(*number)).collect();
         }
     }
 }

@@ -137,7 +137,7 @@ impl Machine {
     /// Copies the definition and holder of a best-effort channel's proxy.
     pub fn mirror_proxy(&mut self, replicated: &Machine, id: ProxyId) {
         if let (Some(own), Some(proxy)) = (self.proxies.get_mut(&id), replicated.proxy(id)) {
-            let next = self.channels.get(&proxy.channel()).map_or(0, |of| of.next_seq());
+            let next = self.channels.get(&proxy.channel()).map_or(0, |channel| channel.next_seq());
             Arc::make_mut(own).follow(proxy, next);
             self.touched.insert(proxy.channel());
         }

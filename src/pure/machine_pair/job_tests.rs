@@ -94,7 +94,7 @@ impl Leader {
                 if let Action::Deliver { events, .. } = &action {
                     let has_suspect = self.dispatcher.find_suspect(PROXY, events).is_some();
                     assert!(!has_suspect || events.len() == 1, "a suspect is among {events:?}");
-                    delivered.extend(events.iter().map(|of| of.seq));
+                    delivered.extend(events.iter().map(|event| event.seq));
                 }
                 self.commit(action);
             }
@@ -105,10 +105,10 @@ impl Leader {
     fn commit(&mut self, action: Action) {
         let (proposal, command) = match action {
             Action::Settle { proxy, proposal, revision, fencing, parts } => {
-                let parts = parts.into_iter().map(|of| SettlePart {
-                    outcome: of.outcome,
-                    sequences: of.sequences,
-                    reason: of.reason,
+                let parts = parts.into_iter().map(|part| SettlePart {
+                    outcome: part.outcome,
+                    sequences: part.sequences,
+                    reason: part.reason,
                 });
                 (
                     proposal,
@@ -231,7 +231,8 @@ fn a_replayed_job_that_is_snoozed_does_not_make_its_proxy_failing() {
         let mut leader = Leader::new(1, 1, false);
         leader.pull(1);
         leader.fail(&[1], 0);
-        let channel = leader.world.machine.channels().find(|of| of.is_dead_letters()).unwrap().id();
+        let channel =
+            leader.world.machine.channels().find(|channel| channel.is_dead_letters()).unwrap().id();
         let sequences = SeqRanges::from_iter([1]);
         let replay = Command::ReplayLettersWithIds { channel, sequences, to: ReplayTo::Proxy };
         leader.world.apply(replay).unwrap();
@@ -321,7 +322,8 @@ fn the_proxy_of_a_paused_bridge_is_not_abandoned() {
     world.apply(define_bridge(Direction::Export, Qos::default(), Subscription::default())).unwrap();
     publish(&mut world, &[event("a", 0)]);
     let bridge = world.machine.bridges().next().unwrap().id();
-    let proxy = world.machine.proxies(CHANNEL).map(|of| of.id()).find(|id| *id != PROXY).unwrap();
+    let proxy =
+        world.machine.proxies(CHANNEL).map(|proxy| proxy.id()).find(|id| *id != PROXY).unwrap();
     for (paused, expected) in [(true, ProxyCondition::Ok), (false, ProxyCondition::Abandoned)] {
         world.apply(Command::PauseBridge { bridge, paused }).unwrap();
         let view = MachinePair::new(&world.machine, None);

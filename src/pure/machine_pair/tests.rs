@@ -46,15 +46,15 @@ impl Leader {
             {
                 match action {
                     Action::Deliver { events, .. } => {
-                        delivered.extend(events.iter().map(|of| of.seq))
+                        delivered.extend(events.iter().map(|event| event.seq))
                     }
                     Action::Settle { proxy, proposal, revision, fencing, parts } => {
                         let parts = parts
                             .into_iter()
-                            .map(|of| SettlePart {
-                                outcome: of.outcome,
-                                sequences: of.sequences,
-                                reason: of.reason,
+                            .map(|part| SettlePart {
+                                outcome: part.outcome,
+                                sequences: part.sequences,
+                                reason: part.reason,
                             })
                             .collect();
                         self.world

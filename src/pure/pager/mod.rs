@@ -186,7 +186,8 @@ impl Pager {
             self.want((id, sealed.page.range.first));
         }
         let loaded = channel.loaded_from(read.seq).take(1 + PAGES_AHEAD).map(|page| (page, false));
-        let sealed = channel.sealed_from(read.seq).take(1 + PAGES_AHEAD).map(|of| (&of.page, true));
+        let sealed =
+            channel.sealed_from(read.seq).take(1 + PAGES_AHEAD).map(|sealed| (&sealed.page, true));
         let mut near: Vec<_> = loaded.chain(sealed).collect();
         near.sort_by_key(|(page, _)| page.range.first);
         // Pages that are far ahead of a reader are not its next ones.
@@ -236,8 +237,9 @@ impl Pager {
             let may_read_ahead = sizes.loaded_max > 2 * PAGES_AHEAD;
             let ahead = || self.ahead.pop_back().filter(|_| may_read_ahead);
             let Some(place) = self.wanted.pop_front().or_else(ahead) else { return };
-            let is_sealed =
-                machine.channel(place.0).is_some_and(|of| of.sealed_at(place.1).is_some());
+            let is_sealed = machine
+                .channel(place.0)
+                .is_some_and(|channel| channel.sealed_at(place.1).is_some());
             let is_busy = self.failed.contains_key(&place) || self.loading.contains(&place);
             if self.sealing.contains_key(&place) {
                 // Its seal has been applied, and the answer is on its way.
@@ -296,7 +298,8 @@ impl Pager {
             channel.records_in_memory().saturating_sub(loaded.sum())
         };
         let channels = machine.channels().filter(|channel| channel.can_seal());
-        let mut channels: Vec<_> = channels.map(|of| (outside_pages(of), of)).collect();
+        let mut channels: Vec<_> =
+            channels.map(|channel| (outside_pages(channel), channel)).collect();
         channels.sort_by_key(|(records, _)| std::cmp::Reverse(*records));
         let events = Sizes::of(records_max).page_events;
         let under_way = self.sealing.values().filter(|(_, is_new)| *is_new).count() as u64;

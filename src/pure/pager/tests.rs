@@ -108,10 +108,10 @@ impl Leader {
                 return;
             }
             Action::Settle { proxy, proposal, revision, fencing, parts } => {
-                let parts = parts.into_iter().map(|of| SettlePart {
-                    outcome: of.outcome,
-                    sequences: of.sequences,
-                    reason: of.reason,
+                let parts = parts.into_iter().map(|part| SettlePart {
+                    outcome: part.outcome,
+                    sequences: part.sequences,
+                    reason: part.reason,
                 });
                 let settle = Settle { proxy, revision, fencing, parts: parts.collect() };
                 (proxy, proposal, Command::Settle(settle))
@@ -257,7 +257,10 @@ proptest! {
         leader.run_for(70_000);
         let counts = leader.world.proxy().counts();
         let dead = poison.len() as u64;
-        prop_assert_eq!([Outcome::Acked, Outcome::DeadLettered].map(|of| counts.get(of)), [120 - dead, dead]);
+        prop_assert_eq!(
+            [Outcome::Acked, Outcome::DeadLettered].map(|outcome| counts.get(outcome)),
+            [120 - dead, dead]
+        );
         let letters = leader.world.machine.channel_by_name(&"c.dead".parse().unwrap());
         prop_assert_eq!(letters.map_or(0, |letters| letters.accepted()), dead);
         let mut acked = leader.received(0);

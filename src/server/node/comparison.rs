@@ -148,7 +148,9 @@ fn successor(
     nodes: &[&NodeReport],
     found: &[NodeDifference],
 ) -> Option<NodeId> {
-    let differs = |id| found.iter().any(|of| of.setting.is_none() && of.nodes == [id]);
+    let differs = |id| {
+        found.iter().any(|difference| difference.setting.is_none() && difference.nodes == [id])
+    };
     let own = nodes.iter().find(|node| node.id == leader && differs(leader))?;
     let fit = nodes.iter().filter(|node| {
         let is_current = node.state == "healthy" && node.applied + LAG_MAX >= committed;

@@ -292,7 +292,8 @@ impl<N: Net> Services<N> {
 
     /// The largest event that a connection may publish. SQS limits a message without its event header.
     fn event_bytes_max<S>(&self, connection: &Connection<S>) -> usize {
-        let adapter = connection.origin.as_ref().map_or(connection.adapter, |of| &of.adapter);
+        let adapter =
+            connection.origin.as_ref().map_or(connection.adapter, |origin| &origin.adapter);
         let header = if adapter == sqs::NAME { sqs::HEADER_BYTES_MAX } else { 0 };
         (self.sessions.event_bytes_max + header).min(limits::EVENT_BYTES_CEILING)
     }

@@ -19,7 +19,8 @@ const WARNINGS_MAX: usize = 20;
 /// Never completes.
 pub(super) async fn log_stalls(admin: &AdminContext<Network>) {
     let mut warned: BTreeMap<(Name, Name, String), Instant> = BTreeMap::new();
-    let key = |of: &ScheduleStall| (of.channel.clone(), of.name.clone(), of.cause.clone());
+    let key =
+        |stall: &ScheduleStall| (stall.channel.clone(), stall.name.clone(), stall.cause.clone());
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let mut stalls = admin.schedule_stalls().await.unwrap_or_default();

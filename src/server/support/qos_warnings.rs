@@ -272,7 +272,7 @@ fn check_delayed_discards(
     let limits = limits.into_iter().map(|key| (number(own, key), key));
     let (limit, key) = limits.filter(|(limit, _)| *limit > 0).min_by_key(|(limit, _)| *limit)?;
     let is_new =
-        [key, QosKey::START_DELAY, QosKey::REJECT_NEW_EVENTS].iter().any(|of| set.contains(of));
+        [key, QosKey::START_DELAY, QosKey::REJECT_NEW_EVENTS].iter().any(|key| set.contains(key));
     let message = format!(
         "events are discarded before they start if more than {limit} come within the start_delay of {delay_ms} ms"
     );
@@ -313,8 +313,8 @@ async fn check_priority(
         || report
             .proxies
             .iter()
-            .any(|of| reads(&of.qos) || of.name.as_str().starts_with("bridge."))
-        || admin.admins(channel).await?.value.admins.iter().any(|of| reads(&of.qos));
+            .any(|proxy| reads(&proxy.qos) || proxy.name.as_str().starts_with("bridge."))
+        || admin.admins(channel).await?.value.admins.iter().any(|admin| reads(&admin.qos));
     let message =
         format!("priorities have no effect: no proxy of channel '{channel}' orders by them");
     Ok((!is_read).then(|| (message, "set order_policy=priority at the channel or a proxy".into())))

@@ -131,7 +131,10 @@ async fn a_secret_is_shown_once_and_bad_input_is_refused_with_its_cause() {
         ("proxy show default new".into(), 3, "new"),
     ] {
         let text = says(&cluster, &line, exit, &[part]).await;
-        assert!(![secret.trim(), SECRET, "hunter2"].iter().any(|of| text.contains(of)), "{text}");
+        assert!(
+            ![secret.trim(), SECRET, "hunter2"].iter().any(|secret| text.contains(secret)),
+            "{text}"
+        );
     }
 
     let first = format!("webhook set default plain --url {}", endpoint.url("/"));

@@ -66,7 +66,9 @@ async fn stored(http: &Http) -> BTreeMap<u64, Value> {
         if page.is_empty() {
             return events;
         }
-        events.extend(page.iter().map(|of| (of["seq"].as_u64().unwrap(), of["event"].clone())));
+        events.extend(
+            page.iter().map(|entry| (entry["seq"].as_u64().unwrap(), entry["event"].clone())),
+        );
     }
 }
 

@@ -29,12 +29,12 @@ impl Setup {
             .add_user("app", &["--publish", &publish, "--consume", &consume, "--manage", queues])
             .await;
         let added = cluster.lines(&["user", "key", "add", "app"]).await.remove(0);
-        let key =
-            ["access_key_id", "secret_access_key"].map(|of| added[of].as_str().unwrap().into());
+        let key = ["access_key_id", "secret_access_key"]
+            .map(|field| added[field].as_str().unwrap().into());
         let leader = cluster.leader().await;
         let nodes = cluster.local.nodes.iter().map(|node| &node.ready);
         let followers =
-            nodes.filter(|node| node.node_id != leader).map(|of| of.http_addr.to_string());
+            nodes.filter(|node| node.node_id != leader).map(|node| node.http_addr.to_string());
         Setup { followers: followers.collect(), cluster, key, leader }
     }
 
@@ -73,7 +73,9 @@ impl Setup {
     async fn until_deleted(&self, queue: &str, count: usize) {
         let is_done = |status: &serde_json::Value| {
             let mut channels = status["channels"].as_array().into_iter().flatten();
-            let ledger = channels.find(|of| of["name"] == queue).map(|of| &of["proxies"][0]);
+            let ledger = channels
+                .find(|channel| channel["name"] == queue)
+                .map(|channel| &channel["proxies"][0]);
             ledger.is_some_and(|ledger| ledger["offered"] == count && ledger["acked"] == count)
         };
         self.cluster.until("all messages are deleted", is_done).await;

@@ -109,7 +109,7 @@ async fn bad_entries_fail_alone_traces_arrive_and_refusals_name_their_cause() {
     );
     let messages = receive(&http, "jobs").await;
     let traces: Vec<_> =
-        messages.iter().map(|of| of["Attributes"]["AWSTraceHeader"].clone()).collect();
+        messages.iter().map(|message| message["Attributes"]["AWSTraceHeader"].clone()).collect();
     assert_eq!(traces, ["Root=1", "Root=2"]);
 
     let entries = json!([{"Id": "a", "ReceiptHandle": 7}, {"Id": "b", "ReceiptHandle": messages[0]["ReceiptHandle"]}]);

@@ -84,7 +84,9 @@ impl ProxySet {
     /// Whether any pattern matches this proxy. Only its own name matches `@system`, and only a pattern
     /// that ends in `.dead` matches a dead-letter channel.
     pub fn has(&self, channel: &Name, proxy: &Name) -> bool {
-        self.0.iter().any(|of| of.has_channel(channel) && glob(&of.proxy, proxy.as_str()))
+        self.0
+            .iter()
+            .any(|pattern| pattern.has_channel(channel) && glob(&pattern.proxy, proxy.as_str()))
     }
 
     /// Whether any pattern can match a proxy of this channel.

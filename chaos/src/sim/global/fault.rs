@@ -29,7 +29,8 @@ pub async fn hang(world: &World, plan: &Plan, place: Place, flows: &[Flow], scri
     }
     let hit = plan.at(place).into_iter().map(|number| &world.clusters[number]);
     let hit = hit.filter(|cluster| cluster.slots().len() > 1);
-    let leaders: Vec<_> = hit.filter_map(|of| Some(of.site().node(of.leader()?))).collect();
+    let leaders: Vec<_> =
+        hit.filter_map(|cluster| Some(cluster.site().node(cluster.leader()?))).collect();
     if leaders.is_empty() {
         return;
     }

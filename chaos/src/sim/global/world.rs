@@ -99,7 +99,7 @@ impl World {
         mode: SubjectMode,
         scribe: &SimRecorder,
     ) -> anyhow::Result<()> {
-        let net = |of: &Cluster| of.fabric().host(of.site().host("c-unique"));
+        let net = |cluster: &Cluster| cluster.fabric().host(cluster.site().host("c-unique"));
         let source = UniqueJobs::begin(&self.clusters[1], scribe, mode, net).await?;
         let destination = UniqueJobs::begin(&self.clusters[0], scribe, mode, net).await?;
         self.unique = Some([source, destination]);

@@ -56,7 +56,8 @@ impl UniqueJobs {
         let leader = leader.context("nobody leads")?;
         leader.linearize().await.ok().context("the leader has no majority")?;
         let machine = leader.read(Machine::clone);
-        if let Some(proxy) = machine.proxies(self.channel).find(|of| machine.pending(of) > 0) {
+        if let Some(proxy) = machine.proxies(self.channel).find(|proxy| machine.pending(proxy) > 0)
+        {
             bail!("unique job {} stays pending for '{}'", proxy.floor(), proxy.name());
         }
         let channel = machine.channel(self.channel).context("the channel is gone")?;
@@ -105,7 +106,10 @@ impl UniqueJobs {
                 }
             }
         }
-        if machine.schedule(self.channel, &self.name).is_some_and(|of| of.overlapped > 0) {
+        if machine
+            .schedule(self.channel, &self.name)
+            .is_some_and(|schedule| schedule.overlapped > 0)
+        {
             self.cluster.note("unique_overlaps", "");
         }
     }

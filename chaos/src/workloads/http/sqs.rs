@@ -80,7 +80,8 @@ pub fn received(answer: &Value) -> Option<Vec<(String, Delivery)>> {
 /// An ack deletes the messages, and any other verdict makes them visible at once.
 pub fn settle(spec: &ConsumerSpec, verdict: Verdict, handles: &[&str]) -> Message {
     let action = if verdict == Verdict::Ack { "DeleteMessage" } else { "ChangeMessageVisibility" };
-    let entries = handles.iter().map(|of| json!({ "ReceiptHandle": of, "VisibilityTimeout": 0 }));
+    let entries =
+        handles.iter().map(|handle| json!({ "ReceiptHandle": handle, "VisibilityTimeout": 0 }));
     batch(action, (&spec.channel, &spec.name), entries)
 }
 

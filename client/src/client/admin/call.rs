@@ -220,7 +220,8 @@ impl<N: Net> AdminClient<N> {
         any_member: bool,
         deadline: Instant,
     ) -> Result<Connection, Failed> {
-        let present = self.lock().connection.clone().filter(|of| of.service.serves(kind));
+        let present =
+            self.lock().connection.clone().filter(|connection| connection.service.serves(kind));
         let has_others = any_member && self.members.head_start().is_some();
         let fits = |present: &Connection| match any_member {
             true => present.is_in_service || !has_others,

@@ -148,7 +148,9 @@ impl Conversation {
         }
         let Some(open) = self.transactions.remove(request) else { return };
         for &(proxy, seq, _) in &open.message.acks {
-            for consumer in self.consumers.values_mut().filter(|of| of.proxy() == Some(proxy)) {
+            for consumer in
+                self.consumers.values_mut().filter(|consumer| consumer.proxy() == Some(proxy))
+            {
                 consumer.settling.forget_held(&SeqRanges::from_iter([seq]));
                 consumer.rouse();
             }

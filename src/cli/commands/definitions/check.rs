@@ -65,7 +65,7 @@ fn rights(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
         needs.extend((!consumes).then_some((Right::Consume, channel)));
         needs.push((Right::Publish, target));
     }
-    match needs.into_iter().find(|(right, of)| !cluster.rights.allow(*right, of)) {
+    match needs.into_iter().find(|(right, channel)| !cluster.rights.allow(*right, channel)) {
         Some((right, of)) => lacks(&format!("the right `{right}` on '{of}'")),
         None => Ok(()),
     }
@@ -107,7 +107,7 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
         let hint = "write the whole URL into the file that webhook.url_file names";
         return Err(refusal("the export has left out a part of its webhook's URL", hint));
     }
-    let reliability = |of: &Settings| QosKey::EVENT_RELIABILITY.resolve(&[&of.qos]);
+    let reliability = |settings: &Settings| QosKey::EVENT_RELIABILITY.resolve(&[&settings.qos]);
     match (&change.old, &change.new) {
         (Some(Definition::Settings(old)), Some(Definition::Settings(new))) => {
             if old.admin != new.admin {
@@ -118,7 +118,7 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
                 && cluster
                     .channels
                     .get(&change.key.name)
-                    .is_none_or(|of| of.last_seq + of.proxies == 0);
+                    .is_none_or(|channel| channel.last_seq + channel.proxies == 0);
             if reliability(old) != reliability(new) && !is_unused {
                 return fixed("event_reliability");
             }
@@ -168,7 +168,7 @@ fn protection(cluster: &Cluster, plan: &Plan, change: &Change) -> Result<(), Rej
     };
     for key in channels.iter().map(Key::of_channel) {
         let channel = plan.result.get(&key).or(cluster.definitions.get(&key));
-        let qos = channel.and_then(Definition::settings).map(|of| &of.qos);
+        let qos = channel.and_then(Definition::settings).map(|settings| &settings.qos);
         if QosKey::DELETION_PROTECTION.resolve(qos.as_slice()) != 0 {
             let hint = "keep it in the file, or first apply a file that turns the protection off";
             return Err(refusal(
@@ -182,8 +182,11 @@ fn protection(cluster: &Cluster, plan: &Plan, change: &Change) -> Result<(), Rej
 
 /// Refuses the removal of a channel that a proxy or a bridge still uses.
 fn references(file: &File, plan: &Plan) -> Result<(), Fault> {
-    let removed = plan.changes.iter().filter(|of| of.key.kind == Kind::Channel && of.new.is_none());
-    let removed = BTreeSet::from_iter(removed.map(|of| &of.key.name));
+    let removed = plan
+        .changes
+        .iter()
+        .filter(|change| change.key.kind == Kind::Channel && change.new.is_none());
+    let removed = BTreeSet::from_iter(removed.map(|change| &change.key.name));
     for (key, definition) in &plan.result {
         let used = match definition {
             Definition::Bridge(spec) => spec.legs.iter().map(|leg| &leg.local).collect(),
@@ -211,7 +214,7 @@ fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
             let mut added = plan
                 .changes
                 .iter()
-                .filter(|of| adds(of, resource) && spec.covers(of.key.channel()));
+                .filter(|change| adds(change, resource) && spec.covers(change.key.channel()));
             if let Some(change) = added.nth(room) {
                 let message = format!("{key} allows {max} {resource}, of which {used} are in use");
                 let hint = "remove others in an earlier run, or ask an operator to raise the quota";

@@ -51,8 +51,12 @@ pub async fn all<'a>(
     }
     run.stages(order.last).await;
     let is_done = |progress: &Progress| progress.jobs_left == 0 && progress.has_changed;
-    let done: Vec<&Change> =
-        changes.iter().zip(&run.progress).filter(|(_, of)| is_done(of)).map(|(of, _)| of).collect();
+    let done: Vec<&Change> = changes
+        .iter()
+        .zip(&run.progress)
+        .filter(|(_, progress)| is_done(progress))
+        .map(|(change, _)| change)
+        .collect();
     if run.failure.is_none() {
         warn_of_qos(admin, &done, &mut run.shutdown).await;
     }

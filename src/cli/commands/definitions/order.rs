@@ -52,7 +52,7 @@ impl Order {
         for (index, change) in changes.iter().enumerate() {
             let Key { channel, kind, name } = &change.key;
             let list = match (kind, &change.old, &change.new) {
-                _ if channel.as_ref().is_some_and(|of| new_channels.contains(of)) => &mut first,
+                _ if channel.as_ref().is_some_and(|name| new_channels.contains(name)) => &mut first,
                 (Kind::Channel, _, None) if bridged.contains(name) => &mut last,
                 (_, Some(Definition::Bridge(old)), Some(Definition::Bridge(new)))
                     if old.standby_for == new.standby_for =>

@@ -313,7 +313,7 @@ fn schedule(entry: Entry<'_>) -> Result<Schedule, Fault> {
         "body_base64",
     ])?;
     let is_hidden = event_hidden.flag()?;
-    if is_hidden && rest.iter().any(|of| of.value.is_some()) {
+    if is_hidden && rest.iter().any(|entry| entry.value.is_some()) {
         return Err(event_hidden.fault("the event is both hidden and given", "remove this line"));
     }
     let expression = times.text()?.ok_or_else(|| times.missing("\"30 2 * * *\""))?;
@@ -323,7 +323,8 @@ fn schedule(entry: Entry<'_>) -> Result<Schedule, Fault> {
     spec.no_overlap = no_overlap.flag()?;
     spec.deadline_ms = deadline.read(values::seconds)?.map(|s| (s * 1000.0).round() as u64);
     let mut schedule = Schedule::of_spec(spec).map_err(|why| {
-        let is_named = |of: &Entry<'_>| of.value.is_some() && why.message.contains(of.name);
+        let is_named =
+            |entry: &Entry<'_>| entry.value.is_some() && why.message.contains(entry.name);
         [zone, deadline].into_iter().find(is_named).unwrap_or(times).fault(&why.message, &why.hint)
     })?;
     schedule.event.take_if(|_| is_hidden);
@@ -391,8 +392,9 @@ fn channel_set(entry: Entry<'_>) -> Result<ChannelSet, Fault> {
 
 fn path(key: &Key, entry: Entry<'_>) -> Result<Option<(Key, String)>, Fault> {
     let Some(path) = entry.read(String::from_str)? else { return Ok(None) };
-    let is_secret =
-        ["aqu_", "aqm_", "whsec_", "http://", "https://"].iter().any(|of| path.starts_with(of));
+    let is_secret = ["aqu_", "aqm_", "whsec_", "http://", "https://"]
+        .iter()
+        .any(|prefix| path.starts_with(prefix));
     if is_secret || path.is_empty() {
         let message = format!("'{}' must be the name of a file", entry.name);
         return Err(entry.fault(&message, "keep the secret in a file, and give that file's name"));

@@ -61,7 +61,7 @@ impl Change {
 
     /// The old and the new webhook.
     pub fn webhooks(&self) -> [Option<&Webhook>; 2] {
-        [&self.old, &self.new].map(|of| of.as_ref().and_then(Definition::webhook))
+        [&self.old, &self.new].map(|definition| definition.as_ref().and_then(Definition::webhook))
     }
 
     /// The new webhook, unless the cluster has it already.
@@ -160,7 +160,7 @@ fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
         (Definition::Settings(new), Some(Definition::Settings(old))) => {
             new.types = with_existing_text(new.types.clone(), old.types.filter());
             for (name, value) in
-                old.labels.iter().filter(|(of, _)| of.starts_with(SQS_LABEL_PREFIX))
+                old.labels.iter().filter(|(label, _)| label.starts_with(SQS_LABEL_PREFIX))
             {
                 new.labels.entry(name.clone()).or_insert_with(|| value.clone());
             }

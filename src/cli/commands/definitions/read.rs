@@ -68,7 +68,7 @@ async fn add_principals_and_bridges(
     }
     let details = if_supported(admin.member_details().await)?.unwrap_or_default();
     for entry in admin.clusters().await?.value.clusters.into_iter().filter(|entry| entry.member) {
-        let relay = details.members.get(&entry.name).is_some_and(|of| of.relay);
+        let relay = details.members.get(&entry.name).is_some_and(|member| member.relay);
         let member = Member { publish: entry.publish, consume: entry.consume, relay };
         all.insert(Key::global(Kind::Member, &entry.name), Definition::Member(member));
     }
@@ -105,8 +105,10 @@ pub async fn channels(
     }
     // The list lacks the events.
     let listed = if_supported(admin.schedules(None).await)?.unwrap_or_default().schedules;
-    let wanted = listed.iter().filter(|of| cluster.reports.contains_key(&of.channel));
-    let reads = wanted.map(|of| admin.schedule(&of.channel, &of.name).boxed_local()).collect();
+    let wanted = listed.iter().filter(|schedule| cluster.reports.contains_key(&schedule.channel));
+    let reads = wanted
+        .map(|schedule| admin.schedule(&schedule.channel, &schedule.name).boxed_local())
+        .collect();
     for answer in gather(reads).await? {
         let key = Key::inside(&answer.value.channel, Kind::Schedule, &answer.value.name);
         let Some(channel) = cluster.reports.get(key.channel()) else { continue };
@@ -136,11 +138,12 @@ pub async fn gather<T>(
 async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitions), AdminError> {
     let report = admin.channel(name).await?.value;
     let filters = filters_of(admin, name).await?;
-    let labels = if_supported(admin.labels(name).await)?.map(|of| of.labels).unwrap_or_default();
+    let labels =
+        if_supported(admin.labels(name).await)?.map(|list| list.labels).unwrap_or_default();
     let mut webhooks: Vec<WebhookReport> = Vec::new();
     if !report.proxies.is_empty() {
         webhooks.extend(
-            if_supported(admin.webhooks(name).await)?.into_iter().flat_map(|of| of.webhooks),
+            if_supported(admin.webhooks(name).await)?.into_iter().flat_map(|list| list.webhooks),
         );
     }
 
@@ -152,26 +155,27 @@ async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitio
         }
     };
     add(Key::of_channel(name), Settings { qos: report.qos.clone(), labels, ..Settings::default() });
-    for of in &report.admins {
-        let filter = filters.admin(of.side, &of.name).and_then(|found| found.filter.as_deref());
-        let types = of.types.clone().with_filter(filter);
-        let settings = Settings { qos: of.qos.clone(), types, ..Settings::default() };
-        add(Key::inside(name, Kind::Admin(of.side), &of.name), settings);
+    for admin in &report.admins {
+        let filter =
+            filters.admin(admin.side, &admin.name).and_then(|found| found.filter.as_deref());
+        let types = admin.types.clone().with_filter(filter);
+        let settings = Settings { qos: admin.qos.clone(), types, ..Settings::default() };
+        add(Key::inside(name, Kind::Admin(admin.side), &admin.name), settings);
     }
-    for of in report.proxies.iter().filter(|of| !MemberCluster::has_admin(&of.admin)) {
-        let filter = filters.proxy(&of.name).and_then(|found| found.filter.as_deref());
-        let webhook = webhooks.iter().find(|found| found.proxy == of.name);
+    for proxy in report.proxies.iter().filter(|proxy| !MemberCluster::has_admin(&proxy.admin)) {
+        let filter = filters.proxy(&proxy.name).and_then(|found| found.filter.as_deref());
+        let webhook = webhooks.iter().find(|found| found.proxy == proxy.name);
         let settings = Settings {
-            qos: of.qos.clone(),
-            types: of.types.clone().with_filter(filter),
-            admin: (of.admin != Name::default_admin()).then(|| of.admin.clone()),
+            qos: proxy.qos.clone(),
+            types: proxy.types.clone().with_filter(filter),
+            admin: (proxy.admin != Name::default_admin()).then(|| proxy.admin.clone()),
             webhook: webhook.map(|found| Webhook::new(found.url.parse().ok(), found.mode)),
             ..Settings::default()
         };
-        add(Key::inside(name, Kind::Proxy, &of.name), settings);
+        add(Key::inside(name, Kind::Proxy, &proxy.name), settings);
     }
     // If a webhook's defaults were unset, the export must say so, or `apply` would bring them back.
-    for key in webhooks.iter().map(|of| Key::inside(name, Kind::Proxy, &of.proxy)) {
+    for key in webhooks.iter().map(|webhook| Key::inside(name, Kind::Proxy, &webhook.proxy)) {
         for property in [QosKey::REDELIVERY_DELAY, QosKey::ORDER_BY_KEY] {
             model::fill_webhook_default(&mut all, &key, property, property.definition().default);
         }

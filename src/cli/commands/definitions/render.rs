@@ -180,12 +180,12 @@ impl Fields {
         }
         self.text(
             "qos.dead_letter_channel",
-            qos.dead_letter_channel().map_or("", |of| of.as_str()),
+            qos.dead_letter_channel().map_or("", |name| name.as_str()),
         );
     }
 
     fn settings(&mut self, settings: &Settings) {
-        self.text("admin", settings.admin.as_ref().map_or("", |of| of.as_str()));
+        self.text("admin", settings.admin.as_ref().map_or("", |name| name.as_str()));
         self.subscription(&settings.types);
         for (name, value) in &settings.labels {
             self.put(&dotted("labels", name), quoted(value));
@@ -234,8 +234,8 @@ impl Fields {
 
     fn bridge(&mut self, spec: &BridgeSpec) {
         self.list("to", &spec.servers);
-        self.text("known_as", spec.known_as.as_ref().map_or("", |of| of.as_str()));
-        self.text("standby_for", spec.standby_for.as_ref().map_or("", |of| of.as_str()));
+        self.text("known_as", spec.known_as.as_ref().map_or("", |name| name.as_str()));
+        self.text("standby_for", spec.standby_for.as_ref().map_or("", |name| name.as_str()));
         let mut legs = BTreeMap::new();
         for leg in &spec.legs {
             let mut own = Fields::default();

@@ -161,16 +161,19 @@ impl Secrets {
 pub fn read_urls(file: &mut File, directory: &Path) -> Result<(), Fault> {
     for (key, name) in std::mem::take(&mut file.url_files) {
         let path = directory.join(name);
-        let given =
-            file.definitions.get(&key).and_then(Definition::webhook).filter(|of| of.url.is_some());
-        if given.is_some_and(|of| of.whole_url().is_none()) && !path.exists() {
+        let given = file
+            .definitions
+            .get(&key)
+            .and_then(Definition::webhook)
+            .filter(|webhook| webhook.url.is_some());
+        if given.is_some_and(|webhook| webhook.whole_url().is_none()) && !path.exists() {
             continue;
         }
         let text = read(&path).map_err(|why| file.fault(&key, &why.message, &why.hint))?;
         let hint = format!("correct {}", path.display());
         let url =
             text.parse::<WebhookUrl>().map_err(|why| file.fault(&key, &why.to_string(), &hint))?;
-        if given.is_some_and(|of| of.shown_url() != url.to_string()) {
+        if given.is_some_and(|webhook| webhook.shown_url() != url.to_string()) {
             return Err(file.fault(&key, "its url and its url_file differ", "remove one of them"));
         }
         if let Some(Definition::Settings(settings)) = file.definitions.get_mut(&key)

@@ -159,7 +159,7 @@ proptest! {
         changes.sort_by_key(plan::Change::stage);
         for plan::Change { key, new, .. } in changes {
             let all = &mut state.definitions;
-            prop_assert!(key.parent().is_none_or(|of| all.contains_key(&Key::of_channel(of))));
+            prop_assert!(key.parent().is_none_or(|name| all.contains_key(&Key::of_channel(name))));
             if let Some(new) = new {
                 all.insert(key, new);
             } else {

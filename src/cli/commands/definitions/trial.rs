@@ -152,7 +152,8 @@ impl Trial<'_> {
             }
             Some(_) => {}
             None => {
-                let last = self.cluster.channels.get(key.channel()).map_or(0, |of| of.last_seq);
+                let last =
+                    self.cluster.channels.get(key.channel()).map_or(0, |channel| channel.last_seq);
                 start.check(key.channel(), last + 1, self.now)?;
             }
         }

@@ -55,7 +55,7 @@ pub fn explain_pipe(flags: &Subscribe) {
     let acks_printed = matches!(flags.ack, SubAck::Auto) && flags.handling.exec.is_none();
     let stdout = std::io::stdout().as_fd().try_clone_to_owned();
     let metadata = stdout.and_then(|fd| File::from(fd).metadata());
-    if is_worker && acks_printed && metadata.is_ok_and(|of| of.file_type().is_fifo()) {
+    if is_worker && acks_printed && metadata.is_ok_and(|metadata| metadata.file_type().is_fifo()) {
         say(
             "note: each event is acknowledged once it is in the pipe; to acknowledge only finished \
              work, use --exec",

@@ -292,7 +292,7 @@ impl Dispatcher {
             view.overflow(channel).is_some()
                 || view.keeps_latest(channel)
                 || view.obsolete(id).is_some()
-                || view.proxy(id).is_some_and(|of| of.service.max_events > 0)
+                || view.proxy(id).is_some_and(|proxy| proxy.service.max_events > 0)
         };
         if view.proxies(channel).into_iter().any(|id| view.pending(id) > 0 && may_drop(id)) {
             let index = self.indexes.entry(channel).or_default();
@@ -376,8 +376,10 @@ impl Dispatcher {
 
     /// How many events are in flight at any of these proxies.
     fn count_in_flight_at_any(&self, proxies: &[ProxyId]) -> u64 {
-        let slots =
-            proxies.iter().filter_map(|id| self.queues.get(id)).flat_map(|of| of.window.iter());
+        let slots = proxies
+            .iter()
+            .filter_map(|id| self.queues.get(id))
+            .flat_map(|queue| queue.window.iter());
         let mut seqs: Vec<Seq> =
             slots.filter(|slot| slot.state.is_in_flight()).map(|slot| slot.seq).collect();
         seqs.sort();

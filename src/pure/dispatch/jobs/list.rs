@@ -47,7 +47,8 @@ impl Dispatcher {
         max: usize,
         seqs: &mut Vec<Seq>,
     ) -> Option<Seq> {
-        let definition = view.proxy(proxy).filter(|of| of.service.start_time_supported)?;
+        let definition =
+            view.proxy(proxy).filter(|definition| definition.service.start_time_supported)?;
         let unstarted = self.indexes.get(&definition.channel)?.unstarted();
         let full = seqs.len() + max;
         for _ in 0..max + SKIPS_MAX {
@@ -100,7 +101,8 @@ impl Dispatcher {
             job.failed_attempts = recorded_failures(view, proxy, seq, now);
             // A delay follows a delivery, even if its lease has no record.
             let delay = view.delay(proxy, seq);
-            let deliveries = record.map_or(u32::from(delay.is_some()), |of| of.lease.delivery);
+            let deliveries =
+                record.map_or(u32::from(delay.is_some()), |record| record.lease.delivery);
             job.attempts = job.failed_attempts.max(deliveries);
             job.next_try_us = delay.map(|delay| delay.until.0);
         }
@@ -113,7 +115,8 @@ impl Dispatcher {
         }
         if job.worker.is_none() && job.state == JobState::Retrying {
             let attempt = recorded.and_then(|recorded| recorded.attempts.get(seq));
-            job.worker = attempt.map(|of| of.worker.to_string()).filter(|name| !name.is_empty());
+            job.worker =
+                attempt.map(|attempt| attempt.worker.to_string()).filter(|name| !name.is_empty());
         }
         job.next_try_us = job.next_try_us.filter(|time| *time > now.0);
         (job.attempts > 0 || job.state == JobState::Delayed).then_some(job)

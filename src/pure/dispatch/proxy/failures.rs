@@ -156,7 +156,11 @@ impl Queue {
     pub(super) fn is_suspect(&self, seq: Seq, failed: u32) -> bool {
         let max = self.definition.service.max_deliveries;
         failed > 0
-            && self.failures.events.get(&seq).is_some_and(|of| of.is_suspect(failed, max))
+            && self
+                .failures
+                .events
+                .get(&seq)
+                .is_some_and(|failures| failures.is_suspect(failed, max))
             && self.window.holds(seq)
     }
 }

@@ -15,10 +15,12 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Result<(), Rejection> {
         let queue = self.queues.get(&proxy);
-        if view.is_dead_letter(proxy, seq) || queue.is_some_and(|of| of.exhausted.contains(seq)) {
+        if view.is_dead_letter(proxy, seq)
+            || queue.is_some_and(|queue| queue.exhausted.contains(seq))
+        {
             return Err(Rejection::new(Code::LeaseEnded, format!("event {seq} is a dead letter")));
         }
-        if !view.is_pending(proxy, seq) || queue.is_some_and(|of| of.settling.contains(seq)) {
+        if !view.is_pending(proxy, seq) || queue.is_some_and(|queue| queue.settling.contains(seq)) {
             return Ok(());
         }
         self.check_running(view, proxy, seq, lease, now)

@@ -94,7 +94,8 @@ impl Dispatcher {
     /// exclusive proxy is left alone, because its holder would detach and lose its other leases.
     pub fn end_original(&mut self, repeater: ConsumerKey, id: u64) -> Vec<Action> {
         let mut out = Vec::new();
-        let queue = self.consumers.origin(repeater).and_then(|of| self.queues.get(&of.proxy?));
+        let queue =
+            self.consumers.origin(repeater).and_then(|origin| self.queues.get(&origin.proxy?));
         if let Some(queue) = queue.filter(|queue| !queue.definition.service.exclusive) {
             self.consumers.end_pulls(queue.id, id, &mut out);
         }

@@ -374,7 +374,7 @@ impl Queue {
             self.key_order.parked.insert(parked);
             return None;
         }
-        if failures.is_some_and(|of| of.is_suspect(next.attempts.failed, max)) {
+        if failures.is_some_and(|failures| failures.is_suspect(next.attempts.failed, max)) {
             // A suspect may have to wait for a pull of its own.
             self.enter_window(&next, &slot);
             next.delivered = next.attempts.failed;

@@ -93,7 +93,8 @@ impl Queue {
     pub fn hold_acks(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) {
         let since = self.subjects.acks_wait_since.unwrap_or(now);
         let is_undecided = |id| {
-            let first = view.filter(id).and_then(|of| view.next_unsettled(id, of.watermark));
+            let first =
+                view.filter(id).and_then(|filter| view.next_unsettled(id, filter.watermark));
             id != self.id
                 && !index.filters.is_stalled(Owner::Proxy(id))
                 && first.is_some_and(|first| self.unproposed.has_acks_from(first))

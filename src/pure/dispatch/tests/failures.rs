@@ -36,7 +36,7 @@ impl Rig {
         let mut seqs = Vec::new();
         for action in self.dispatcher.poll(&self.facts, self.now) {
             match &action {
-                Action::Deliver { events, .. } => seqs.extend(events.iter().map(|of| of.seq)),
+                Action::Deliver { events, .. } => seqs.extend(events.iter().map(|event| event.seq)),
                 Action::Settle { proposal, .. } | Action::CountAttempts { proposal, .. } => {
                     let is_stale = self.facts.apply(&action);
                     self.dispatcher.applied(PROXY, *proposal, is_stale, self.now);

@@ -282,7 +282,9 @@ impl ProxyModel {
             if self.judged.contains(&seq) || proposed.contains(seq) {
                 continue;
             }
-            if let Some(event) = self.events.remove(&seq).filter(|of| of.is_out || of.was_out) {
+            if let Some(event) =
+                self.events.remove(&seq).filter(|event| event.is_out || event.was_out)
+            {
                 self.events.insert(seq, event.returned());
             }
         }

@@ -22,7 +22,7 @@ impl Machine {
             Rejection::new(Code::BadRequest, "the access key is malformed, or its id is taken")
                 .hint("make a new one with `aqueduct user key add`")
         })?)?;
-        if self.access_keys().filter(|of| of.user == *user).count() >= ACCESS_KEYS_PER_USER_MAX {
+        if self.access_keys().filter(|key| key.user == *user).count() >= ACCESS_KEYS_PER_USER_MAX {
             let message = format!(
                 "user '{user}' has {ACCESS_KEYS_PER_USER_MAX} access keys, which is the limit"
             );

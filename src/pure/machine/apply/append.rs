@@ -39,7 +39,7 @@ impl Machine {
             let dedup = DedupKey::read(&event);
             let seen = dedup.and_then(|dedup| channel.seen(dedup, now));
             let is_here =
-                |id| self.proxies.get(id).is_some_and(|of| of.channel() == publish.channel);
+                |id| self.proxies.get(id).is_some_and(|proxy| proxy.channel() == publish.channel);
             let is_acked =
                 |seq| acks.iter().any(|(proxy, acked, _)| *acked == seq && is_here(proxy));
             let pending = || channel.pending_of_subject(&event).filter(|seq| !is_acked(*seq));

@@ -15,8 +15,9 @@ impl Machine {
         let old = self.bridge_mut(id)?.clone();
         let spec = self.updated_spec(&old, update)?;
         // A standby uses the export proxies of its primary.
-        let is_own =
-            |of: &BridgeSpec, leg: &Leg| leg.way == Direction::Import || of.standby_for.is_none();
+        let is_own = |spec: &BridgeSpec, leg: &Leg| {
+            leg.way == Direction::Import || spec.standby_for.is_none()
+        };
         let mut added = Vec::new();
         for leg in spec.legs.iter().filter(|leg| is_own(&spec, leg)) {
             match find(&old.spec, leg.way, leg.source()) {
@@ -109,7 +110,9 @@ impl Machine {
         spec.priorities.extend(&update.priorities);
         spec.priorities.retain(|from, to| from != to);
         spec.qos.apply(&update.qos);
-        if let Some(primary) = update.standby_for.as_ref().filter(|of| !old.stands_by_for(of)) {
+        if let Some(primary) =
+            update.standby_for.as_ref().filter(|primary| !old.stands_by_for(primary))
+        {
             if primary == name || old.spec.standby_for.is_some() {
                 let message = format!("bridge '{name}' cannot stand by for '{primary}'");
                 return refuse(message, "add another bridge as that standby".into());
@@ -175,7 +178,8 @@ fn selection(leg: &LegUpdate) -> ProxyUpdate {
 /// What an update changes at the proxy of a leg. An administrator's other changes there stay.
 fn proxy_update(update: &BridgeUpdate, spec: &BridgeSpec, leg: &Leg) -> ProxyUpdate {
     let mut change = ProxyUpdate::default();
-    let named = update.legs.iter().filter(|of| of.way == leg.way && of.source == *leg.source());
+    let named =
+        update.legs.iter().filter(|update| update.way == leg.way && update.source == *leg.source());
     named.for_each(|named| change.merge(selection(named)));
     let qos = spec.proxy_qos();
     change.qos = update.qos.iter().map(|(key, _)| (*key, qos.value(*key))).collect();

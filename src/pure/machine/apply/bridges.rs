@@ -184,8 +184,10 @@ impl Machine {
     ) -> Answer {
         let now = self.stamp;
         let own = self.bridge_mut(id)?.import_bindings.remove(remote);
-        let others =
-            self.bridges.values_mut().flat_map(|of| Arc::make_mut(of).import_bindings.values_mut());
+        let others = self
+            .bridges
+            .values_mut()
+            .flat_map(|bridge| Arc::make_mut(bridge).import_bindings.values_mut());
         others.for_each(|other| other.give_up(at));
         let mut own = own.unwrap_or_else(|| ImportBinding::new(at, now));
         own.move_to(at, now);

@@ -77,8 +77,9 @@ impl Machine {
         let count = sizes.clone().count() + 1;
         let bytes = sizes.sum::<usize>() + new.template.len();
         if count > SCHEDULES_MAX || bytes > SCHEDULES_BYTES_MAX {
-            let shares = self.schedules().map(|(channel, _, of)| {
-                let share = if count > SCHEDULES_MAX { 1 } else { of.definition.template.len() };
+            let shares = self.schedules().map(|(channel, _, schedule)| {
+                let share =
+                    if count > SCHEDULES_MAX { 1 } else { schedule.definition.template.len() };
                 (channel.name().as_str(), share)
             });
             let most = largest_share("channel", shares);
@@ -188,7 +189,9 @@ impl Machine {
         let supply = default_supply(channel)?;
         self.check_quota_bytes(channel)?;
         let placement = self.append_without_lane(key, publish, &supply, 0)?.pop();
-        if let Some(seq) = placement.as_ref().filter(|of| of.duplicate).map(|of| of.seq) {
+        if let Some(seq) =
+            placement.as_ref().filter(|placed| placed.duplicate).map(|placed| placed.seq)
+        {
             let message = format!(
                 "event {seq} has the schedule's subject and is pending, so nothing was published"
             );

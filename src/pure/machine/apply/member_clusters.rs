@@ -104,7 +104,7 @@ impl Machine {
         let before = self.cluster_reports.len();
         // For a cluster that is not a member, its report is all there is to remove.
         self.cluster_reports
-            .retain(|(of, known), _| *of != token || (token.is_none() && known != name));
+            .retain(|(digest, known), _| *digest != token || (token.is_none() && known != name));
         match removed.is_some() || self.cluster_reports.len() < before {
             true => Ok(Reply::Done),
             false => Err(unknown_cluster(name)),
@@ -160,8 +160,10 @@ impl Machine {
         self.cluster_reports
             .insert(reporter.clone(), ClusterReportRecord { at: self.stamp, report });
         while self.cluster_reports.len() > limits::MEMBER_CLUSTERS_MAX {
-            let oldest =
-                self.cluster_reports.iter().min_by_key(|((of, _), seen)| (of.is_some(), seen.at));
+            let oldest = self
+                .cluster_reports
+                .iter()
+                .min_by_key(|((token, _), seen)| (token.is_some(), seen.at));
             let Some((oldest, _)) = oldest else { break };
             let oldest = oldest.clone();
             self.cluster_reports.remove(&oldest);

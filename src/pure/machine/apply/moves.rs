@@ -63,7 +63,9 @@ impl Machine {
         let (_, proxy) = self.queue(&spec.source).ok_or_else(unknown_proxy)?;
         let refuse =
             |message: &str, hint: &str| Err(Rejection::new(Code::BadRequest, message).hint(hint));
-        if !self.all_proxies().any(|of| of.qos.dead_letter_channel() == Some(&spec.source.channel))
+        if !self
+            .all_proxies()
+            .any(|proxy| proxy.qos.dead_letter_channel() == Some(&spec.source.channel))
         {
             return refuse(
                 "the source is no dead-letter queue",
@@ -128,7 +130,8 @@ impl Machine {
 
     /// Makes one step, and returns the task's new state.
     fn move_some(&mut self, task: &mut MoveTask) -> MoveState {
-        let source = self.queue(&task.spec.source).filter(|(of, _)| of.id() == task.channel);
+        let source =
+            self.queue(&task.spec.source).filter(|(channel, _)| channel.id() == task.channel);
         let Some((channel, proxy)) = source else { return MoveState::NoQueue };
         if self.stamp > task.started.plus_millis(MOVE_TASK_HOURS_MAX * 3_600_000) {
             return MoveState::Failed(format!("it has not ended in {MOVE_TASK_HOURS_MAX} hours"));
@@ -187,7 +190,8 @@ fn movable(task: &MoveTask, channel: &Channel, proxy: &Proxy, now: Timestamp) ->
     let is_free = |seq: &Seq| {
         let Some(slot) = channel.slot(*seq) else { return false };
         let holder = proxy.leases().get(*seq).and_then(|record| record.holder);
-        let is_leased = holder.is_some_and(|of| of.until == Timestamp(0) || of.until > now);
+        let is_leased =
+            holder.is_some_and(|holder| holder.until == Timestamp(0) || holder.until > now);
         let waits = is_leased || slot.mark.start > now;
         if waits && proxy.service().by_key && !slot.order_key.is_none() {
             waiting_keys.insert(slot.order_key.0);

@@ -47,7 +47,8 @@ impl Command {
 impl Machine {
     /// All pages, sealed or loaded, each with its channel.
     pub fn pages(&self) -> impl Iterator<Item = (ChannelId, &Page)> {
-        self.channels().flat_map(|of| of.slots.pages.all().map(move |page| (of.id(), page)))
+        self.channels()
+            .flat_map(|channel| channel.slots.pages.all().map(move |page| (channel.id(), page)))
     }
 
     pub(super) fn seal_page(
@@ -106,13 +107,15 @@ impl Machine {
         };
         match command {
             Command::CreateProxy { channel, name, start, .. }
-            | Command::CreateWebhookProxy { channel, name, start, .. } => {
-                of_start(self.channel(*channel).filter(|of| of.proxy(name).is_none())?, start)
-            }
+            | Command::CreateWebhookProxy { channel, name, start, .. } => of_start(
+                self.channel(*channel).filter(|channel| channel.proxy(name).is_none())?,
+                start,
+            ),
             Command::Seek { proxy, start } => of_start(channel_of(proxy)?, start),
             Command::Redefine(parts) => parts.0.iter().find_map(|part| self.page_needed_by(part)),
             Command::Settle(settle) => {
-                let parts = settle.parts.iter().filter(|of| of.outcome == Outcome::DeadLettered);
+                let parts =
+                    settle.parts.iter().filter(|part| part.outcome == Outcome::DeadLettered);
                 let mut ranges = parts.flat_map(|part| part.sequences.iter());
                 ranges.find_map(|range| self.first_sealed(settle.proxy, range))
             }

@@ -151,7 +151,7 @@ impl Machine {
         let Some((_, value)) = asked else { return Ok(()) };
         let best_effort = value.is_some_and(|value| value == 1);
         let has_lanes = || self.lanes.values().any(|lane| lane.channel() == id);
-        let has_schedules = || self.schedules.keys().any(|(of, _)| *of == id);
+        let has_schedules = || self.schedules.keys().any(|(channel, _)| *channel == id);
         let used =
             channel.accepted() > 0 || !channel.proxies.is_empty() || has_lanes() || has_schedules();
         if best_effort == channel.admission().best_effort || !used {

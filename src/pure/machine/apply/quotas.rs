@@ -36,16 +36,17 @@ impl Machine {
             self.quotas_of(channel).try_for_each(|quota| self.check_count(quota, resource))
         };
         let lacks_proxy = |channel: ChannelId, name: &Name| {
-            self.channel(channel).is_some_and(|of| of.proxy(name).is_none())
+            self.channel(channel).is_some_and(|channel| channel.proxy(name).is_none())
         };
         match command {
             Command::CreateChannel { name, .. }
                 if !self.names.contains_key(name)
                     && !self
                         .channel_by_name(&name.dead_letter())
-                        .is_some_and(|of| self.takes_place(of)) =>
+                        .is_some_and(|letters| self.takes_place(letters)) =>
             {
-                let mut quotas = self.quota_accounts().iter().filter(|of| of.spec.covers(name));
+                let mut quotas =
+                    self.quota_accounts().iter().filter(|quota| quota.spec.covers(name));
                 quotas.try_for_each(|quota| self.check_count(quota, QuotaResource::Channels))
             }
             Command::CreateProxy { channel, name, .. } if lacks_proxy(*channel, name) => {
@@ -55,9 +56,9 @@ impl Machine {
                 check(*channel, QuotaResource::Webhooks)?;
                 check(*channel, QuotaResource::Proxies)
             }
-            Command::SetWebhook { proxy, .. } if self.webhook(*proxy).is_none() => {
-                self.proxy(*proxy).map_or(Ok(()), |of| check(of.channel(), QuotaResource::Webhooks))
-            }
+            Command::SetWebhook { proxy, .. } if self.webhook(*proxy).is_none() => self
+                .proxy(*proxy)
+                .map_or(Ok(()), |proxy| check(proxy.channel(), QuotaResource::Webhooks)),
             Command::SetSchedule { channel, name, .. }
             | Command::SetScheduleWithDeadline { channel, name, .. }
                 if self.schedule(*channel, name).is_none() =>

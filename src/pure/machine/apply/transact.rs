@@ -145,7 +145,7 @@ impl Machine {
         let added: usize = transact
             .publishes
             .iter()
-            .map(|of| of.events.len().saturating_sub(EVENT_PREFIX_BYTES))
+            .map(|publish| publish.events.len().saturating_sub(EVENT_PREFIX_BYTES))
             .sum();
         let mut checked = BTreeSet::new();
         for (i, publish) in transact.publishes.iter().enumerate() {
@@ -209,8 +209,9 @@ impl Machine {
                 Ok(placements) => accepted.extend(placements),
                 Err(why) => {
                     let before = transact.publishes.iter().zip(&accepted);
-                    let own = before
-                        .filter(|(of, placed)| of.channel == publish.channel && !placed.duplicate);
+                    let own = before.filter(|(earlier, placed)| {
+                        earlier.channel == publish.channel && !placed.duplicate
+                    });
                     let why = self.with_own_events(why, publish.channel, own.count() as u64);
                     return Err(TransactionRefused::of_event(i, why));
                 }

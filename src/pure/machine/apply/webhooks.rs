@@ -69,7 +69,8 @@ impl Machine {
         }
         if self.webhooks.len() >= WEBHOOKS_MAX {
             let channels = self.webhooks().filter_map(|(proxy, _)| self.channel(proxy.channel()));
-            let most = largest_share("channel", channels.map(|of| (of.name().as_str(), 1)));
+            let most =
+                largest_share("channel", channels.map(|channel| (channel.name().as_str(), 1)));
             let message =
                 format!("the cluster has {WEBHOOKS_MAX} webhooks, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
@@ -95,8 +96,13 @@ impl Machine {
     /// Whether a proxy, its admin or its channel sets a property.
     fn is_set_for(&self, proxy: &Proxy, property: QosKey) -> bool {
         let channel = self.channel(proxy.channel());
-        let admin = channel.and_then(|of| of.admins.written(Side::Consumer, proxy.admin()));
-        let levels = [Some(proxy.qos()), admin.map(|of| &of.qos), channel.map(|of| of.qos())];
+        let admin =
+            channel.and_then(|channel| channel.admins.written(Side::Consumer, proxy.admin()));
+        let levels = [
+            Some(proxy.qos()),
+            admin.map(|admin| &admin.qos),
+            channel.map(|channel| channel.qos()),
+        ];
         levels.into_iter().flatten().any(|qos| qos.value(property).is_some())
     }
 }

@@ -195,7 +195,8 @@ impl DeadLetters {
 
     /// Keeps each letter with its proxy when proxies get other ids.
     pub fn renumber_proxies(&mut self, moved: impl Fn(ProxyId) -> ProxyId) {
-        let changed = self.letters.values_mut().filter(|of| moved(of.proxy) != of.proxy);
+        let changed =
+            self.letters.values_mut().filter(|letter| moved(letter.proxy) != letter.proxy);
         for letter in changed.map(Arc::make_mut) {
             letter.proxy = moved(letter.proxy);
         }

@@ -123,7 +123,8 @@ impl Pages {
 
     /// Decoded pages, without their derived fields.
     pub fn restored(stored: StoredPages) -> Pages {
-        let sealed = stored.sealed.into_iter().map(|of| (of.page.range.last, Arc::new(of)));
+        let sealed =
+            stored.sealed.into_iter().map(|sealed| (sealed.page.range.last, Arc::new(sealed)));
         let loaded = stored.loaded.into_iter().map(|page| (page.range.last, Arc::new(page)));
         Pages { sealed: Arc::new(sealed.collect()), loaded: loaded.collect(), ..Pages::default() }
     }
@@ -145,7 +146,8 @@ impl PageParts {
     pub fn add(&mut self, range: SeqRange) {
         let Some(pages) = self.sealed.as_ref().filter(|_| !range.is_empty()) else { return };
         let later = pages.range(range.first..);
-        for (last, sealed) in later.take_while(|(_, of)| of.page.range.first <= range.last) {
+        for (last, sealed) in later.take_while(|(_, sealed)| sealed.page.range.first <= range.last)
+        {
             let from = sealed.place(range.first.max(sealed.page.range.first));
             let to = sealed.place(range.last.min(*last)) + 1;
             self.parts.entry(*last).or_insert_with(|| Places::none(sealed.len())).insert(from..to);

@@ -433,7 +433,7 @@ impl Slots {
         let mut sealed = PageParts::new(&self.pages);
         let mut parts = ranges.inspect(|range| sealed.add(*range)).flat_map(cut).peekable();
         while let Some((number, _)) = parts.peek().cloned() {
-            let within = std::iter::from_fn(|| parts.next_if(|(of, _)| *of == number));
+            let within = std::iter::from_fn(|| parts.next_if(|(chunk, _)| *chunk == number));
             self.release_in(number, within.map(|(_, places)| places));
             self.shrink(number);
         }

@@ -26,7 +26,8 @@ impl<'de> Deserialize<'de> for Redefinition {
         if from.is_human_readable() {
             return Vec::deserialize(from).map(Redefinition);
         }
-        let variant = |bytes: &[u8]| postcard::take_from_bytes::<u32>(bytes).map(|(of, _)| of);
+        let variant =
+            |bytes: &[u8]| postcard::take_from_bytes::<u32>(bytes).map(|(index, _)| index);
         let empty = postcard::to_extend(&Command::Redefine(Redefinition::default()), Vec::new());
         let list = empty.and_then(|bytes| variant(&bytes)).map_err(de::Error::custom)?;
         let decode = |bytes: &Vec<u8>| {

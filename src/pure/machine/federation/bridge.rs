@@ -156,7 +156,7 @@ impl Bridge {
         let import_bindings = self
             .import_bindings
             .iter()
-            .map(|of| state_hash::of_value(HashKind::ImportBinding, &(self.id, of)));
+            .map(|binding| state_hash::of_value(HashKind::ImportBinding, &(self.id, binding)));
         let learned = (self.learned_servers.iter().enumerate())
             .map(|server| state_hash::of_value(HashKind::LearnedServer, &(self.id, server)));
         let own = state_hash::of_value(HashKind::Bridge, self);

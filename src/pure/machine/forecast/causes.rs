@@ -91,7 +91,9 @@ fn of_bridge(machine: &Machine, id: BridgeId) -> Vec<Subject> {
     for bridge in machine.bridges().filter(|bridge| bridge.id() == id) {
         for leg in bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Export) {
             let channel = machine.channel_by_name(&leg.local);
-            subjects.extend(channel.map(|of| Subject::Proxy(of.id(), bridge.proxy_name(leg))));
+            subjects.extend(
+                channel.map(|channel| Subject::Proxy(channel.id(), bridge.proxy_name(leg))),
+            );
         }
     }
     subjects

@@ -35,7 +35,11 @@ impl Comparison<'_> {
             self.add(kind, old, (events, events), true, step);
         }
         let letters = old.name().dead_letter();
-        if self.after.channel_by_name(&letters).is_some_and(|of| of.dead_letter_count() > 0) {
+        if self
+            .after
+            .channel_by_name(&letters)
+            .is_some_and(|channel| channel.dead_letter_count() > 0)
+        {
             let message =
                 format!("the dead letters of channel '{}' stay in '{letters}'", old.name());
             let hint = format!("`aqueduct channel rm {letters}` deletes them too");
@@ -153,8 +157,11 @@ fn last_values(machine: &Machine, channel: &Channel) -> u64 {
 
 /// The dead letters beyond the channel's limits, which the next one pushes out, and all its dead letters.
 fn excess_letters(machine: &Machine, channel: &Channel) -> (u64, u64) {
-    machine.channel_by_name(&channel.name().dead_letter()).map_or((0, 0), |of| {
-        (of.excess_dead_letters(channel.dead_letter_limit()).count(), of.dead_letter_count())
+    machine.channel_by_name(&channel.name().dead_letter()).map_or((0, 0), |letters| {
+        (
+            letters.excess_dead_letters(channel.dead_letter_limit()).count(),
+            letters.dead_letter_count(),
+        )
     })
 }
 

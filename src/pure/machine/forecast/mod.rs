@@ -119,8 +119,9 @@ impl Trial {
         self.after.trim_to_quotas();
         let Trial { before, after, transient, causes, effects, .. } = &mut self;
         let mut replicated = Comparison { before, after, causes, effects };
-        replicated
-            .channels(|channel| transient.as_ref().is_none_or(|of| of.channel(channel).is_none()));
+        replicated.channels(|channel| {
+            transient.as_ref().is_none_or(|machine| machine.channel(channel).is_none())
+        });
         replicated.exceeded_quotas();
         replicated.imports();
         replicated.rights();

@@ -27,7 +27,7 @@ impl Comparison<'_> {
             let was = Consumer { machine: before, channel: old, proxy };
             let pending = was.pending();
             let successor = new.proxy(proxy.name()).and_then(|id| after.proxy(id));
-            let successor = successor.filter(|of| of.first_id() == proxy.first_id());
+            let successor = successor.filter(|successor| successor.first_id() == proxy.first_id());
             let mut add = |events: (u64, u64), exact: bool| {
                 let place = (old.name(), Some(proxy.name()));
                 if events.0 > 0 {

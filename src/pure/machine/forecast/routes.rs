@@ -35,7 +35,7 @@ impl Comparison<'_> {
             }
             let step = self.causes.step(&[Subject::User(name.clone())]);
             self.effects.narrowed.push((name.clone(), step));
-            for (proxy, webhook) in after.webhooks().filter(|(_, of)| of.owner == *name) {
+            for (proxy, webhook) in after.webhooks().filter(|(_, webhook)| webhook.owner == *name) {
                 if let Some(channel) = after.channel(proxy.channel()).map(Channel::name)
                     && user.rights.allow(Right::Consume, channel)
                     && !after.may_run_webhook(proxy, webhook)

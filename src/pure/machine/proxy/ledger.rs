@@ -29,8 +29,9 @@ impl Machine {
         check_types(channel)?;
         channel.check_subjects()?;
         let last = channel.next_seq().saturating_sub(1);
-        let unsettled =
-            self.proxies(channel.id()).map(|of| of.settled.unsettled(of.start_seq(), last));
+        let unsettled = self
+            .proxies(channel.id())
+            .map(|proxy| proxy.settled.unsettled(proxy.start_seq(), last));
         if !channel.slots.has_sealed_waits(unsettled) {
             return Err(format!("channel {name}: a sealed page miscounts the proxies that wait"));
         }
@@ -48,7 +49,7 @@ impl Machine {
     fn check_proxy(&self, channel: &Channel, proxy: &Proxy) -> Result<(), String> {
         let last = channel.next_seq().saturating_sub(1);
         let pending: u64 =
-            proxy.settled.unsettled(proxy.start_seq(), last).map(|of| of.len()).sum();
+            proxy.settled.unsettled(proxy.start_seq(), last).map(|range| range.len()).sum();
         let (offered, ended) = (self.offered(proxy), proxy.counts().total());
         if offered == ended.saturating_add(pending) {
             return Ok(());

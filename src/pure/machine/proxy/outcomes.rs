@@ -104,7 +104,7 @@ impl Runs {
     }
 
     fn count(&self, outcome: Outcome) -> u64 {
-        let runs = self.runs.iter().filter(|(_, of)| *of == outcome);
+        let runs = self.runs.iter().filter(|(_, recorded)| *recorded == outcome);
         runs.fold(0, |sum, (range, _)| sum.saturating_add(range.len()))
     }
 }

@@ -19,7 +19,9 @@ pub(super) struct AllowanceSection {
 impl AllowanceSection {
     pub fn of(machine: &Machine) -> AllowanceSection {
         let mut allowances = BTreeMap::new();
-        for channel in machine.channels().filter(|of| !of.slots.allowance.sequences.is_empty()) {
+        for channel in
+            machine.channels().filter(|channel| !channel.slots.allowance.sequences.is_empty())
+        {
             let mut sequences = channel.slots.allowance.sequences.clone();
             sequences.compress();
             allowances.insert(channel.id(), sequences);

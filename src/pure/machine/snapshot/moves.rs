@@ -18,13 +18,15 @@ pub(super) struct MoveSection {
 impl MoveSection {
     pub fn is_needed(machine: &Machine) -> bool {
         !machine.move_tasks.is_empty()
-            || machine.channels().any(|of| !of.slots.provenances.is_empty())
+            || machine.channels().any(|channel| !channel.slots.provenances.is_empty())
     }
 
     pub fn of(machine: &Machine) -> MoveSection {
-        let channels = machine.channels().filter(|of| !of.slots.provenances.is_empty());
+        let channels = machine.channels().filter(|channel| !channel.slots.provenances.is_empty());
         MoveSection {
-            provenances: channels.map(|of| (of.id(), of.slots.provenances.clone())).collect(),
+            provenances: channels
+                .map(|channel| (channel.id(), channel.slots.provenances.clone()))
+                .collect(),
             tasks: machine.move_tasks.to_vec(),
         }
     }

@@ -67,7 +67,9 @@ pub(super) struct DatedSection(BTreeMap<ChannelId, Dated>);
 impl DatedSection {
     pub fn of(machine: &Machine) -> DatedSection {
         let channels = machine.channels().filter(|channel| !channel.hop_dedup.dated.is_empty());
-        DatedSection(channels.map(|of| (of.id(), of.hop_dedup.dated.clone())).collect())
+        DatedSection(
+            channels.map(|channel| (channel.id(), channel.hop_dedup.dated.clone())).collect(),
+        )
     }
 
     pub fn is_empty(&self) -> bool {
@@ -162,7 +164,9 @@ pub(super) struct LearnedSection(BTreeMap<Name, Vec<String>>);
 impl LearnedSection {
     pub fn of(machine: &Machine) -> LearnedSection {
         let bridges = machine.bridges().filter(|bridge| !bridge.learned_servers.is_empty());
-        LearnedSection(bridges.map(|of| (of.name.clone(), of.learned_servers.clone())).collect())
+        LearnedSection(
+            bridges.map(|bridge| (bridge.name.clone(), bridge.learned_servers.clone())).collect(),
+        )
     }
 
     pub fn is_empty(&self) -> bool {
@@ -186,7 +190,9 @@ impl ThinSection {
             let shapes = channel.slots.thin_chunks().map(|(number, thin)| (number, thin.clone()));
             (channel.id(), shapes.collect::<Vec<_>>())
         };
-        ThinSection(machine.channels().map(shapes).filter(|(_, of)| !of.is_empty()).collect())
+        ThinSection(
+            machine.channels().map(shapes).filter(|(_, shapes)| !shapes.is_empty()).collect(),
+        )
     }
 
     pub fn is_empty(&self) -> bool {

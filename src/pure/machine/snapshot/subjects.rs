@@ -44,11 +44,14 @@ pub(super) struct OrderSection {
 
 impl OrderSection {
     pub fn of(machine: &Machine) -> OrderSection {
-        let channels = machine.channels().filter(|of| !of.slots.subjects.order.is_empty());
-        let proxies = machine.proxies.values().filter(|of| !of.obsolete.is_empty());
+        let channels =
+            machine.channels().filter(|channel| !channel.slots.subjects.order.is_empty());
+        let proxies = machine.proxies.values().filter(|proxy| !proxy.obsolete.is_empty());
         OrderSection {
-            orders: channels.map(|of| (of.id(), of.slots.subjects.order.clone())).collect(),
-            obsolete: proxies.map(|of| (of.id(), of.obsolete.clone())).collect(),
+            orders: channels
+                .map(|channel| (channel.id(), channel.slots.subjects.order.clone()))
+                .collect(),
+            obsolete: proxies.map(|proxy| (proxy.id(), proxy.obsolete.clone())).collect(),
         }
     }
 

@@ -392,7 +392,8 @@ fn the_legs_that_stay_in_a_changed_bridge_keep_their_proxies_and_lanes() {
         let bridge = world.machine.bridge(&name("a")).unwrap();
         bridge.spec().legs.iter().map(|leg| bridge.lane_name(leg)).collect::<Vec<_>>()
     };
-    let proxies = |world: &World| world.machine.all_proxies().map(|of| of.id()).collect::<Vec<_>>();
+    let proxies =
+        |world: &World| world.machine.all_proxies().map(|proxy| proxy.id()).collect::<Vec<_>>();
     let (lanes_before, proxies_before) = (lanes(&world), proxies(&world));
     let change = update(id, |update| {
         update.token = Some("new".into());

@@ -78,7 +78,7 @@ impl World {
 
     fn named(&self, proxy: &str) -> &Proxy {
         assert_eq!(self.machine.check_ledger(), Ok(()));
-        self.machine.proxies(CHANNEL).find(|of| *of.name() == name(proxy)).unwrap()
+        self.machine.proxies(CHANNEL).find(|candidate| *candidate.name() == name(proxy)).unwrap()
     }
 
     pub fn proxy(&self) -> &Proxy {

@@ -53,12 +53,12 @@ fn sealed(machine: &Machine) -> Vec<(ChannelId, Seq)> {
 /// Seals up to `count` new or loaded pages of about `events` events.
 fn seal(machine: &mut Machine, records: &mut Records, count: usize, events: u64) {
     for _ in 0..count {
-        let next = machine.channels().filter(|of| of.can_seal()).find_map(|of| {
-            let loaded = of.loaded_from(0).map(|page| page.range);
-            let range = (loaded.filter(|range| of.can_seal_again(*range)))
-                .chain(of.page_ranges(events))
-                .find(|range| of.last_start_in(*range) <= machine.stamp())?;
-            of.seal_command(range, SeqRanges::from_iter([range.first + events % 8]))
+        let next = machine.channels().filter(|channel| channel.can_seal()).find_map(|channel| {
+            let loaded = channel.loaded_from(0).map(|page| page.range);
+            let range = (loaded.filter(|range| channel.can_seal_again(*range)))
+                .chain(channel.page_ranges(events))
+                .find(|range| channel.last_start_in(*range) <= machine.stamp())?;
+            channel.seal_command(range, SeqRanges::from_iter([range.first + events % 8]))
         });
         let Some(command) = next else { return };
         records.store(&command);
@@ -81,7 +81,7 @@ fn load_while(
 fn needed(machine: &Machine, commands: &[Command]) -> Option<(ChannelId, Seq)> {
     let to_trim = machine
         .channels()
-        .find_map(|of| Some((of.id(), machine.page_to_trim(of, machine.stamp())?)));
+        .find_map(|channel| Some((channel.id(), machine.page_to_trim(channel, machine.stamp())?)));
     let by_command = commands.iter().find_map(|command| machine.page_needed_by(command));
     to_trim.or(by_command).or_else(|| machine.pages_to_move().next())
 }

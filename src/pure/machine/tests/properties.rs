@@ -155,7 +155,8 @@ pub fn compare(machine: &Machine, model: &Model) {
     assert_eq!(moves, model.moves);
     assert_eq!(*machine.hosts, model.hosts);
     let webhooks: Vec<_> = machine.webhooks.iter().map(|(id, webhook)| (*id, &**webhook)).collect();
-    let expected = model.proxies.iter().filter_map(|(id, of)| Some((*id, of.webhook.as_ref()?)));
+    let expected =
+        model.proxies.iter().filter_map(|(id, proxy)| Some((*id, proxy.webhook.as_ref()?)));
     assert_eq!(webhooks, expected.collect::<Vec<_>>());
     let mut keys = BTreeMap::new();
     model.channels.values().for_each(|channel| keys.extend(channel.retained().into_values()));
@@ -221,8 +222,12 @@ fn compare_subjects(channel: &Channel, expected: &ChannelModel) {
     let subjects = &expected.subjects;
     let latest = channel.slots.subjects.entries().map(|entry| (entry.seq, entry.subject));
     assert_eq!(latest.collect::<BTreeMap<_, _>>(), subjects.latest);
-    let earlier =
-        channel.slots.subjects.order.records().filter_map(|(seq, of)| Some((seq, of.subject()?)));
+    let earlier = channel
+        .slots
+        .subjects
+        .order
+        .records()
+        .filter_map(|(seq, record)| Some((seq, record.subject()?)));
     assert_eq!(earlier.collect::<BTreeMap<_, _>>(), subjects.earlier);
     for seq in expected.retained().into_keys() {
         assert_eq!(channel.is_last_of_subject(seq), subjects.kept.contains(&seq), "event {seq}");
@@ -285,7 +290,8 @@ fn compare_filters(machine: &Machine, proxy: &Proxy, expected: &ProxyModel) {
     let (interest, on_error) = filter.selection.clone().unwrap();
     assert_eq!(proxy.has_patterns(), interest.own.has_patterns() || interest.admin.has_patterns());
     assert_eq!((machine.interest(proxy), proxy.on_filter_error()), (interest, on_error));
-    let found = proxy.content_filter().map(|of| (of.revision, of.watermark, of.on_error));
+    let found =
+        proxy.content_filter().map(|filter| (filter.revision, filter.watermark, filter.on_error));
     assert_eq!(found, filter.is_set().then_some((filter.revision, filter.watermark, on_error)));
     assert_eq!(proxy.filter_errors(), &filter.errors);
     assert_eq!(proxy.first_id(), expected.former_ids.first().copied().unwrap_or(proxy.id()));
@@ -371,7 +377,9 @@ proptest! {
     ) {
         let machine = run(&entries);
         prop_assert!(machine.encode()[4] <= 9);
-        prop_assert!(machine.all_proxies().all(|of| of.filter.is_empty() && of.first_id.is_none()));
+        prop_assert!(
+            machine.all_proxies().all(|proxy| proxy.filter.is_empty() && proxy.first_id.is_none())
+        );
     }
 
     #[test]

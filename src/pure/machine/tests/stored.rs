@@ -191,7 +191,8 @@ fn the_stored_entry_and_snapshot_with_webhooks_are_read() {
     assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
     let stored = sample("machine-version-11", &written.encode());
     let machine = Machine::decode(&stored).unwrap();
-    let webhooks: Vec<_> = machine.webhooks().map(|(proxy, of)| (proxy.id(), &**of)).collect();
+    let webhooks: Vec<_> =
+        machine.webhooks().map(|(proxy, webhook)| (proxy.id(), &**webhook)).collect();
     assert_eq!((stored[4], webhooks), (11, vec![(MOVED, &webhook())]));
 }
 
@@ -227,7 +228,8 @@ fn the_stored_entry_and_snapshot_with_hosts_are_read() {
     let hosts: Vec<_> = machine.hosts().map(|(_, host)| (host.health, host.drained)).collect();
     let (silent, failing) = (HostHealth::Silent(Timestamp(8)), HostHealth::Failing);
     assert_eq!(hosts, [(HostHealth::Healthy, true), (failing, false), (silent, false)]);
-    let rights = machine.users().map(|of| (of.rights.hosts.to_string(), of.rights.max_connections));
+    let rights =
+        machine.users().map(|user| (user.rights.hosts.to_string(), user.rights.max_connections));
     assert_eq!(rights.collect::<Vec<_>>(), [("a".into(), Some(3)), ("web*".into(), Some(3))]);
     assert_eq!(stored[4], 12);
 }
@@ -255,7 +257,7 @@ fn the_stored_entry_and_snapshot_with_rights_on_proxies_are_read() {
     assert_eq!(Batch::decode(sample("entry-proxy-rights", &entry.encode()).into()), Ok(entry));
     let stored = sample("machine-version-31", &written.encode());
     let machine = Machine::decode(&stored).unwrap();
-    let proxies = machine.users().map(|of| of.rights.consume_proxies.to_string());
+    let proxies = machine.users().map(|user| user.rights.consume_proxies.to_string());
     assert_eq!(proxies.collect::<Vec<_>>(), ["orders/billing", "jobs/mail-*"]);
     assert!(machine.users().eq(written.users()));
     assert_eq!(stored[4], 31);

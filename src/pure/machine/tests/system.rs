@@ -123,7 +123,7 @@ fn a_full_channel_discards_its_oldest_pending_events() {
                 let seq = seen.insert(id).then_some(seen.len() as Seq);
                 proxies.iter_mut().for_each(|(_, pending, _)| pending.extend(seq));
             }
-            let all: BTreeSet<Seq> = proxies.iter().flat_map(|of| &of.1).copied().collect();
+            let all: BTreeSet<Seq> = proxies.iter().flat_map(|proxy| &proxy.1).copied().collect();
             for (id, pending, lost) in &mut proxies {
                 *lost += all.iter().rev().skip(most).filter(|seq| pending.remove(seq)).count();
                 if let Some(seq) = random.choice(pending.clone()).filter(|_| random.bool()) {

@@ -13,7 +13,8 @@ const LANE: LaneId = LaneId { index: 3, position: 0 };
 
 /// `next_times` has revisions and microseconds.
 pub fn set_time(offset_ms: i64, next_times: &[(u64, u64)]) -> Command {
-    let next_times = next_times.iter().map(|(of, next)| (*of, Some(Timestamp(*next)))).collect();
+    let next_times =
+        next_times.iter().map(|(revision, next)| (*revision, Some(Timestamp(*next)))).collect();
     Command::SetTime { offset: TimeOffset::ZERO.plus_millis(offset_ms), next_times }
 }
 

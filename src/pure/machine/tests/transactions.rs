@@ -47,7 +47,7 @@ fn entry(transactions: Vec<Transact>) -> Batch {
     batch(
         Tenure(0),
         Timestamp(0),
-        transactions.into_iter().map(|of| Command::Transact(Box::new(of))).collect(),
+        transactions.into_iter().map(|transact| Command::Transact(Box::new(transact))).collect(),
     )
 }
 

@@ -82,7 +82,8 @@ fn a_restored_cluster_has_the_webhooks_of_its_backup() {
     world.apply(set(update())).unwrap();
     world.machine.renumber_proxies(ClusterId(9));
     let restored = Machine::decode(&world.machine.encode()).unwrap();
-    let found: Vec<_> = restored.webhooks().map(|(proxy, of)| (proxy.name(), &**of)).collect();
+    let found: Vec<_> =
+        restored.webhooks().map(|(proxy, webhook)| (proxy.name(), &**webhook)).collect();
     assert_eq!(found, [(&name("p"), &webhook())]);
     assert!(restored.proxy(PROXY).is_none());
 }

@@ -227,8 +227,12 @@ fn expected(losses: &[ExpectedLoss], kind: LossKind, proxy: Option<&str>) -> (u6
 /// What the second has lost of the first, each with the kind and the proxy.
 fn lost(kept: &Holdings, changed: &Holdings) -> Vec<(LossKind, Option<&'static str>, u64)> {
     let count = |kept: &BTreeSet<Seq>, changed| kept.difference(changed).count() as u64;
-    let pending = (0..2).map(|of| {
-        (LossKind::Pending, Some(PROXIES[of]), count(&kept.pending[of], &changed.pending[of]))
+    let pending = (0..2).map(|index| {
+        (
+            LossKind::Pending,
+            Some(PROXIES[index]),
+            count(&kept.pending[index], &changed.pending[index]),
+        )
     });
     let others = [
         (LossKind::History, None, count(&kept.history, &changed.history)),

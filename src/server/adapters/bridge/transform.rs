@@ -72,8 +72,10 @@ impl Transform {
             // A supplier's deduplication key applies only in the cluster of publication. Elsewhere
             // the event is distinct from others with the same key.
             routed = routed.unkeyed();
-            let identified =
-                self.origin.as_ref().map(|of| of.identified_everywhere(routed.clone(), seq));
+            let identified = self
+                .origin
+                .as_ref()
+                .map(|origin| origin.identified_everywhere(routed.clone(), seq));
             routed =
                 identified.filter(|event| event.len() <= self.event_bytes_max).unwrap_or(routed);
         }

@@ -359,7 +359,7 @@ impl List {
     /// Refuses the tokens of other proxies.
     fn keep_to(&mut self, id: ProxyId, name: &Name, seeks: &BTreeMap<ProxyId, Rejection>) {
         for (_, token) in &mut self.tokens {
-            if let Some(other) = token.as_ref().ok().map(|t| t.proxy).filter(|of| *of != id) {
+            if let Some(other) = token.as_ref().ok().map(|t| t.proxy).filter(|proxy| *proxy != id) {
                 let message = format!("the token is not one of proxy '{name}' as it is now");
                 let hint =
                     "settle it at the proxy that delivered it; a seek or a restore ends all tokens";

@@ -163,12 +163,12 @@ impl AccessLog {
     pub fn flush(&self) {
         let (mut lines, now) = (self.0.lock(), Instant::now());
         lines.refusals.end_second(now);
-        lines.changes.retain(|(user, _), of| {
-            let omitted = std::mem::take(&mut of.omitted);
+        lines.changes.retain(|(user, _), changes| {
+            let omitted = std::mem::take(&mut changes.omitted);
             if omitted > 0 {
                 warn!(target: "aqueduct::access", user, omitted, "more changes were not logged");
             }
-            !of.bucket.is_full(now)
+            !changes.bucket.is_full(now)
         });
     }
 

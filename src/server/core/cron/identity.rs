@@ -43,7 +43,7 @@ impl Clashes {
     pub fn update(&mut self, machine: &Machine) {
         let now = machine
             .schedules()
-            .fold((0, 0), |(count, max), (.., of)| (count + 1, of.revision.max(max)));
+            .fold((0, 0), |(count, max), (.., schedule)| (count + 1, schedule.revision.max(max)));
         if std::mem::replace(&mut self.read_at, now) == now {
             return;
         }

@@ -177,8 +177,9 @@ fn only_schedules_that_usually_mean_other_times_get_a_warning() {
         ("@every 24h", "utc", None),
     ] {
         let found = warnings(&definition(&spec(expression, zone)).unwrap()).pop();
-        let matches =
-            found.as_ref().map(|of| expected.is_some_and(|text| of.message.contains(text)));
+        let matches = found
+            .as_ref()
+            .map(|rejection| expected.is_some_and(|text| rejection.message.contains(text)));
         assert_eq!(matches, expected.and(Some(true)), "{expression} in {zone}: {found:?}");
     }
 }

@@ -118,7 +118,8 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
             if schedule.next.is_none_or(|next| next > now) {
                 continue;
             }
-            if let Some(blocked) = Blocked::find(&earlier, schedule).filter(|of| of.retry_at > now)
+            if let Some(blocked) =
+                Blocked::find(&earlier, schedule).filter(|blocked| blocked.retry_at > now)
             {
                 self.blocked.insert(schedule.revision, blocked.clone());
             } else if let Err(refusal) = machine.check_firing(channel, schedule) {

@@ -155,7 +155,7 @@ impl Rates {
             publish.truncate((repeated + allowed) as u32);
         }
         let events =
-            machine.quotas_of(publish.channel).map(|of| (of.name.clone(), allowed)).collect();
+            machine.quotas_of(publish.channel).map(|quota| (quota.name.clone(), allowed)).collect();
         Ok(self.charge(Charge { events, repeated, rest_refused }))
     }
 
@@ -211,7 +211,7 @@ impl Rates {
 fn has_priority(machine: &Machine, command: &Command, quota: &QuotaAccount) -> bool {
     let Command::Transact(transact) = command else { return true };
     let is_covered =
-        |channel: ChannelId| machine.quotas_of(channel).any(|of| of.name == quota.name);
+        |channel: ChannelId| machine.quotas_of(channel).any(|other| other.name == quota.name);
     transact
         .acks
         .iter()
@@ -230,7 +230,7 @@ fn is_full(machines: &MachinePair, quota: &QuotaAccount, publish: &Publish) -> b
 /// The bytes that a quota's persistent and best-effort channels hold together.
 pub(crate) fn held_bytes(machines: &MachinePair, quota: &QuotaAccount) -> u64 {
     let in_memory = machines.transient.and_then(|machine| machine.quota_account(&quota.name));
-    quota.held + in_memory.map_or(0, |of| of.held)
+    quota.held + in_memory.map_or(0, |account| account.held)
 }
 
 #[cfg(test)]

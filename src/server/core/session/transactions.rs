@@ -44,7 +44,8 @@ impl SupplierFilters {
         let admin = Name::default_admin();
         for (channel, (expression, origin)) in &self.filters {
             let filter = expression.parse::<Filter>().map_err(Rejection::from)?;
-            for (i, (_, event)) in self.events.iter().enumerate().filter(|(_, of)| of.0 == *channel)
+            for (i, (_, event)) in
+                self.events.iter().enumerate().filter(|(_, entry)| entry.0 == *channel)
             {
                 check_event(&filter, &admin, event, origin)
                     .map_err(|why| TransactionRefused::of_event(i, why))?;
@@ -206,7 +207,8 @@ fn check_proxy(
     };
     principal.decide(Need::of_proxy(channel, proxy.name(), Some(proxy.admin())))?;
     let mut expected = message.proxy_names.iter().filter(|named| named.0 == id);
-    match expected.find(|(_, of, name)| of != channel || name != proxy.name()) {
+    match expected.find(|(_, named_channel, name)| named_channel != channel || name != proxy.name())
+    {
         Some((_, of, name)) => {
             Err(unknown(format!("the token is not one of proxy '{name}' of channel '{of}'")))
         }

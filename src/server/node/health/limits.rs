@@ -27,7 +27,7 @@ pub(super) fn metrics(
     let subscribers = clients.subscribers.get(&id).map_or(0, |stats| stats.clients);
     let suppliers = clients.suppliers.get(&id).copied().unwrap_or(0);
     let backlogs =
-        machine.proxies(id).map(|of| share(machine.pending(of), of.service().max_events));
+        machine.proxies(id).map(|proxy| share(machine.pending(proxy), proxy.service().max_events));
     let letters = machine.channel_by_name(&channel.name().dead_letter());
     let letters = letters.map(Channel::retained).unwrap_or_default();
     let letters_max = channel.dead_letter_limit();

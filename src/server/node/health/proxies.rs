@@ -117,8 +117,9 @@ fn proxy_metrics(
     let offered = machine.offered(proxy) as f64;
     sample.counter_of("offered", "Events offered to a durable consumer.", &labels, offered);
     sample.gauge_of("pending", PENDING_HELP, &labels, machine.pending(proxy) as f64);
-    let states =
-        backlog.map(|of| [("ready", of.ready), ("leased", of.leased), ("delayed", of.delayed)]);
+    let states = backlog.map(|backlog| {
+        [("ready", backlog.ready), ("leased", backlog.leased), ("delayed", backlog.delayed)]
+    });
     for (state, events) in states.into_iter().flatten() {
         let labels = [labels[0], labels[1], ("state", state)];
         sample.gauge_of("backlog", "Pending events, by state.", &labels, events as f64);

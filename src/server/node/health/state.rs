@@ -85,7 +85,9 @@ impl State {
         channel_metrics(&machines, &proxies, self.now, sample);
         page_metrics(&self.pages, sample);
         proxies.activity_metrics(&self.activities, sample);
-        for channel in machines.all_channels().filter(|of| !of.is_system() && !of.is_dead_letters())
+        for channel in machines
+            .all_channels()
+            .filter(|channel| !channel.is_system() && !channel.is_dead_letters())
         {
             limits::metrics(machines.of(channel.id()), channel, &self.clients, sample);
         }

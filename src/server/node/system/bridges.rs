@@ -35,7 +35,8 @@ impl BridgeWatch {
         };
         for (_, slot) in channel.slots_from(0) {
             let Some(name) = names.get(&slot.order_key) else { continue };
-            let kind = channel.event_type(slot.kind).and_then(|of| Kind::named(&of.kind));
+            let kind =
+                channel.event_type(slot.kind).and_then(|event_type| Kind::named(&event_type.kind));
             if let Some(Kind::BridgeUp | Kind::BridgeDown) = kind {
                 watch.0.entry((*name).clone()).or_default().announced = kind;
             }

@@ -46,12 +46,12 @@ impl MemberWatch {
         for (kind, member) in changes {
             // A removed node never returns, and a voter never becomes a learner. Either means that the
             // earlier change was not committed.
-            let undone = |(_, was, of, _): &(_, Kind, Member, _)| {
-                of.id == member.id && *was == Kind::NodeLeft
+            let undone = |(_, was, earlier, _): &(_, Kind, Member, _)| {
+                earlier.id == member.id && *was == Kind::NodeLeft
             };
             let is_learner = members.iter().any(|i| i.member.id == member.id && !i.voter);
             if is_learner || self.recent.iter().any(undone) {
-                self.recent.retain(|(_, _, of, _)| of.id != member.id);
+                self.recent.retain(|(_, _, earlier, _)| earlier.id != member.id);
             } else {
                 self.recent.push_back((now, kind, member.clone(), time));
             }

@@ -57,7 +57,7 @@ async fn watch(admin: &AdminContext<Network>, announcer: &Announcer) {
         }
         admin.announce_blocked_schedules(&mut blocked_schedules, announcer);
         members.observe(&replica.members(), now, replica.wall());
-        bridges.take_if(|(of, _)| Some(*of) != tenure);
+        bridges.take_if(|(known_tenure, _)| Some(*known_tenure) != tenure);
         let mut pause = WATCH_EVERY;
         if let Some(tenure) = tenure {
             // This also announces the election.

@@ -30,8 +30,9 @@ impl<N: Net> AdminContext<N> {
     /// Reports all bridges, sorted by name.
     pub(crate) async fn bridge_reports(&self) -> (BridgeList, BridgeDetailList) {
         let proxies = self.replica().read(|machine| {
-            let legs =
-                machine.bridges().flat_map(|of| of.spec().legs.iter().map(move |leg| (of, leg)));
+            let legs = machine
+                .bridges()
+                .flat_map(|bridge| bridge.spec().legs.iter().map(move |leg| (bridge, leg)));
             legs.filter_map(|(bridge, leg)| machine.export_proxy_id(bridge, leg)).collect()
         });
         self.reports_with(&self.delivery().leg_ledgers(proxies).await)

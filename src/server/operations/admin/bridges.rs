@@ -276,7 +276,7 @@ impl<N: Net> AdminContext<N> {
         let Some(bond) = bridge.pinned_clusters().filter(|_| self.is_original(bridge)) else {
             return;
         };
-        let is_member = |of: &Bridge| TokenDigest::of(&of.spec().token).is_some();
+        let is_member = |bridge: &Bridge| TokenDigest::of(&bridge.spec().token).is_some();
         let reports_too = |other: &Bridge| {
             other.id() != bridge.id()
                 && other.pinned_clusters() == Some(bond)

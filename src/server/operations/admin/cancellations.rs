@@ -37,7 +37,7 @@ impl<N: Net> AdminContext<N> {
                 let job = dispatcher.job(state, id, seq, now);
                 match dispatcher.cancel_job(state, id, seq) {
                     Err(_) => JobStage::Ended,
-                    Ok(()) if job.is_some_and(|of| of.state == JobState::Running) => {
+                    Ok(()) if job.is_some_and(|job| job.state == JobState::Running) => {
                         JobStage::Running
                     }
                     Ok(()) => JobStage::Waiting,
@@ -67,10 +67,13 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<JobsCancelled, Rejection> {
         let filter = id_filter(id);
         self.linearize().await?;
-        let proxy = self.read_proxy(channel, name, |_, found, of| check_has_jobs(found, of))?;
+        let proxy =
+            self.read_proxy(channel, name, |_, found, proxy| check_has_jobs(found, proxy))?;
         let mut found = Vec::new();
         if from.is_none() {
-            let running = self.delivery().with_dispatcher(move |of, _, _| of.running_jobs(proxy));
+            let running = self
+                .delivery()
+                .with_dispatcher(move |dispatcher, _, _| dispatcher.running_jobs(proxy));
             let running = running.await.ok_or_else(no_longer_leader)?;
             let after = |from| running.get(running.partition_point(|seq| *seq < from)).copied();
             let mut next = after(0);

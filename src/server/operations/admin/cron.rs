@@ -172,7 +172,8 @@ impl<N: Net> AdminContext<N> {
         if let Some(only) = only {
             self.replica().read(|machine| find_channel(machine, only).map(drop))?;
         }
-        let mut found = self.observe_schedules(|of, _| only.is_none_or(|only| only == of));
+        let mut found =
+            self.observe_schedules(|channel, _| only.is_none_or(|only| only == channel));
         found.retain(|observed| principal.meets(Need::View(&observed.channel)));
         off_runtime(move || {
             let mut list = ScheduleList::default();

@@ -47,10 +47,10 @@ impl<N: Net> AdminContext<N> {
             return Ok(Vec::new());
         }
         let now = self.date();
-        let found = self.observe_schedules(|_, of| {
-            of.overlapped > 0
-                || of.extras.late_since.is_some()
-                || of.next.is_some_and(|due| due <= now)
+        let found = self.observe_schedules(|_, schedule| {
+            schedule.overlapped > 0
+                || schedule.extras.late_since.is_some()
+                || schedule.next.is_some_and(|due| due <= now)
         });
         off_runtime(move || found.iter().filter_map(Observed::stall).collect()).await
     }
@@ -63,11 +63,19 @@ impl<N: Net> AdminContext<N> {
         let blocked = self.delivery().blocked_schedules();
         let now = self.date();
         self.replica().read(|machine| {
-            let wanted =
-                machine.schedules().filter(|(of, _, schedule)| is_wanted(of.name(), schedule));
+            let wanted = machine
+                .schedules()
+                .filter(|(channel, _, schedule)| is_wanted(channel.name(), schedule));
             wanted
-                .map(|(channel, name, of)| {
-                    Observed::new(machine, channel, name, of, Blocked::find(&blocked, of), now)
+                .map(|(channel, name, schedule)| {
+                    Observed::new(
+                        machine,
+                        channel,
+                        name,
+                        schedule,
+                        Blocked::find(&blocked, schedule),
+                        now,
+                    )
                 })
                 .collect()
         })

@@ -71,10 +71,12 @@ impl<N: Net> Call<'_, N> {
             ChangeBridge { name, change } => call.changed(admin.change_bridge(&name, change).await),
             RemoveBridge { name } => call.changed(admin.remove_bridge(&name).await),
             Provenances { channel, seqs, stale } =>
-                call.read_unless(stale, async { admin.provenances(&channel, &seqs) }).await.map(|of| of.value),
+                call.read_unless(stale, async { admin.provenances(&channel, &seqs) })
+                    .await
+                    .map(|answer| answer.value),
             StartMove { spec } => admin.start_move(call.principal, spec).await,
             MoveTasks { source } =>
-                call.read(async { admin.move_tasks(&source) }).await.map(|of| of.value),
+                call.read(async { admin.move_tasks(&source) }).await.map(|answer| answer.value),
             CancelMove { source, id } => admin.cancel_move(&source, id).await,
             DropLetters { channel, sequences } =>
                 call.changed(admin.drop_letters(&channel, sequences).await),

@@ -102,7 +102,9 @@ impl<N: Net> AdminContext<N> {
             let mut connections = self.access().connections.list();
             connections.retain(|connection| connection.kind == Kind::Data);
             for (user, step) in &effects.narrowed {
-                let own = connections.iter().filter(|of| of.client.principal.name() == *user);
+                let own = connections
+                    .iter()
+                    .filter(|connection| connection.client.principal.name() == *user);
                 add((None, Some(user)), own.count() as u64, format!("user '{user}'"), *step);
             }
         }

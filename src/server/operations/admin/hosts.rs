@@ -159,7 +159,7 @@ impl<N: Net> AdminContext<N> {
     fn with_watch<T>(&self, work: impl FnOnce(&mut Watch, View) -> T) -> Result<T, Rejection> {
         let mut slot = self.host_state().watch.lock();
         let tenure = self.leadership().tenure.ok_or(ProposeError::NotLeader { leader: None })?;
-        slot.take_if(|(of, _)| *of != tenure);
+        slot.take_if(|(known_tenure, _)| *known_tenure != tenure);
         let (_, watch) = slot.get_or_insert_with(|| {
             let (announcer, last) = (self.access().announcer(), self.host_state().last.lock());
             (tenure, self.with_view(|view| Watch::new(announcer.clone(), &last, view)))
@@ -172,7 +172,8 @@ impl<N: Net> AdminContext<N> {
     }
 
     fn with_view<T>(&self, work: impl FnOnce(View) -> T) -> T {
-        let mut nodes: Vec<_> = self.replica().members().iter().map(|of| of.member.id).collect();
+        let mut nodes: Vec<_> =
+            self.replica().members().iter().map(|info| info.member.id).collect();
         nodes.sort();
         let (now, stamp) = (Instant::now(), self.replica().now());
         self.replica().read(|machine| work(View { machine, nodes: &nodes, now, stamp }))

@@ -35,8 +35,8 @@ impl<N: Net> AdminContext<N> {
                 let channel = machine.channel_by_name(name);
                 seqs.retain(|seq| {
                     let letter = channel.and_then(|channel| channel.dead_letter(*seq));
-                    letter.is_some_and(|of| {
-                        principal.meets(Need::to_read_letters(name, &of.proxy_name))
+                    letter.is_some_and(|letter| {
+                        principal.meets(Need::to_read_letters(name, &letter.proxy_name))
                     })
                 });
             });

@@ -192,7 +192,10 @@ fn add_channels(
 }
 
 fn counts_by_channel(machines: MachinePair<'_>) -> Counts {
-    machines.all_channels().map(|of| (of.id(), summary(&machines, of).counts)).collect()
+    machines
+        .all_channels()
+        .map(|channel| (channel.id(), summary(&machines, channel).counts))
+        .collect()
 }
 
 /// The sorted ids of the channels in the totals, or of `only`, as far as `principal` may see them.

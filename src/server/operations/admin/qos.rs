@@ -221,8 +221,10 @@ impl<N: Net> AdminContext<N> {
             if existing.is_none() {
                 start.check(&channel, next_seq.unwrap_or(1), now)?;
             }
-            let types =
-                filter::with_existing_text(types, existing.and_then(|of| of.types().filter()));
+            let types = filter::with_existing_text(
+                types,
+                existing.and_then(|proxy| proxy.types().filter()),
+            );
             let channel = found.id();
             let qos = QosEntry::collect(settings);
             Ok(match webhook {

@@ -40,7 +40,7 @@ impl<N: Net> AdminContext<N> {
         let read = move |machines: MachinePair<'_>| {
             let machine = machines.replicated();
             let visible =
-                machine.quota_accounts().iter().filter(|of| may_see(&principal, machine, of));
+                machine.quota_accounts().iter().filter(|quota| may_see(&principal, machine, quota));
             visible.map(|quota| admin.quota_report(&machines, quota, now)).collect::<QuotaList>()
         };
         self.read_copy(read).await
@@ -51,7 +51,7 @@ impl<N: Net> AdminContext<N> {
         let now = self.replica().now();
         self.read_state(|machines| {
             let machine = machines.replicated();
-            let quotas = machine.quota_accounts().iter().filter(|of| of.spec.covers(channel));
+            let quotas = machine.quota_accounts().iter().filter(|quota| quota.spec.covers(channel));
             quotas.map(|quota| explain(&self.quota_report(&machines, quota, now))).collect()
         })
     }

@@ -133,7 +133,7 @@ impl<N: Net> Recording<N> {
         let of = |change: &Change| self.admin.replica().read(|machine| Values::of(machine, change));
         self.changes
             .iter()
-            .map(|(change, _)| Some(change).filter(|of| of.has_values()).and_then(of))
+            .map(|(change, _)| Some(change).filter(|change| change.has_values()).and_then(of))
             .collect()
     }
 

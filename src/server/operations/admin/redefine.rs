@@ -36,7 +36,9 @@ impl<N: Net> AdminContext<N> {
                 Request::SetSchedule { spec, .. } => {
                     let of_times = cron::warnings(&cron::definition(spec)?).into_iter();
                     warnings.extend(
-                        of_times.map(|of| ForecastWarning::new(of.message, &of.hint, step)),
+                        of_times.map(|warning| {
+                            ForecastWarning::new(warning.message, &warning.hint, step)
+                        }),
                     );
                 }
                 _ => {}
@@ -46,7 +48,8 @@ impl<N: Net> AdminContext<N> {
                 None => answer.unchanged.push(step),
             }
         }
-        let steps = commands.iter().map(|(step, of)| (*step, Step::Change(finished(of.clone()))));
+        let steps =
+            commands.iter().map(|(step, command)| (*step, Step::Change(finished(command.clone()))));
         answer.forecast = self.effects(steps.collect()).await.forecast;
         check(&answer.forecast, accepted.as_ref())?;
         if let Some(command) = joined(commands.into_iter().map(|(_, command)| command).collect())? {
@@ -110,7 +113,7 @@ fn check(forecast: &Forecast, accepted: Option<&AcceptedLosses>) -> Result<(), R
         return Err(rejection.clone());
     }
     let is_new = |loss: &&ExpectedLoss| {
-        accepted.is_some_and(|of| !of.contains(&(loss.kind, loss.channel.clone())))
+        accepted.is_some_and(|accepted| !accepted.contains(&(loss.kind, loss.channel.clone())))
     };
     let Some(loss) = forecast.losses.iter().find(is_new) else { return Ok(()) };
     let message = format!("the cluster has changed since the forecast, and now {}", loss.message);

@@ -244,7 +244,9 @@ impl<N: Net> AdminContext<N> {
         // An event that was dropped while the page was read is not damaged.
         self.read_state(|machines| {
             let channel = machines.of(channel).channel(channel);
-            selected.unreadable.retain(|event| channel.is_some_and(|of| of.retains(event.seq)));
+            selected
+                .unreadable
+                .retain(|event| channel.is_some_and(|channel| channel.retains(event.seq)));
         });
         Ok(selected)
     }

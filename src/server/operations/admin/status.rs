@@ -111,7 +111,8 @@ fn keep_one_leader(
     known: (u64, Option<NodeId>),
 ) -> (u64, Option<NodeId>) {
     let leaders = nodes.iter().filter(|node| node.role == Role::Leader);
-    let latest = leaders.map(|node| (node.term, Some(node.id))).filter(|of| of.0 > known.0).max();
+    let latest =
+        leaders.map(|node| (node.term, Some(node.id))).filter(|leader| leader.0 > known.0).max();
     let (term, leader) = latest.unwrap_or(known);
     for node in nodes.iter_mut().filter(|node| node.role == Role::Leader && node.term < term) {
         node.role = Role::Follower;

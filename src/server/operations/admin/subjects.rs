@@ -131,9 +131,10 @@ impl<N: Net> AdminContext<N> {
         let began = Instant::now();
         let has_unskipped = |machine: &Machine| {
             machine.pending_events(channel, subject).any(|seq| {
-                let is_idle =
-                    |proxy: &Proxy| proxy.leases().get(seq).is_none_or(|of| of.holder.is_none());
-                machine.channel(channel).is_some_and(|of| of.is_cancelled(seq))
+                let is_idle = |proxy: &Proxy| {
+                    proxy.leases().get(seq).is_none_or(|record| record.holder.is_none())
+                };
+                machine.channel(channel).is_some_and(|channel| channel.is_cancelled(seq))
                     && machine.waiting_proxies(channel, seq).any(is_idle)
             })
         };

@@ -49,8 +49,9 @@ impl Claim {
 
     /// Frees the name for the agent's successor. Returns false if another agent has it.
     pub fn release(&mut self, report: &HostReport, host: &Host) -> bool {
-        let is_own =
-            self.instance.map_or(host.service == report.service, |of| of == report.instance);
+        let is_own = self
+            .instance
+            .map_or(host.service == report.service, |instance| instance == report.instance);
         self.instance.take_if(|_| is_own);
         is_own
     }

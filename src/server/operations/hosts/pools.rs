@@ -16,9 +16,15 @@ pub(super) struct Balancers(BTreeMap<(Name, Name), Instant>);
 impl Balancers {
     /// Continues an earlier leader's list. The time without a leader does not count.
     pub fn inherit(earlier: &[BalancerEntry], now: Instant) -> Balancers {
-        let at =
-            |of: &BalancerEntry| now.checked_sub(Duration::from_millis(of.age_ms)).unwrap_or(now);
-        Balancers(earlier.iter().map(|of| ((of.pool.clone(), of.name.clone()), at(of))).collect())
+        let at = |balancer: &BalancerEntry| {
+            now.checked_sub(Duration::from_millis(balancer.age_ms)).unwrap_or(now)
+        };
+        Balancers(
+            earlier
+                .iter()
+                .map(|balancer| ((balancer.pool.clone(), balancer.name.clone()), at(balancer)))
+                .collect(),
+        )
     }
 
     /// Records a report. Beyond [`HOSTS_MAX`] balancers, the one that has been silent longest goes.

@@ -32,7 +32,8 @@ pub async fn explain_by_id(
     id: &str,
     proxy: Option<&Name>,
 ) -> Result<Answer<ExplainReport>, AdminError> {
-    let mut seqs: Vec<Seq> = with_id(admin, channel, id).await?.iter().map(|of| of.0).collect();
+    let mut seqs: Vec<Seq> =
+        with_id(admin, channel, id).await?.iter().map(|found| found.0).collect();
     let has_letters =
         !channel.is_system() && !channel.as_str().ends_with(limits::DEAD_LETTER_SUFFIX);
     if seqs.is_empty() && has_letters {

@@ -205,7 +205,7 @@ impl Until {
 async fn shortest_timeout(admin: &AdminClient<Network>, channel: &Name) -> Result<u64, AdminError> {
     let own = admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value.qos;
     let admins = admin.admins(channel).await?.value.admins;
-    let levels = admins.iter().filter(|of| of.side == Side::Supplier).map(|of| &of.qos);
+    let levels = admins.iter().filter(|admin| admin.side == Side::Supplier).map(|admin| &admin.qos);
     let timeouts = levels.chain([&own]).map(|qos| QosKey::TIMEOUT.resolve(&[qos]).unsigned_abs());
     Ok(timeouts.filter(|ms| *ms > 0).min().unwrap_or(0))
 }

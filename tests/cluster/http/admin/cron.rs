@@ -105,7 +105,9 @@ async fn each_second_is_counted_once_through_a_killed_and_a_hung_leader() {
 
     let end = must(&cluster, "cron pause default tick").await;
     let time = |text: &Value| humantime::parse_rfc3339(text.as_str().unwrap()).unwrap();
-    let counted = |of: &Value| of["fired"].as_u64().unwrap() + of["missed"].as_u64().unwrap();
+    let counted = |schedule: &Value| {
+        schedule["fired"].as_u64().unwrap() + schedule["missed"].as_u64().unwrap()
+    };
     let span = time(&end["last_time"]).duration_since(time(&set["next"][0])).unwrap();
     assert_eq!(counted(&end) - counted(&set), span.as_secs() + 1, "{end}");
     assert_eq!(end["last_seq"], end["fired"]);

@@ -28,11 +28,12 @@ enum Fault {
 
 /// Waits until only one node has a consumer, and returns that node.
 async fn polled_node(cluster: &Cluster) -> u64 {
-    let entry = |of: &Value| of["via"].as_u64().or(of["node"].as_u64());
+    let entry = |connection: &Value| connection["via"].as_u64().or(connection["node"].as_u64());
     loop {
         let listed = cluster.lines(&["connections", "ls"]).await.remove(0);
         let connections = listed["connections"].as_array().unwrap();
-        let consuming = connections.iter().filter(|of| of["consumers"].as_u64() > Some(0));
+        let consuming =
+            connections.iter().filter(|connection| connection["consumers"].as_u64() > Some(0));
         let mut nodes: BTreeSet<u64> = consuming.filter_map(entry).collect();
         if nodes.len() == 1 {
             return nodes.pop_first().unwrap();

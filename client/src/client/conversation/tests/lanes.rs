@@ -35,9 +35,13 @@ fn a_limit_on_types_refuses_the_rest_of_a_batch_and_delays_no_other_event() {
     }
     world.publish(key, 100);
     world.run_for(MS);
-    let refused =
-        world.reports[&key].iter().filter(|of| matches!(of.fate, PublishOutcome::Refused(_)));
-    assert_eq!(refused.map(|of| (of.first_sequence, of.count)).collect::<Vec<_>>(), [(3, 98)]);
+    let refused = world.reports[&key]
+        .iter()
+        .filter(|report| matches!(report.fate, PublishOutcome::Refused(_)));
+    assert_eq!(
+        refused.map(|report| (report.first_sequence, report.count)).collect::<Vec<_>>(),
+        [(3, 98)]
+    );
     assert_eq!(world.cluster.log.len(), 3);
 }
 

@@ -44,7 +44,7 @@ fn turns_follow_the_shared_cases() {
         let running = case["running"].as_array().unwrap();
         let suspects = running.iter().filter(|job| job["is_suspect"] == true);
         let suspect = case["suspect"].as_object();
-        let suspect = suspect.map(|of| Suspect { given_back: seconds(&of["given_back"]) });
+        let suspect = suspect.map(|fields| Suspect { given_back: seconds(&fields["given_back"]) });
         let decided = turn(running.iter().map(age), suspects.map(age), suspect);
         let step = decided.step.map(|step| match step {
             Step::Start => "start",

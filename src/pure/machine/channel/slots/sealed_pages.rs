@@ -45,7 +45,7 @@ impl Slots {
             return in_memory;
         }
         let mut pages = self.pages.sealed_from(from);
-        let sealed = pages.find_map(|of| of.retained_runs(from, self.history_start).next());
+        let sealed = pages.find_map(|page| page.retained_runs(from, self.history_start).next());
         in_memory.into_iter().chain(sealed.map(|run| run.first)).min()
     }
 

@@ -203,7 +203,8 @@ impl Slots {
     pub fn load(&mut self, seq: Seq, records: &[u8]) -> bool {
         let page = self.pages.sealed_at(seq).map(|sealed| &sealed.page);
         let range = page.filter(|page| page.has_records(records)).map(|page| page.range);
-        let Some((range, chunks)) = range.and_then(|of| Some((of, self.decode(of, records)?)))
+        let Some((range, chunks)) =
+            range.and_then(|range| Some((range, self.decode(range, records)?)))
         else {
             return false;
         };

@@ -663,7 +663,8 @@ impl Model {
                 self.end_letters(*channel, sequences, None)
             }
             Command::AddCluster(MemberCluster { name, token, cluster, .. }) => {
-                if self.clusters.iter().any(|(known, (of, _))| known == name || of == token) {
+                if self.clusters.iter().any(|(known, (digest, _))| known == name || digest == token)
+                {
                     return Err(refuse(Code::ClusterExists));
                 }
                 if self.user_by_token(token).is_some() {
@@ -686,7 +687,7 @@ impl Model {
                         && self
                             .clusters
                             .iter()
-                            .any(|(of, (_, id))| of != name && id == cluster) =>
+                            .any(|(other, (_, id))| other != name && id == cluster) =>
                 {
                     Err(refuse(Code::NotAllowed))
                 }

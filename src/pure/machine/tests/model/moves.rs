@@ -18,7 +18,10 @@ impl Model {
     }
 
     fn ordinary_channel(&self, name: &Name) -> Option<ChannelId> {
-        self.channels.iter().find(|(_, of)| of.name == *name && of.is_ordinary()).map(|(id, _)| *id)
+        self.channels
+            .iter()
+            .find(|(_, channel)| channel.name == *name && channel.is_ordinary())
+            .map(|(id, _)| *id)
     }
 
     /// The pending events of a proxy.
@@ -66,7 +69,7 @@ impl Model {
         }
         self.channel(channel)?;
         let source = self.queue(&spec.source).ok_or(refuse(Code::UnknownProxy))?;
-        let mut targets = self.proxies.values().filter_map(|of| of.qos.dead_letter_channel());
+        let mut targets = self.proxies.values().filter_map(|proxy| proxy.qos.dead_letter_channel());
         let collides = |task: &MoveTask| {
             let is_busy = task.state == MoveState::Running && task.spec.source == spec.source;
             task.channel == channel && (is_busy || task.spec.id == spec.id)
@@ -80,8 +83,8 @@ impl Model {
     }
 
     fn running_move(&self, channel: ChannelId, id: u64) -> Option<usize> {
-        self.moves.iter().position(|of| {
-            (of.channel, of.spec.id) == (channel, id) && of.state == MoveState::Running
+        self.moves.iter().position(|other| {
+            (other.channel, other.spec.id) == (channel, id) && other.state == MoveState::Running
         })
     }
 

@@ -10,7 +10,9 @@ type Key = (ChannelId, Name);
 
 /// Gives a schedule another next time. The times that were due are missed.
 fn leave_times(schedule: &mut Schedule, overdue: Option<Overdue>, next: Option<Timestamp>) {
-    schedule.missed += overdue.filter(|of| Some(of.due) == schedule.next).map_or(0, |of| of.count);
+    schedule.missed += overdue
+        .filter(|overdue| Some(overdue.due) == schedule.next)
+        .map_or(0, |overdue| overdue.count);
     schedule.next = next;
 }
 
@@ -32,7 +34,9 @@ impl Model {
                 old
             }
             Some(mut old) => {
-                let times = |of: &ScheduleDefinition| (of.expression.clone(), of.zone.clone());
+                let times = |definition: &ScheduleDefinition| {
+                    (definition.expression.clone(), definition.zone.clone())
+                };
                 if !old.paused && times(&old.definition) != times(&definition) {
                     leave_times(&mut old, overdue, Some(next));
                 }
@@ -87,8 +91,8 @@ impl Model {
 
     pub(super) fn fire_schedule(&mut self, payload: PayloadKey, firing: &Firing) -> Answer {
         let key = (firing.publish.channel, firing.name.clone());
-        let is_due = |of: &Schedule| {
-            (of.revision, of.next) == (firing.revision, Some(firing.due))
+        let is_due = |schedule: &Schedule| {
+            (schedule.revision, schedule.next) == (firing.revision, Some(firing.due))
                 && firing.time <= self.stamp
         };
         let mut schedule =

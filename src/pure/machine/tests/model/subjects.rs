@@ -54,7 +54,7 @@ impl ChannelModel {
     }
 
     fn events_of(&self, subject: SubjectKey) -> Vec<Seq> {
-        let earlier = self.subjects.earlier.iter().filter(|(_, of)| **of == subject);
+        let earlier = self.subjects.earlier.iter().filter(|(_, other)| **other == subject);
         earlier.map(|(seq, _)| *seq).chain(self.latest(subject)).collect()
     }
 
@@ -76,7 +76,7 @@ impl ChannelModel {
     }
 
     fn latest(&self, subject: SubjectKey) -> Option<Seq> {
-        self.subjects.latest.iter().find(|(_, of)| **of == subject).map(|(seq, _)| *seq)
+        self.subjects.latest.iter().find(|(_, other)| **other == subject).map(|(seq, _)| *seq)
     }
 }
 
@@ -94,7 +94,8 @@ impl Model {
         }
         let asked = changes.iter().copied().collect();
         let admins = channel.admins.values().map(|(qos, _)| qos);
-        let proxies = self.proxies.values().filter(|of| of.channel == id).map(|of| &of.qos);
+        let proxies =
+            self.proxies.values().filter(|proxy| proxy.channel == id).map(|proxy| &proxy.qos);
         let mut levels = admins.chain(proxies).chain([&channel.qos, &asked]);
         let is_early = levels.any(|qos| qos.value(QosKey::START_TIME_SUPPORTED) == Some(0));
         if channel.uses_subjects() && (is_early || channel.is_best_effort()) {
@@ -189,7 +190,7 @@ impl Model {
         let channel = self.channels.get_mut(&id).unwrap();
         channel.subjects.earlier.insert(seq, subject);
         channel.subjects.late.insert(seq);
-        for proxy in self.proxies.values_mut().filter(|of| of.channel == id) {
+        for proxy in self.proxies.values_mut().filter(|proxy| proxy.channel == id) {
             let selects = if proxy.filter.is_set() {
                 newer < proxy.filter.watermark && proxy.waits_for(newer)
             } else {
@@ -209,7 +210,7 @@ impl Model {
         let subject = subject.filter(|_| proxy.waits_for(newer) && channel.can_supersede(newer));
         subject
             .into_iter()
-            .flat_map(|of| channel.events_of(*of))
+            .flat_map(|subject| channel.events_of(*subject))
             .filter(|seq| *seq < newer)
             .collect()
     }
@@ -239,12 +240,13 @@ impl Model {
             return Err(refuse(Code::BadRequest));
         }
         let latest = channel.latest(subject);
-        let mut proxies: Vec<_> = self.proxies.values_mut().filter(|of| of.channel == id).collect();
+        let mut proxies: Vec<_> =
+            self.proxies.values_mut().filter(|proxy| proxy.channel == id).collect();
         let mut starts = BTreeMap::new();
         for seq in channel.events_of(subject) {
             let is_meant = pending || channel.keeps_latest() || Some(seq) == latest;
             let is_awaited =
-                proxies.iter().any(|of| of.waits_for(seq) && channel.is_wanted(seq, of));
+                proxies.iter().any(|proxy| proxy.waits_for(seq) && channel.is_wanted(seq, proxy));
             if is_meant && channel.withdraw(seq, self.stamp) {
                 starts.insert(seq, channel.starts[&seq]);
             } else if pending && is_awaited && channel.subjects.cancelled.insert(seq) {

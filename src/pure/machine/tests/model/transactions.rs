@@ -24,7 +24,10 @@ impl Model {
 
     pub(super) fn transact(&mut self, key: PayloadKey, transact: &Transact) -> TransactionResult {
         let id = &transact.id;
-        let known = self.transactions.get(&id.user).and_then(|of| of.by_number.get(&id.number));
+        let known = self
+            .transactions
+            .get(&id.user)
+            .and_then(|generation| generation.by_number.get(&id.number));
         if let Some((digest, accepted)) = known {
             if *digest != id.digest {
                 return Err(refuse(Code::BadRequest).into());
@@ -84,7 +87,7 @@ impl Model {
         for (i, publish) in transact.publishes.iter().enumerate() {
             let id = publish.channel;
             let event = events(publish).next().unwrap();
-            let here: Vec<Seq> = acked.iter().filter(|of| of.0 == id).map(|of| of.1).collect();
+            let here: Vec<Seq> = acked.iter().filter(|ack| ack.0 == id).map(|ack| ack.1).collect();
             let own = stored.iter().filter(|channel| **channel == id).count() as u64;
             let placement = self.place(key, publish, &here).map_err(|why| {
                 let never_fits = why.code == Code::ChannelFull

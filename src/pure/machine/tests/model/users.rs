@@ -16,7 +16,8 @@ impl Model {
     }
 
     fn is_unused(&self, token: &TokenDigest) -> bool {
-        self.user_by_token(token).is_none() && self.clusters.values().all(|(of, _)| of != token)
+        self.user_by_token(token).is_none()
+            && self.clusters.values().all(|(digest, _)| digest != token)
     }
 
     pub(super) fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {

@@ -62,7 +62,7 @@ struct ChannelDetail {
 async fn get_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let admin = caller.admin();
     let (head, report) = split(admin.channel(&channel).await?);
-    let labels = if_supported(admin.labels(&channel).await)?.map(|of| of.labels);
+    let labels = if_supported(admin.labels(&channel).await)?.map(|list| list.labels);
     let records = if_supported(admin.records(&channel).await)?;
     listing(&caller, with(&head, ChannelDetail { report, labels, records })).await
 }

@@ -217,7 +217,7 @@ async fn create_or_compare(
         && let Some(proxy) = report.value.proxies.iter().find(|proxy| proxy.name == spec.name)
     {
         let filters = filters_of_proxy(admin, channel, &spec.name).await?;
-        let filter = filters.proxy(&spec.name).and_then(|of| of.filter.as_deref());
+        let filter = filters.proxy(&spec.name).and_then(|proxy| proxy.filter.as_deref());
         if let Some(difference) = difference(spec, qos, &report.value, proxy, filter) {
             let message = format!("proxy '{}' exists with other settings: {difference}", spec.name);
             let hint = "name its current settings, or let a user with `manage` change them";
@@ -253,7 +253,7 @@ fn difference(
         return Some(format!("its dead_letter_channel is not '{asked}'"));
     }
     let unset = Qos::default();
-    let of_admin = channel.admin(Side::Consumer, &proxy.admin).map_or(&unset, |of| &of.qos);
+    let of_admin = channel.admin(Side::Consumer, &proxy.admin).map_or(&unset, |admin| &admin.qos);
     let types = with_existing_text(spec.types.clone(), filter);
     other_qos(qos, &[&proxy.qos, of_admin, &channel.qos])
         .or_else(|| other_subscription(&types, &proxy.types, filter))

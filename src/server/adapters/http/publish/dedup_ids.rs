@@ -66,7 +66,7 @@ pub fn count(caller: &Caller, channel: &Name, events: &[EventBytes]) {
 async fn raise(admin: &AdminClient<Network>, channel: &Name) -> Result<(), AdminError> {
     let target = Target::Channel { channel: channel.clone() };
     let properties = admin.qos_values(&target).await?.value.properties;
-    if properties.iter().any(|of| of.property == QosKey::DEDUP_IDS && of.own.is_some()) {
+    if properties.iter().any(|entry| entry.property == QosKey::DEDUP_IDS && entry.own.is_some()) {
         return Ok(());
     }
     let spec = [(QosKey::DEDUP_IDS.to_string(), DEDUP_KEYS_CEILING.to_string())];

@@ -181,9 +181,9 @@ impl Poll<'_> {
         let token = |delivery: &_| consumer.puller.token(delivery).map(|token| token.to_string());
         let events = deliveries
             .into_iter()
-            .map(|of| {
-                let is_suspect = consumer.puller.is_suspect(&of);
-                (token(&of).unwrap_or_default(), of, is_suspect)
+            .map(|delivery| {
+                let is_suspect = consumer.puller.is_suspect(&delivery);
+                (token(&delivery).unwrap_or_default(), delivery, is_suspect)
             })
             .collect();
         let lease = self.terms.length_ms.map_or(known.ack_wait, Duration::from_millis);

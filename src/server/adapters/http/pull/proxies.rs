@@ -94,7 +94,7 @@ async fn look_up(
     let (report, filters) = tokio::join!(admin.channel(channel), filters_of(&admin, channel));
     let filters = filters.map(|filters| filters.proxies).unwrap_or_default();
     let mut failing: BTreeMap<_, _> =
-        filters.iter().filter_map(|of| Some((&of.name, failure(of)?.into()))).collect();
+        filters.iter().filter_map(|proxy| Some((&proxy.name, failure(proxy)?.into()))).collect();
     let mut channels = directory.channels.lock();
     channels.retain(|name, known| name != channel && known.asked.elapsed() < AGE_MAX);
     let report = report?.value;

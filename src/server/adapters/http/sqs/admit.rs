@@ -54,7 +54,9 @@ async fn key_of<'a>(
     let authenticator = &api.options().authenticator;
     let find = |signature: &Signature| authenticator.access_key(signature.key_id);
     if !authenticator.requires_token() {
-        return Ok(signature.ok().and_then(|of| find(&of).map(|record| (of, record))));
+        return Ok(signature
+            .ok()
+            .and_then(|signature| find(&signature).map(|record| (signature, record))));
     }
     let signature = signature?;
     let mut record = find(&signature);

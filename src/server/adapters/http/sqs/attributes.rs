@@ -259,8 +259,8 @@ impl Call {
     async fn check_redrive(&self, text: &str, is_fifo: bool) -> Result<Redrive> {
         let refusal = |reason| invalid(REDRIVE, text, reason);
         // As the value of a QoS property, `inherit` names no channel.
-        let policy =
-            Redrive::parse(text, self.account()).filter(|of| of.effect().0.as_str() != "inherit");
+        let policy = Redrive::parse(text, self.account())
+            .filter(|redrive| redrive.effect().0.as_str() != "inherit");
         let policy = policy.ok_or_else(|| {
             refusal("It needs a queue's ARN in deadLetterTargetArn, and a maxReceiveCount from 1 to 1000.")
         })?;

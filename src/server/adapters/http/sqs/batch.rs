@@ -31,7 +31,7 @@ impl Batch {
         let entries = self.entries.iter().flatten();
         let parsed = entries.map(|entry| serde_json::from_str::<EntryId>(entry.get()));
         let ids: Vec<String> =
-            parsed.map(|of| of.map(|entry| entry.id).unwrap_or_default()).collect();
+            parsed.map(|result| result.map(|entry| entry.id).unwrap_or_default()).collect();
         check_ids(action, &ids)?;
         Ok(ids)
     }

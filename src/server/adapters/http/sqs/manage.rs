@@ -125,7 +125,7 @@ async fn make(
         call.changes(address, is_fifo, asked).await?;
     // Refused now, so that no half of a queue is left.
     if let Some(target) =
-        proxy.get(&QosKey::DEAD_LETTER_CHANNEL.to_string()).filter(|of| *of != "inherit")
+        proxy.get(&QosKey::DEAD_LETTER_CHANNEL.to_string()).filter(|value| *value != "inherit")
     {
         call.caller.require(Need::Consume(name, &address.proxy)).await?;
         call.caller.require(Need::Data(Right::Publish, &Name::made(target.clone()))).await?;

@@ -139,7 +139,10 @@ fn check_name(name: &str) -> Result<()> {
 
 /// The bytes that count towards the size of a message.
 pub fn size(attributes: &MessageAttributes) -> usize {
-    attributes.iter().map(|(name, of)| name.len() + of.data_type.len() + of.bytes().len()).sum()
+    attributes
+        .iter()
+        .map(|(name, attribute)| name.len() + attribute.data_type.len() + attribute.bytes().len())
+        .sum()
 }
 
 /// The checksum that the SDKs compare. `None` if there are no attributes.

@@ -119,7 +119,8 @@ pub async fn answer(api: &Api, request: Request, peer: &Arc<Peer>, is_plain: boo
             .map(String::from);
         let call =
             Call { caller, origin: origin(&parts.headers, is_plain), region, request_id, trace };
-        let action = header(&parts.headers, TARGET).and_then(|of| of.strip_prefix(TARGET_PREFIX));
+        let action =
+            header(&parts.headers, TARGET).and_then(|target| target.strip_prefix(TARGET_PREFIX));
         begin(action.unwrap_or_default(), call, &body.bytes)
     });
     let answered = match begun.await {
@@ -175,7 +176,7 @@ fn unreadable(why: &str) -> Error {
     // JavaScript sends half a pair for a text that was cut inside an emoji. serde_json has no code for it.
     if ["lone leading surrogate", "unexpected end of hex escape"]
         .iter()
-        .any(|of| why.starts_with(of))
+        .any(|prefix| why.starts_with(prefix))
     {
         return Kind::MessageContents
             .says("A text has half of a surrogate pair. Send whole characters.");
@@ -213,7 +214,7 @@ pub fn refuse_other_protocol(request: &Parts) -> Option<Response> {
     let is_signed = header(&request.headers, AUTHORIZATION.as_str())
         .is_some_and(|value| value.starts_with(signature::ALGORITHM));
     let mut query = request.uri.query().unwrap_or_default().split('&');
-    let service = signature::Signature::of(request).ok().and_then(|of| of.service());
+    let service = signature::Signature::of(request).ok().and_then(|signature| signature.service());
     let message = if service.is_some_and(|service| service != "sqs") {
         "Of the services of AWS, Aqueduct has only SQS, so set only AWS_ENDPOINT_URL_SQS. In place of an \
          SNS topic, send to a queue and give each subscriber a proxy: `aqueduct proxy create QUEUE NAME`."

@@ -122,7 +122,7 @@ impl Call {
         Ok(Queue {
             address: address.clone(),
             id: proxy.id,
-            qos: ProxyQos::new(&proxy.qos, group.map_or(&unset, |of| &of.qos), &channel.qos),
+            qos: ProxyQos::new(&proxy.qos, group.map_or(&unset, |admin| &admin.qos), &channel.qos),
             dead_letter_channel: proxy.qos.dead_letter_channel().cloned(),
             start_delay_ms: QosKey::START_DELAY.resolve(&[&channel.qos]).unsigned_abs(),
             is_alone: channel.proxies.len() == 1,

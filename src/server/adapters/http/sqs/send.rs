@@ -56,7 +56,8 @@ async fn send(
         }
     };
     dedup_ids::count(&call.caller, &queue.address.channel, &events);
-    let mut results: Vec<_> = checked.into_iter().map(|of| of.map(|(_, sent)| sent)).collect();
+    let mut results: Vec<_> =
+        checked.into_iter().map(|result| result.map(|(_, sent)| sent)).collect();
     for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
         match (outcome, &mut *result) {
             (Ok(ack), Ok(sent)) => {

@@ -129,8 +129,9 @@ fn time_of(stamp: &str) -> Option<SystemTime> {
 /// The path without empty segments, and percent-encoded a second time.
 fn canonical_path(path: &str) -> String {
     let segments = path.split('/').filter(|segment| !segment.is_empty());
-    let encoded: String =
-        segments.map(|of| format!("/{}", percent_encode(of.as_bytes(), ESCAPED))).collect();
+    let encoded: String = segments
+        .map(|segment| format!("/{}", percent_encode(segment.as_bytes(), ESCAPED)))
+        .collect();
     if path.ends_with('/') { encoded + "/" } else { encoded }
 }
 

@@ -465,7 +465,7 @@ fn state(
         lanes: machine.lanes().count(),
         live_events: live_keys(machine).count()
             + machine.pages().map(|(_, page)| page.events).sum::<u64>(),
-        channels: machine.channels().filter(|of| !of.is_system()).map(channel).collect(),
+        channels: machine.channels().filter(|channel| !channel.is_system()).map(channel).collect(),
     }
 }
 

@@ -273,7 +273,7 @@ pub(super) fn channels(machine: &Machine) -> Vec<RecoveredChannel> {
         pending: channel.pending().events,
         consumers: channel.proxies().count(),
     };
-    machine.channels().filter(|of| !of.is_system()).map(channel).collect()
+    machine.channels().filter(|channel| !channel.is_system()).map(channel).collect()
 }
 
 fn lost(loss: &Loss) -> LostEvents {

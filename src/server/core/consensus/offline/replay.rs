@@ -252,7 +252,7 @@ impl ReplayedState {
         lost.retain(|id| {
             let (channel, first) = ending[id];
             machine.end_page(channel, first, None);
-            machine.channel(channel).is_some_and(|of| of.sealed_at(first).is_some())
+            machine.channel(channel).is_some_and(|channel| channel.sealed_at(first).is_some())
         });
         self.machine = machine;
         Ok(lost)

@@ -306,7 +306,9 @@ async fn users_are_restored_and_recovered_and_no_dump_has_a_digest() {
     let dumps = (shown(&disk, 0..=u64::MAX), show_store(&inspector(&disk)).unwrap());
     let text = format!("{dumps:?} {}", serde_json::to_string(&dumps).unwrap());
     assert!(
-        ["AddUser", "RotateUser", "AddCluster", "SeeCluster"].iter().all(|of| text.contains(of))
+        ["AddUser", "RotateUser", "AddCluster", "SeeCluster"]
+            .iter()
+            .all(|command| text.contains(command))
     );
     assert!(!digests.iter().any(|digest| text.contains(&digest.to_string())), "{text}");
 

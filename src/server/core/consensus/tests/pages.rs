@@ -45,8 +45,9 @@ impl Scene {
         }
         for first in (1..EVENTS).step_by(PAGE as usize) {
             let range = SeqRange { first, last: first + PAGE - 1 };
-            let seal =
-                leader.read(|of| of.channel(channel)?.seal_command(range, SeqRanges::default()));
+            let seal = leader.read(|machine| {
+                machine.channel(channel)?.seal_command(range, SeqRanges::default())
+            });
             execute(&rig, seal.unwrap()).await;
         }
         let filler = Supplier::open(&leader).await;

@@ -176,7 +176,10 @@ impl Driver {
 
     /// The keys of a session's consumers that have claimed events of `proxy` and are not attached yet.
     pub(super) fn claimed(&self, session: SessionId, proxy: ProxyId) -> Vec<ConsumerKey> {
-        self.claimants(session).filter(|(_, of)| of.proxy == proxy).map(|(_, of)| of.key).collect()
+        self.claimants(session)
+            .filter(|(_, claimant)| claimant.proxy == proxy)
+            .map(|(_, claimant)| claimant.key)
+            .collect()
     }
 
     /// Ends the claims of a session that ends before its consumers have attached.
@@ -271,7 +274,12 @@ impl Driver {
 
     /// Whether the answer to a pull of this consumer waits for its records.
     pub(super) fn has_deferred(&self, proxy: ProxyId, key: ConsumerKey) -> bool {
-        self.leases.deferred.get(&proxy).into_iter().flatten().any(|of| of.consumer == Some(key))
+        self.leases
+            .deferred
+            .get(&proxy)
+            .into_iter()
+            .flatten()
+            .any(|deferred| deferred.consumer == Some(key))
     }
 
     /// Takes purged events out of the waiting answers of `purged`, and of the proxies that are about to
@@ -279,8 +287,9 @@ impl Driver {
     pub(super) fn omit_purged(&mut self, state: &impl StateView, purged: Option<ProxyId>) {
         let dispatcher = &self.dispatcher;
         for (&proxy, waiting) in &mut self.leases.deferred {
-            let is_due =
-                |of: &Deferred| purged == Some(proxy) || dispatcher.is_committed(proxy, of.batch);
+            let is_due = |deferred: &Deferred| {
+                purged == Some(proxy) || dispatcher.is_committed(proxy, deferred.batch)
+            };
             if !waiting.front().is_some_and(is_due) {
                 continue;
             }

@@ -24,7 +24,8 @@ async fn a_delayed_event_goes_before_those_that_were_accepted_after_its_start() 
         // Event n is accepted after n - 1 milliseconds.
         node.cluster.apply_before_reads((2..=12).map(|sequence| publish(sequence, 0)));
 
-        let order: Vec<u64> = client.deliveries(12).await.iter().map(|of| of.0).collect();
+        let order: Vec<u64> =
+            client.deliveries(12).await.iter().map(|delivery| delivery.0).collect();
         let mut earlier = order.iter().take_while(|seq| **seq != 1);
         assert!(earlier.all(|seq| *seq <= delay_ms), "delayed by {delay_ms} ms: {order:?}");
     }

@@ -27,9 +27,10 @@ pub(crate) struct BackupFiles {
 impl BackupFiles {
     /// Reads every segment that has a dead event. Blocks.
     pub fn new(pinned: Pinned) -> Result<BackupFiles, StorageError> {
-        let with_dead = pinned.segments.iter().filter(|of| !of.keys.minus(&pinned.held).is_empty());
+        let with_dead =
+            pinned.segments.iter().filter(|segment| !segment.keys.minus(&pinned.held).is_empty());
         let with_dead: BTreeMap<_, _> =
-            with_dead.map(|of| (of.info.file.name.clone(), of.clone())).collect();
+            with_dead.map(|segment| (segment.info.file.name.clone(), segment.clone())).collect();
         let mut files = pinned.files().to_vec();
         for file in &mut files {
             if let Some(segment) = with_dead.get(&file.name) {

@@ -12,7 +12,8 @@ impl EventStore {
         let Some(current) = self.state().current.clone() else { return Ok(Vec::new()) };
         self.double()?;
         let state = self.state();
-        let stored = state.segments.iter().filter(|of| !of.is_beyond(current.info.last.index));
+        let stored =
+            state.segments.iter().filter(|segment| !segment.is_beyond(current.info.last.index));
         let with_dead = stored.filter(|segment| !segment.keys.minus(&current.held).is_empty());
         Ok(with_dead.map(|segment| segment.info.file.name.clone()).collect())
     }
@@ -22,8 +23,11 @@ impl EventStore {
         let orphans = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let old = self.state();
-        let Some(last) = old.current.as_ref().map(|of| of.info.last.index) else { return Ok(()) };
-        let needed = Keys::union(old.current.iter().chain(&old.previous).map(|of| &of.held));
+        let Some(last) = old.current.as_ref().map(|snapshot| snapshot.info.last.index) else {
+            return Ok(());
+        };
+        let needed =
+            Keys::union(old.current.iter().chain(&old.previous).map(|snapshot| &snapshot.held));
         let state = State {
             current: old.current.clone(),
             previous: old.previous.clone(),
@@ -36,6 +40,6 @@ impl EventStore {
     pub(crate) fn has_erased(&self, names: &[String]) -> bool {
         let state = self.state();
         !self.has_pinned_leftovers()
-            && !state.segments.iter().any(|of| names.contains(&of.info.file.name))
+            && !state.segments.iter().any(|segment| names.contains(&segment.info.file.name))
     }
 }

@@ -78,7 +78,8 @@ impl EventStore {
     /// longer live.
     pub fn examine(&self) -> Result<Vec<CorruptFile>, StorageError> {
         let mut corrupt_files = Vec::new();
-        for name in self.damage().peek().suspects.into_keys().filter(|of| page_of(of).is_none()) {
+        for name in self.damage().peek().suspects.into_keys().filter(|name| page_of(name).is_none())
+        {
             match self.examine_file(&name)? {
                 Some(corrupt_file) => corrupt_files.push(corrupt_file),
                 None => self.clear(&name),

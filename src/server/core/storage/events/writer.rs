@@ -102,7 +102,8 @@ impl SnapshotWriter {
         let retained = || old.current.iter().chain(&old.previous);
         if let Some(current) = &old.current {
             let newest = current.info.last.index;
-            let is_as_good = self.page_pins.is_empty() && retained().all(|of| is_intact(&of));
+            let is_as_good =
+                self.page_pins.is_empty() && retained().all(|snapshot| is_intact(&snapshot));
             if newest > last.index || newest == last.index && is_as_good {
                 return Ok(current.info.clone());
             }

@@ -19,7 +19,9 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         seq: Option<Seq>,
     ) -> Result<String, Rejection> {
-        if !self.replica().read(|machine| machine.schedules().any(|(of, ..)| of.name() == channel))
+        if !self
+            .replica()
+            .read(|machine| machine.schedules().any(|(owner, ..)| owner.name() == channel))
         {
             return Ok(String::new());
         }
@@ -45,7 +47,7 @@ impl<N: Net> AdminContext<N> {
         let slot = self.replica().read(|machine| machine.channel_by_name(channel)?.slot(seq))?;
         let lane = self.events_cluster().payloads(vec![slot.key()]).await.pop()?.ok()?.lane;
         self.replica().read(|machine| {
-            let mut own = machine.schedules().filter(|(of, ..)| of.name() == channel);
+            let mut own = machine.schedules().filter(|(owner, ..)| owner.name() == channel);
             own.find(|(.., schedule)| [schedule.lane, schedule.run_lane()].contains(&lane))
                 .map(|(_, name, _)| name.clone())
         })

@@ -127,7 +127,8 @@ mod tests {
             ("a b c", &[1, 2, 3]),
             ("x x a a a", &[1, 2]),
         ] {
-            let found: Vec<_> = find(&nodes(hashes)).iter().map(|of| of.nodes[0].0).collect();
+            let found: Vec<_> =
+                find(&nodes(hashes)).iter().map(|difference| difference.nodes[0].0).collect();
             assert_eq!(found, wanted, "{hashes}");
         }
     }

@@ -10,7 +10,9 @@ use crate::wire::admin::{OVERVIEW_PROXIES_MAX, Overview, TroubledProxy};
 /// The proxies that `principal` may see, and that have pending events or have made dead letters.
 pub(super) fn candidates(machines: &MachinePair, principal: &Principal) -> Vec<ProxyId> {
     let mut ids = Vec::new();
-    for channel in machines.all_channels().filter(|of| principal.meets(Need::View(of.name()))) {
+    for channel in
+        machines.all_channels().filter(|channel| principal.meets(Need::View(channel.name())))
+    {
         let machine = machines.of(channel.id());
         for proxy in machine.proxies(channel.id()) {
             if machine.pending(proxy) > 0 || proxy.counts().get(Outcome::DeadLettered) > 0 {

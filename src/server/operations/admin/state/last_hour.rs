@@ -45,7 +45,9 @@ impl LastHour {
                     pending: after.pending as f32,
                 }
             });
-            let busy = channels.filter(|of| of.accepted_per_s + of.acked_per_s + of.pending > 0.0);
+            let busy = channels.filter(|channel| {
+                channel.accepted_per_s + channel.acked_per_s + channel.pending > 0.0
+            });
             self.samples.push_back((now, busy.collect()));
         }
         self.previous = Some((now, counts));
@@ -61,7 +63,9 @@ impl LastHour {
         let sums = self.samples.iter().map(|(at, samples)| {
             let mut sum = RateSample::default();
             sum.age_ms = now.saturating_sub(*at).as_millis() as u64;
-            for sample in samples.iter().filter(|of| channels.binary_search(&of.channel).is_ok()) {
+            for sample in
+                samples.iter().filter(|sample| channels.binary_search(&sample.channel).is_ok())
+            {
                 sum.accepted_per_min += (sample.accepted_per_s * 60.0).round() as u64;
                 sum.acked_per_min += (sample.acked_per_s * 60.0).round() as u64;
                 sum.pending += sample.pending as u64;

@@ -68,7 +68,8 @@ impl Estimate<'_> {
                     tightens_limit(&channel, proxy, target.level(), &settings)
                 }
                 Request::Subscribe { add, remove, .. } => {
-                    let of_admin = channel.admin(Side::Consumer, &proxy.admin).map(|of| &of.types);
+                    let of_admin =
+                        channel.admin(Side::Consumer, &proxy.admin).map(|admin| &admin.types);
                     let old =
                         of_admin.filter(|_| target.level() == Level::Admin).unwrap_or(&proxy.types);
                     let mut new = old.clone();
@@ -148,7 +149,9 @@ impl Estimate<'_> {
             }
         }
         if covered.iter().map(|channel| channel.retained_bytes).sum::<u64>() > max {
-            covered.iter().for_each(|of| self.add(LossKind::History, &of.name, None, of.retained));
+            covered.iter().for_each(|channel| {
+                self.add(LossKind::History, &channel.name, None, channel.retained)
+            });
         }
         Ok(())
     }

@@ -44,7 +44,8 @@ fn an_event_for_one_of_a_thousand_costs_few_bytes_of_log() {
         let (mut rig, proxies) = selective(1000, by_type);
         for (seq, n) in (1..).zip([7, 500, 999]) {
             publish_and_pause(&mut rig, n);
-            let bytes: usize = rig.proposals.iter().map(|(of, _)| Batch::command_bytes(of)).sum();
+            let bytes: usize =
+                rig.proposals.iter().map(|(command, _)| Batch::command_bytes(command)).sum();
             assert!((1..100).contains(&bytes), "{bytes} bytes for event {seq}");
             rig.run();
             let waiting: Vec<_> = proxies.iter().filter(|id| rig.is_pending(**id, seq)).collect();
@@ -60,7 +61,9 @@ fn a_proxy_that_changes_or_goes_meanwhile_holds_up_no_others() {
         let (mut rig, proxies) = selective(5, by_type);
         rig.apply(Command::BeginProtocol14);
         publish_and_pause(&mut rig, 0);
-        assert!(rig.proposals.iter().any(|(of, _)| matches!(of, Command::SettleUnwanted(_))));
+        assert!(
+            rig.proposals.iter().any(|(command, _)| matches!(command, Command::SettleUnwanted(_)))
+        );
         let (target, add) = (Target::Proxy(proxies[1]), vec!["t0".parse().unwrap()]);
         rig.apply(match (is_deleted, by_type) {
             (true, _) => Command::DeleteProxy { proxy: proxies[1] },

@@ -33,7 +33,10 @@ impl PageIndexes {
 
     fn get(&self, file: &PageFile) -> Option<Arc<Segment>> {
         let indexes = self.0.lock();
-        indexes.iter().find(|(_, of)| of.info == file.info).map(|(_, segment)| segment.clone())
+        indexes
+            .iter()
+            .find(|(_, segment)| segment.info == file.info)
+            .map(|(_, segment)| segment.clone())
     }
 
     fn keep(&self, page: PayloadKey, segment: Arc<Segment>) {

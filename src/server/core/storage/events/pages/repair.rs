@@ -17,7 +17,8 @@ impl EventStore {
     pub(crate) fn examine_pages(&self) -> Result<Vec<PageFile>, StorageError> {
         let state = self.state();
         let mut damaged = Vec::new();
-        for name in self.damage().peek().suspects.into_keys().filter(|of| page_of(of).is_some()) {
+        for name in self.damage().peek().suspects.into_keys().filter(|name| page_of(name).is_some())
+        {
             match state.page_file(&name) {
                 Some(file) if self.is_damaged(&file.info.file)? => damaged.push(file.clone()),
                 _ => self.clear(&name),
