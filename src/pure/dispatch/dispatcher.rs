@@ -24,7 +24,7 @@ use super::workers::Workers;
 use super::{
     Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons, StateView,
 };
-use crate::fairness::Claim;
+use crate::fairness::Precedence;
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
@@ -564,23 +564,23 @@ impl Dispatcher {
     /// Moves the woken owners into their channels' schedulers.
     fn enqueue_woken(&mut self, view: &impl StateView, now: Timestamp) {
         for owner in self.run_queue.woken() {
-            let (channel, claim) = match owner {
+            let (channel, precedence) = match owner {
                 Owner::Proxy(proxy) => match self.queues.get_mut(&proxy) {
                     Some(queue) => {
                         let channel = queue.definition.channel;
                         if let Some(index) = self.indexes.get(&channel) {
                             queue.count_arrivals(&DispatchContext { view, index, now });
                         }
-                        (channel, queue.claim())
+                        (channel, queue.precedence())
                     }
                     None => continue,
                 },
                 Owner::Volatile(consumer) => match self.cursors.get(&consumer) {
-                    Some(cursor) => (cursor.channel, Claim::default()),
+                    Some(cursor) => (cursor.channel, Precedence::default()),
                     None => continue,
                 },
             };
-            self.run_queue.contend(channel, owner, claim, now);
+            self.run_queue.contend(channel, owner, precedence, now);
         }
     }
 

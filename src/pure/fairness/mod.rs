@@ -11,6 +11,6 @@ mod shares;
 #[cfg(test)]
 mod tests;
 
-pub use policy::{Claim, DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, Policy, WEIGHT_MAX};
+pub use policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, Policy, Precedence, WEIGHT_MAX};
 pub use round_robin::RoundRobin;
 pub use scheduler::Scheduler;

@@ -21,7 +21,7 @@ pub const DEADLINE_OVERDUE_MS_MAX: u64 = 1_000;
 ///
 /// Each rule bounds the wait of a contender, from when it began to wait (it joined, or its last
 /// turn ended) to its next turn, *provided that* only the front is served, that no turn costs more
-/// than [`turn_max`](super::Scheduler::turn_max), and that policy and claims stay as they are.
+/// than [`turn_max`](super::Scheduler::turn_max), and that policy and precedences stay as they are.
 /// Others may come and go meanwhile as they like.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -114,7 +114,7 @@ impl FromStr for Policy {
 
 /// A contender's scheduling parameters; each policy uses one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Claim {
+pub struct Precedence {
     /// Its share in proportion to the weights of others, from 1 to [`WEIGHT_MAX`]; what lies
     /// outside counts as the nearest of these.
     pub weight: u32,
@@ -124,9 +124,9 @@ pub struct Claim {
     pub deadline: Option<Timestamp>,
 }
 
-impl Default for Claim {
-    fn default() -> Claim {
-        Claim { weight: 1, priority: 0, deadline: None }
+impl Default for Precedence {
+    fn default() -> Precedence {
+        Precedence { weight: 1, priority: 0, deadline: None }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::types::{Timestamp, limits};
 
-use super::policy::{Claim, Policy};
+use super::policy::{Policy, Precedence};
 use super::rank;
 use super::shares::Shares;
 
@@ -15,7 +15,7 @@ use super::shares::Shares;
 ///
 /// Invariants:
 /// - `order` holds each contender exactly once, at the place that its `Waiter` names.
-/// - A rank changes only with its contender's turns and claim, and with the policy; so each call is
+/// - A rank changes only with its contender's turns and precedence, and with the policy; so each call is
 ///   O(log n) for n contenders, but for [`set_policy`](Scheduler::set_policy).
 #[derive(Debug, Clone)]
 pub struct Scheduler<K> {
@@ -30,7 +30,7 @@ pub struct Scheduler<K> {
 
 #[derive(Debug, Clone, Copy)]
 struct Waiter {
-    claim: Claim,
+    precedence: Precedence,
     since: Timestamp,
     place: QueuePosition,
 }
@@ -38,7 +38,7 @@ struct Waiter {
 /// A position in the order; the lowest is the front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueuePosition {
-    /// The policy's rank for the claim and the waiting time.
+    /// The policy's rank for the precedence and the waiting time.
     rank: i128,
     /// The serial number of this wait: among equal ranks the earliest goes first.
     wait: u64,
@@ -84,26 +84,26 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.order.clear();
         let mut waiters = std::mem::take(&mut self.waiters);
         for (key, waiter) in &mut waiters {
-            waiter.place.rank = self.first_rank(waiter.claim, waiter.since);
+            waiter.place.rank = self.first_rank(waiter.precedence, waiter.since);
             self.order.insert(waiter.place, *key);
         }
         self.waiters = waiters;
     }
 
     /// Adds a contender that waits from `now` on. One that is already present keeps its waiting
-    /// time and gets the new claim.
-    pub fn insert(&mut self, key: K, claim: Claim, now: Timestamp) {
+    /// time and gets the new precedence.
+    pub fn insert(&mut self, key: K, precedence: Precedence, now: Timestamp) {
         let waiter = match self.take(key) {
-            None => self.begin(claim, now, self.first_rank(claim, now)),
+            None => self.begin(precedence, now, self.first_rank(precedence, now)),
             Some(old) => {
                 let rank = match self.policy {
                     Policy::Weighted => {
-                        let (from, to) = (old.claim.weight, claim.weight);
+                        let (from, to) = (old.precedence.weight, precedence.weight);
                         self.shares.reweighed(old.place.rank, from, to)
                     }
-                    _ => self.first_rank(claim, old.since),
+                    _ => self.first_rank(precedence, old.since),
                 };
-                Waiter { claim, place: QueuePosition { rank, ..old.place }, ..old }
+                Waiter { precedence, place: QueuePosition { rank, ..old.place }, ..old }
             }
         };
         self.put(key, waiter);
@@ -128,10 +128,10 @@ impl<K: Copy + Ord> Scheduler<K> {
         }
         let Some(old) = self.take(key).filter(|_| still) else { return };
         let rank = match self.policy {
-            Policy::Weighted => self.shares.charged(old.place.rank, old.claim.weight, cost),
-            _ => self.first_rank(old.claim, now),
+            Policy::Weighted => self.shares.charged(old.place.rank, old.precedence.weight, cost),
+            _ => self.first_rank(old.precedence, now),
         };
-        let waiter = self.begin(old.claim, now, rank);
+        let waiter = self.begin(old.precedence, now, rank);
         self.put(key, waiter);
     }
 
@@ -166,18 +166,20 @@ impl<K: Copy + Ord> Scheduler<K> {
     }
 
     /// The initial rank of a contender under the current policy.
-    fn first_rank(&self, claim: Claim, since: Timestamp) -> i128 {
+    fn first_rank(&self, precedence: Precedence, since: Timestamp) -> i128 {
         match self.policy {
             Policy::RoundRobin => 0,
-            Policy::Weighted => self.shares.newcomer(claim.weight),
-            Policy::Priority { aging_ms } => rank::of_priority(claim.priority, aging_ms, since),
-            Policy::EarliestDeadline => rank::of_deadline(claim.deadline, since),
+            Policy::Weighted => self.shares.newcomer(precedence.weight),
+            Policy::Priority { aging_ms } => {
+                rank::of_priority(precedence.priority, aging_ms, since)
+            }
+            Policy::EarliestDeadline => rank::of_deadline(precedence.deadline, since),
         }
     }
 
-    fn begin(&mut self, claim: Claim, since: Timestamp, rank: i128) -> Waiter {
+    fn begin(&mut self, precedence: Precedence, since: Timestamp, rank: i128) -> Waiter {
         self.waits += 1;
-        Waiter { claim, since, place: QueuePosition { rank, wait: self.waits } }
+        Waiter { precedence, since, place: QueuePosition { rank, wait: self.waits } }
     }
 
     fn put(&mut self, key: K, waiter: Waiter) {

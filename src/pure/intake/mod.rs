@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
 pub use self::source::SourceId;
-use crate::fairness::{Claim, Policy, RoundRobin, Scheduler};
+use crate::fairness::{Policy, Precedence, RoundRobin, Scheduler};
 use crate::types::{ChannelId, LaneId, Timestamp, limits};
 
 #[cfg(test)]
@@ -182,7 +182,7 @@ impl<T> Intake<T> {
         let policy_queue = || self.spare_policy_queues.pop_back().unwrap_or_default();
         let policy_queue = self.policy_queues.entry(submitter.group()).or_insert_with(policy_queue);
         if !policy_queue.order.contains(submitter) {
-            policy_queue.order.insert(submitter, Claim::default(), now);
+            policy_queue.order.insert(submitter, Precedence::default(), now);
         }
         self.turns.insert(submitter.group());
         Ok(())
@@ -214,20 +214,20 @@ impl<T> Intake<T> {
         submitters.filter_map(head).collect()
     }
 
-    /// Sets the policy of a channel and the claims of its waiting lanes.
+    /// Sets the policy of a channel and the precedences of its waiting lanes.
     pub fn set_order(
         &mut self,
         channel: ChannelId,
         policy: Policy,
-        claims: impl IntoIterator<Item = (LaneId, Claim)>,
+        precedences: impl IntoIterator<Item = (LaneId, Precedence)>,
         now: Timestamp,
     ) {
         let Some(policy_queue) = self.policy_queues.get_mut(&Some(channel)) else { return };
         policy_queue.order.set_policy(policy);
-        for (lane, claim) in claims {
+        for (lane, precedence) in precedences {
             let submitter = Submitter::Lane(channel, lane);
             if policy_queue.order.contains(submitter) {
-                policy_queue.order.insert(submitter, claim, now);
+                policy_queue.order.insert(submitter, precedence, now);
             }
         }
     }

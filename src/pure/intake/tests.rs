@@ -147,24 +147,24 @@ fn lane(position: u32) -> LaneId {
 /// Lanes of one channel that never run dry; who had each turn, under a policy.
 struct Floods {
     intake: Intake<(LaneId, usize)>,
-    claims: BTreeMap<LaneId, Claim>,
+    precedences: BTreeMap<LaneId, Precedence>,
     now: Timestamp,
 }
 
 const CHANNEL: ChannelId = ChannelId(7);
 
 impl Floods {
-    fn new(policy: Policy, claims: impl IntoIterator<Item = Claim>) -> Floods {
-        let claims: BTreeMap<_, _> = (1..).map(lane).zip(claims).collect();
-        let mut floods = Floods { intake: Intake::default(), claims, now: Timestamp(1) };
+    fn new(policy: Policy, precedences: impl IntoIterator<Item = Precedence>) -> Floods {
+        let precedences: BTreeMap<_, _> = (1..).map(lane).zip(precedences).collect();
+        let mut floods = Floods { intake: Intake::default(), precedences, now: Timestamp(1) };
         floods.fill();
-        let claims = floods.claims.clone();
-        floods.intake.set_order(CHANNEL, policy, claims, floods.now);
+        let precedences = floods.precedences.clone();
+        floods.intake.set_order(CHANNEL, policy, precedences, floods.now);
         floods
     }
 
     fn fill(&mut self) {
-        for lane in self.claims.keys() {
+        for lane in self.precedences.keys() {
             let party = Submitter::Lane(CHANNEL, *lane);
             let (source, cost) = (u64::from(lane.position), INTAKE_QUANTUM_BYTES / 2);
             while self.intake.queues.get(&party).is_none_or(|queue| queue.items.len() < 4) {
@@ -199,24 +199,26 @@ const TURN: usize = 2;
 #[test]
 fn no_lane_starves_under_any_policy() {
     let others = 4;
-    let even = || std::iter::repeat_n(Claim::default(), others + 1);
+    let even = || std::iter::repeat_n(Precedence::default(), others + 1);
     let mut floods = Floods::new(Policy::RoundRobin, even());
     assert!(longest_gap(&mut floods, lane(1), 500) <= (others + 1) * TURN);
 
     // Weight 1 against four of 10: while it waits each of them takes turn * 10 + turn.
-    let heavy = Claim { weight: 10, ..Claim::default() };
-    let claims = std::iter::once(Claim::default()).chain(std::iter::repeat_n(heavy, others));
-    let mut floods = Floods::new(Policy::Weighted, claims);
+    let heavy = Precedence { weight: 10, ..Precedence::default() };
+    let precedences =
+        std::iter::once(Precedence::default()).chain(std::iter::repeat_n(heavy, others));
+    let mut floods = Floods::new(Policy::Weighted, precedences);
     assert!(longest_gap(&mut floods, lane(1), 1000) <= others * 11 * TURN);
 
     // Priority 0 against 20, which it reaches in 20 * 5 ms; then a turn of each.
-    let urgent = Claim { priority: 20, ..Claim::default() };
-    let claims = || std::iter::once(Claim::default()).chain(std::iter::repeat_n(urgent, others));
-    let mut floods = Floods::new(Policy::Priority { aging_ms: 5 }, claims());
+    let urgent = Precedence { priority: 20, ..Precedence::default() };
+    let precedences =
+        || std::iter::once(Precedence::default()).chain(std::iter::repeat_n(urgent, others));
+    let mut floods = Floods::new(Policy::Priority { aging_ms: 5 }, precedences());
     let gap = longest_gap(&mut floods, lane(1), 1000);
     assert!(gap <= 20 * 5 + (others + 1) * TURN, "{gap}");
     // Without aging there is no bound: it is never its turn.
-    let mut floods = Floods::new(Policy::Priority { aging_ms: 0 }, claims());
+    let mut floods = Floods::new(Policy::Priority { aging_ms: 0 }, precedences());
     assert_eq!(longest_gap(&mut floods, lane(1), 500), 500);
     // The policy changes while all wait; nobody loses its place.
     floods.intake.set_order(CHANNEL, Policy::RoundRobin, [], floods.now);
@@ -224,10 +226,10 @@ fn no_lane_starves_under_any_policy() {
     assert!(floods.intake.lane_turns(CHANNEL, lane(1), floods.now).longest_wait_ms >= 490);
 
     // Due in 50 ms against those who are due at once again and again.
-    let hurry = Claim { deadline: Some(Timestamp(1)), ..Claim::default() };
-    let mut claims: Vec<Claim> = std::iter::repeat_n(hurry, others + 1).collect();
-    claims[0].deadline = Some(Timestamp(50 * MS));
-    let mut floods = Floods::new(Policy::EarliestDeadline, claims);
+    let hurry = Precedence { deadline: Some(Timestamp(1)), ..Precedence::default() };
+    let mut precedences: Vec<Precedence> = std::iter::repeat_n(hurry, others + 1).collect();
+    precedences[0].deadline = Some(Timestamp(50 * MS));
+    let mut floods = Floods::new(Policy::EarliestDeadline, precedences);
     let bound = 50 + crate::fairness::DEADLINE_OVERDUE_MS_MAX as usize + (others + 1) * TURN;
     assert!(longest_gap(&mut floods, lane(1), 3 * bound) <= bound);
 }
@@ -235,7 +237,7 @@ fn no_lane_starves_under_any_policy() {
 /// Weights are shares, whatever the sizes; and channels take turns whatever their lanes weigh.
 #[test]
 fn weights_are_shares_within_a_channel_only() {
-    let weigh = |weight| Claim { weight, ..Claim::default() };
+    let weigh = |weight| Precedence { weight, ..Precedence::default() };
     let mut floods = Floods::new(Policy::Weighted, [weigh(1), weigh(3)]);
     let (mut light, mut other) = (0, 0);
     for n in 0..800 {

@@ -98,8 +98,8 @@ pub mod relay {
 
 pub mod schedule {
     pub use crate::core::fairness::{
-        Claim, DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, Policy, RoundRobin, Scheduler,
-        WEIGHT_MAX,
+        DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, Policy, Precedence as Claim, RoundRobin,
+        Scheduler, WEIGHT_MAX,
     };
 }
 

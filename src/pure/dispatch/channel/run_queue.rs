@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dispatch::owner::Owner;
-use crate::fairness::{Claim, Policy, RoundRobin, Scheduler};
+use crate::fairness::{Policy, Precedence, RoundRobin, Scheduler};
 use crate::types::{ChannelId, Scheduling, Timestamp};
 
 /// Scheduler statistics of a proxy or a plain subscriber.
@@ -39,9 +39,15 @@ impl RunQueue {
         std::mem::take(&mut self.woken)
     }
 
-    /// Enters an owner into its channel's scheduler, or updates its claim.
-    pub fn contend(&mut self, channel: ChannelId, owner: Owner, claim: Claim, now: Timestamp) {
-        self.contenders.entry(channel).or_default().insert(owner, claim, now);
+    /// Enters an owner into its channel's scheduler, or updates its precedence.
+    pub fn contend(
+        &mut self,
+        channel: ChannelId,
+        owner: Owner,
+        precedence: Precedence,
+        now: Timestamp,
+    ) {
+        self.contenders.entry(channel).or_default().insert(owner, precedence, now);
         self.channels.insert(channel);
     }
 
@@ -129,7 +135,7 @@ mod tests {
         for (channel, proxies) in (0..).zip(PROXIES) {
             for proxy in 0..proxies as u64 {
                 let owner = Owner::Proxy(ProxyId(100 * channel + proxy));
-                turns.contend(ChannelId(channel), owner, Claim::default(), Timestamp(0));
+                turns.contend(ChannelId(channel), owner, Precedence::default(), Timestamp(0));
             }
         }
         let mut served = BTreeMap::new();

@@ -19,7 +19,7 @@ use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
 use crate::dispatch::{Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey};
-use crate::fairness::{Claim, RoundRobin};
+use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::unstable::ProxyTiming;
 use crate::types::{
@@ -159,11 +159,11 @@ impl Queue {
         }
     }
 
-    /// The proxy's claim in its channel's scheduler.
-    pub fn claim(&self) -> Claim {
+    /// The proxy's precedence in its channel's scheduler.
+    pub fn precedence(&self) -> Precedence {
         let service = &self.definition.service;
         let deadline = self.progress.next_end(self.key_order.first_rank());
-        Claim { weight: service.weight, priority: service.urgency, deadline }
+        Precedence { weight: service.weight, priority: service.urgency, deadline }
     }
 
     pub fn rate_limit(&self) -> Limit {

@@ -1,7 +1,7 @@
 //! Checks each policy's bound on waiting while other contenders join, leave and take turns.
 //!
 //! A crowd of contenders is served for some hundred turns. After each turn random steps let some
-//! leave and others come; claims stay as they are. No formula of the scheduler is used here.
+//! leave and others come; precedences stay as they are. No formula of the scheduler is used here.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::at;
 use crate::fairness::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX};
-use crate::fairness::{Claim, Policy, Scheduler};
+use crate::fairness::{Policy, Precedence, Scheduler};
 
 const TURN: usize = 20;
 const TURN_MS_MAX: u64 = 40;
@@ -43,7 +43,7 @@ struct Turn {
     /// What it cost; one that took nothing counts in full.
     cost: u64,
     ended_ms: u64,
-    claim: Claim,
+    precedence: Precedence,
     still: bool,
 }
 
@@ -51,7 +51,7 @@ struct Turn {
 #[derive(Debug, Default, Clone)]
 struct Wait {
     since_ms: u64,
-    claim: Claim,
+    precedence: Precedence,
     /// Turns of each other since then, and what they cost.
     turns: BTreeMap<usize, (u64, u64)>,
 }
@@ -63,8 +63,8 @@ struct Hall {
 }
 
 impl Hall {
-    fn enter(&mut self, key: usize, claim: Claim, now_ms: u64) {
-        let wait = Wait { since_ms: now_ms, claim, turns: BTreeMap::new() };
+    fn enter(&mut self, key: usize, precedence: Precedence, now_ms: u64) {
+        let wait = Wait { since_ms: now_ms, precedence, turns: BTreeMap::new() };
         self.waits.entry(key).or_insert(wait);
     }
 
@@ -76,27 +76,27 @@ impl Hall {
             *cost += turn.cost;
         }
         if turn.still {
-            self.enter(turn.key, turn.claim, turn.ended_ms);
+            self.enter(turn.key, turn.precedence, turn.ended_ms);
         }
     }
 }
 
 /// Serves a crowd and shows each turn, and those who wait at its end, to `check`. The first
-/// contender never leaves. `claim` says what a contender brings.
+/// contender never leaves. `precedence` says what a contender brings.
 fn serve(
     policy: Policy,
     crowd: usize,
     steps: &[Step],
-    claim: impl Fn(usize, &Step, u64) -> Claim,
+    precedence: impl Fn(usize, &Step, u64) -> Precedence,
     mut check: impl FnMut(&Turn, &BTreeMap<usize, Wait>) -> Result<(), TestCaseError>,
 ) -> Result<(), TestCaseError> {
     let mut scheduler = Scheduler::with_turn(policy, TURN);
     let mut hall = Hall::default();
     let mut now = 0;
     for key in 0..crowd {
-        let claim = claim(key, &steps[0], now);
-        scheduler.insert(key, claim, at(now));
-        hall.enter(key, claim, now);
+        let precedence = precedence(key, &steps[0], now);
+        scheduler.insert(key, precedence, at(now));
+        hall.enter(key, precedence, now);
     }
     for step in steps {
         if let Some(key) = scheduler.front() {
@@ -104,8 +104,8 @@ fn serve(
             let still = key == 0 || step.leave > 0;
             scheduler.served(key, step.cost, still, at(now));
             let cost = if step.cost == 0 { TURN as u64 } else { step.cost };
-            let claim = hall.waits[&key].claim;
-            let turn = Turn { key, cost, ended_ms: now, claim, still };
+            let precedence = hall.waits[&key].precedence;
+            let turn = Turn { key, cost, ended_ms: now, precedence, still };
             hall.turn(&turn);
             check(&turn, &hall.waits)?;
         }
@@ -116,9 +116,9 @@ fn serve(
         if hall.waits.remove(&key).is_some() {
             scheduler.remove(key);
         } else {
-            let claim = claim(key, step, now);
-            scheduler.insert(key, claim, at(now));
-            hall.enter(key, claim, now);
+            let precedence = precedence(key, step, now);
+            scheduler.insert(key, precedence, at(now));
+            hall.enter(key, precedence, now);
         }
     }
     Ok(())
@@ -143,8 +143,8 @@ fn nobody_waits_longer(
 proptest! {
     #[test]
     fn round_robin_lets_each_other_go_once(crowd in 2usize..12, steps in steps()) {
-        let claim = |_, _: &Step, _| Claim::default();
-        serve(Policy::RoundRobin, crowd, &steps, claim, |_, waits| {
+        let precedence = |_, _: &Step, _| Precedence::default();
+        serve(Policy::RoundRobin, crowd, &steps, precedence, |_, waits| {
             for (key, wait) in waits {
                 prop_assert!(wait.turns.values().all(|(count, _)| *count <= 1), "{key}: {wait:?}");
             }
@@ -157,8 +157,8 @@ proptest! {
         weights in prop::collection::vec(prop_oneof![1u32..6, 1u32..=1_000], 2..12),
         steps in steps(),
     ) {
-        let claim = |key: usize, _: &Step, _| Claim { weight: weights[key], ..Claim::default() };
-        serve(Policy::Weighted, weights.len(), &steps, claim, |_, waits| {
+        let precedence = |key: usize, _: &Step, _| Precedence { weight: weights[key], ..Precedence::default() };
+        serve(Policy::Weighted, weights.len(), &steps, precedence, |_, waits| {
             for (key, wait) in waits {
                 let own = u64::from(weights[*key]);
                 for (other, (_, cost)) in &wait.turns {
@@ -182,7 +182,7 @@ proptest! {
         let weight = |key: usize| weights.get(key).copied().unwrap_or(1 + key as u32);
         let mut scheduler = Scheduler::with_turn(Policy::Weighted, TURN);
         let join = |scheduler: &mut Scheduler<usize>, key| {
-            scheduler.insert(key, Claim { weight: weight(key), ..Claim::default() }, at(0));
+            scheduler.insert(key, Precedence { weight: weight(key), ..Precedence::default() }, at(0));
         };
         (0..crowd).for_each(|key| join(&mut scheduler, key));
         let mut taken = vec![0i64; staying];
@@ -216,10 +216,10 @@ proptest! {
         steps in steps(),
     ) {
         let highest = priorities.iter().copied().max().unwrap_or_default();
-        let claim =
-            |key: usize, _: &Step, _| Claim { priority: priorities[key], ..Claim::default() };
-        serve(Policy::Priority { aging_ms }, priorities.len(), &steps, claim, |turn, waits| {
-            let allowed = |wait: &Wait| (highest - wait.claim.priority) as u64 * aging_ms;
+        let precedence =
+            |key: usize, _: &Step, _| Precedence { priority: priorities[key], ..Precedence::default() };
+        serve(Policy::Priority { aging_ms }, priorities.len(), &steps, precedence, |turn, waits| {
+            let allowed = |wait: &Wait| (highest - wait.precedence.priority) as u64 * aging_ms;
             nobody_waits_longer(waits, turn.ended_ms, priorities.len(), allowed)
         })?;
     }
@@ -232,15 +232,15 @@ proptest! {
     ) {
         // Deadlines lie some seconds before or after the moment of joining, and they stay: whoever
         // remains will be hopelessly late after a while. Times are shifted to allow for it.
-        let claim = |key: usize, step: &Step, now: u64| {
+        let precedence = |key: usize, step: &Step, now: u64| {
             let due = (now + step.due + hopeless).saturating_sub(3_000);
-            Claim { deadline: with_deadline[key].then_some(at(due)), ..Claim::default() }
+            Precedence { deadline: with_deadline[key].then_some(at(due)), ..Precedence::default() }
         };
-        serve(Policy::EarliestDeadline, with_deadline.len(), &steps, claim, |turn, waits| {
+        serve(Policy::EarliestDeadline, with_deadline.len(), &steps, precedence, |turn, waits| {
             let allowed = |wait: &Wait| {
                 let since = at(wait.since_ms);
                 let implied = since.plus_millis(DEADLINE_IMPLIED_MS);
-                let due = wait.claim.deadline.unwrap_or(implied);
+                let due = wait.precedence.deadline.unwrap_or(implied);
                 due.plus_millis(DEADLINE_OVERDUE_MS_MAX).millis_since(since)
             };
             nobody_waits_longer(waits, turn.ended_ms, with_deadline.len(), allowed)

@@ -6,23 +6,23 @@ mod model;
 mod order;
 
 use super::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX};
-use super::{Claim, Policy, Scheduler};
+use super::{Policy, Precedence, Scheduler};
 use crate::types::{Timestamp, limits};
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(0).plus_millis(10_000_000 + ms)
 }
 
-fn weight(weight: u32) -> Claim {
-    Claim { weight, ..Claim::default() }
+fn weight(weight: u32) -> Precedence {
+    Precedence { weight, ..Precedence::default() }
 }
 
-fn priority(priority: i16) -> Claim {
-    Claim { priority, ..Claim::default() }
+fn priority(priority: i16) -> Precedence {
+    Precedence { priority, ..Precedence::default() }
 }
 
-fn due(ms: u64) -> Claim {
-    Claim { deadline: Some(at(ms)), ..Claim::default() }
+fn due(ms: u64) -> Precedence {
+    Precedence { deadline: Some(at(ms)), ..Precedence::default() }
 }
 
 /// Who is served in so many full turns, during which no time passes and nobody leaves.
@@ -44,7 +44,7 @@ fn keys(scheduler: &Scheduler<char>) -> String {
 fn round_robin_takes_turns_in_the_order_of_joining() {
     let mut scheduler = Scheduler::default();
     for key in ['c', 'a', 'b', 'a'] {
-        scheduler.insert(key, Claim::default(), at(0));
+        scheduler.insert(key, Precedence::default(), at(0));
     }
     assert_eq!(scheduler.turn_max(), limits::DISPATCH_TURN_EVENTS);
     assert_eq!((scheduler.len(), scheduler.is_empty()), (3, false));
@@ -53,7 +53,7 @@ fn round_robin_takes_turns_in_the_order_of_joining() {
     assert!(!scheduler.contains('a'));
     scheduler.remove('b');
     scheduler.remove('b');
-    scheduler.insert('a', Claim::default(), at(2));
+    scheduler.insert('a', Precedence::default(), at(2));
     assert_eq!(turns(&mut scheduler, 3, at(2)), "cac");
     // What left during its turn does not come back by the end of the turn.
     scheduler.remove('a');
@@ -134,8 +134,8 @@ fn a_new_weight_counts_at_once() {
     // `a` is a turn ahead, which is now one of four that it has for one of `b`.
     assert_eq!(turns(&mut scheduler, 10, at(0)), "baaabaaaab");
     // Weights out of range count as the nearest in range.
-    for (key, claim) in [('a', weight(0)), ('b', weight(u32::MAX))] {
-        scheduler.insert(key, claim, at(0));
+    for (key, precedence) in [('a', weight(0)), ('b', weight(u32::MAX))] {
+        scheduler.insert(key, precedence, at(0));
     }
     let seen = turns(&mut scheduler, 2_002, at(0));
     assert_eq!(seen.matches('a').count(), 2);
@@ -171,7 +171,7 @@ fn who_waits_rises_by_one_each_aging_period() {
 fn the_earliest_deadline_goes_first_and_ties_by_waiting() {
     let mut scheduler = Scheduler::new(Policy::EarliestDeadline);
     scheduler.insert('a', due(DEADLINE_IMPLIED_MS), at(0));
-    scheduler.insert('b', Claim::default(), at(0));
+    scheduler.insert('b', Precedence::default(), at(0));
     scheduler.insert('c', due(DEADLINE_IMPLIED_MS - 1), at(3));
     scheduler.insert('d', due(DEADLINE_IMPLIED_MS + 1), at(0));
     assert_eq!(keys(&scheduler), "cabd");
@@ -192,19 +192,19 @@ fn what_is_hopelessly_late_goes_in_the_order_of_waiting() {
 }
 
 #[test]
-fn extreme_claims_do_no_harm() {
+fn extreme_precedences_do_no_harm() {
     let aging_ms = u64::MAX;
     for policy in [Policy::Weighted, Policy::Priority { aging_ms }, Policy::EarliestDeadline] {
         let mut scheduler = Scheduler::with_turn(policy, usize::MAX);
         let deadline = Some(Timestamp(0));
         scheduler.insert(
             'a',
-            Claim { weight: 0, priority: i16::MIN, deadline },
+            Precedence { weight: 0, priority: i16::MIN, deadline },
             Timestamp(u64::MAX),
         );
         scheduler.insert(
             'b',
-            Claim { weight: 1, priority: i16::MAX, deadline: None },
+            Precedence { weight: 1, priority: i16::MAX, deadline: None },
             Timestamp(0),
         );
         let first = scheduler.front().unwrap();

@@ -2,7 +2,7 @@
 
 use crate::fairness::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, WEIGHT_MAX};
 use crate::fairness::shares::STEPS;
-use crate::fairness::{Claim, Policy};
+use crate::fairness::{Policy, Precedence};
 use crate::types::Timestamp;
 
 #[derive(Debug)]
@@ -18,14 +18,14 @@ pub struct Model {
 #[derive(Debug, Clone, Copy)]
 pub struct Contender {
     pub key: u8,
-    pub claim: Claim,
+    pub precedence: Precedence,
     pub since: Timestamp,
     /// Taken so far per unit of weight, in steps; only for weights.
     taken: i128,
 }
 
-fn weight(claim: Claim) -> i128 {
-    i128::from(claim.weight.clamp(1, WEIGHT_MAX))
+fn weight(precedence: Precedence) -> i128 {
+    i128::from(precedence.weight.clamp(1, WEIGHT_MAX))
 }
 
 fn micros(ms: u64) -> i128 {
@@ -43,23 +43,23 @@ impl Model {
             let (turn, level) = (self.turn, self.level);
             self.contenders
                 .iter_mut()
-                .for_each(|c| c.taken = level + turn * STEPS / weight(c.claim));
+                .for_each(|c| c.taken = level + turn * STEPS / weight(c.precedence));
         }
     }
 
-    pub fn insert(&mut self, key: u8, claim: Claim, now: Timestamp) {
+    pub fn insert(&mut self, key: u8, precedence: Precedence, now: Timestamp) {
         let (turn, level) = (self.turn, self.level);
         match self.contenders.iter_mut().find(|c| c.key == key) {
             Some(c) => {
-                if weight(c.claim) != weight(claim) {
-                    let ahead = (c.taken - level) * weight(c.claim);
-                    c.taken = level + ahead / weight(claim);
+                if weight(c.precedence) != weight(precedence) {
+                    let ahead = (c.taken - level) * weight(c.precedence);
+                    c.taken = level + ahead / weight(precedence);
                 }
-                c.claim = claim;
+                c.precedence = precedence;
             }
             None => {
-                let taken = level + turn * STEPS / weight(claim);
-                self.contenders.push(Contender { key, claim, since: now, taken });
+                let taken = level + turn * STEPS / weight(precedence);
+                self.contenders.push(Contender { key, precedence, since: now, taken });
             }
         }
     }
@@ -77,7 +77,7 @@ impl Model {
         self.remove(key);
         if still {
             let cost = if cost == 0 { self.turn } else { i128::from(cost) };
-            c.taken += cost * STEPS / weight(c.claim);
+            c.taken += cost * STEPS / weight(c.precedence);
             c.since = now;
             self.contenders.push(c);
         }
@@ -95,14 +95,14 @@ impl Model {
     fn standing(&self, c: &Contender, now: Timestamp) -> i128 {
         let since = i128::from(c.since.0);
         let waited = i128::from(now.0) - since;
-        let priority = i128::from(c.claim.priority);
+        let priority = i128::from(c.precedence.priority);
         match self.policy {
             Policy::RoundRobin => 0,
             Policy::Weighted => c.taken,
             Policy::Priority { aging_ms: 0 } => -priority,
             // The priority it has by now, times the aging so that nothing is lost by division.
             Policy::Priority { aging_ms } => -(priority * micros(aging_ms) + waited),
-            Policy::EarliestDeadline => match c.claim.deadline {
+            Policy::EarliestDeadline => match c.precedence.deadline {
                 None => since + micros(DEADLINE_IMPLIED_MS),
                 Some(at) if i128::from(at.0) < since - micros(DEADLINE_OVERDUE_MS_MAX) => {
                     since - micros(DEADLINE_OVERDUE_MS_MAX)

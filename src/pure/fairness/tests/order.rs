@@ -4,14 +4,14 @@ use proptest::prelude::*;
 
 use super::at;
 use super::model::Model;
-use crate::fairness::{Claim, Policy, Scheduler};
+use crate::fairness::{Policy, Precedence, Scheduler};
 
 const KEYS: u8 = 8;
 const TURN: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
 enum Op {
-    Insert(u8, Claim),
+    Insert(u8, Precedence),
     /// Ends a turn of the front, or now and then of another.
     Served {
         other: Option<u8>,
@@ -33,10 +33,10 @@ fn policy() -> impl Strategy<Value = Policy> {
     ]
 }
 
-fn claim() -> impl Strategy<Value = Claim> {
+fn precedence() -> impl Strategy<Value = Precedence> {
     let weight = prop_oneof![0u32..8, 0u32..2_000];
     let deadline = prop::option::of((0u64..8_000).prop_map(at));
-    (weight, -3i16..4, deadline).prop_map(|(weight, priority, deadline)| Claim {
+    (weight, -3i16..4, deadline).prop_map(|(weight, priority, deadline)| Precedence {
         weight,
         priority,
         deadline,
@@ -47,7 +47,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     let served = (prop::option::weighted(0.1, 0..KEYS), 0u64..100, any::<bool>())
         .prop_map(|(other, cost, still)| Op::Served { other, cost, still });
     let op = prop_oneof![
-        5 => (0..KEYS, claim()).prop_map(|(key, claim)| Op::Insert(key, claim)),
+        5 => (0..KEYS, precedence()).prop_map(|(key, precedence)| Op::Insert(key, precedence)),
         6 => served,
         1 => (0..KEYS).prop_map(Op::Remove),
         1 => policy().prop_map(Op::SetPolicy),
@@ -64,9 +64,9 @@ proptest! {
         let mut ms = 0;
         for op in ops {
             match op {
-                Op::Insert(key, claim) => {
-                    scheduler.insert(key, claim, at(ms));
-                    model.insert(key, claim, at(ms));
+                Op::Insert(key, precedence) => {
+                    scheduler.insert(key, precedence, at(ms));
+                    model.insert(key, precedence, at(ms));
                 }
                 Op::Served { other, cost, still } => {
                     if let Some(key) = other.or(scheduler.front()) {

@@ -15,10 +15,10 @@
 //! Nothing here reads a clock or waits: `admin/hosts.rs` proposes the commands, and `node/hosts.rs` has
 //! the timers.
 
-mod claim;
 mod events;
 mod holds;
 mod last_known;
+mod name_holder;
 mod pools;
 mod report;
 #[cfg(test)]

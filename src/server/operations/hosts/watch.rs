@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::claim::Claim;
 use super::holds::Holds;
+use super::name_holder::NameHolder;
 use super::pools::{self, Balancers};
 use super::{LastKnown, events, pool_weights, smoothed, weight, weight_of_load};
 use crate::core::machine::{Command, Host, HostHealth, Machine};
@@ -38,15 +38,15 @@ struct Sample {
     weight: Option<u32>,
     problem: Option<String>,
     at: Instant,
-    claim: Claim,
+    name_holder: NameHolder,
     /// For a node: whether it is down. For other hosts that is a fact.
     is_down: bool,
 }
 
 impl Sample {
     fn new(at: Instant) -> Sample {
-        let (load, weight, problem, claim, is_down) = Default::default();
-        Sample { load, weight, problem, at, claim, is_down }
+        let (load, weight, problem, name_holder, is_down) = Default::default();
+        Sample { load, weight, problem, at, name_holder, is_down }
     }
 
     /// The sample behind an entry that an earlier leader made at this time.
@@ -107,7 +107,7 @@ impl Watch {
         let host = view.machine.host(&name);
         if report.problem.as_deref() == Some(HostReport::STOPPED) {
             let sample = self.samples.entry(name.clone()).or_insert_with(|| Sample::new(view.now));
-            let is_released = host.is_some_and(|host| sample.claim.release(report, host));
+            let is_released = host.is_some_and(|host| sample.name_holder.release(report, host));
             if is_released {
                 sample.problem.clone_from(&report.problem);
             }
@@ -120,7 +120,7 @@ impl Watch {
             Some(_) => sample.at,
             None => sample.at.max(self.listens_since),
         };
-        if !sample.claim.admits(report, host, view.now - heard, view.now) {
+        if !sample.name_holder.admits(report, host, view.now - heard, view.now) {
             // An agent that gets `not_allowed` exits, and this one may be the host's own after a restart.
             let message = format!("another agent reports as host '{name}'");
             return Err(Rejection::new(Code::Fenced, message)
@@ -247,7 +247,7 @@ impl Watch {
         entry.drained = host.drained;
         let sample = self.samples.get(name);
         let problem = sample.and_then(|sample| sample.problem.clone());
-        entry.conflict = sample.is_some_and(|sample| sample.claim.is_contested(view.now));
+        entry.conflict = sample.is_some_and(|sample| sample.name_holder.is_contested(view.now));
         if self.holds.holds(name, host) {
             let weight = sample.and_then(|sample| sample.weight);
             entry.held_weight = Some(weight.unwrap_or_else(|| weight_of_load(entry.load)));

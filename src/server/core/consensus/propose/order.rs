@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::core::fairness::{Claim, Policy};
+use crate::core::fairness::{Policy, Precedence};
 use crate::core::machine::{Command, Machine, events};
 use crate::types::{ChannelId, EventQos, LaneId, Timestamp};
 
@@ -35,7 +35,7 @@ pub(crate) trait SchedulingRules: Send + Sync + 'static {
     fn policies(&self, channels: &[ChannelId]) -> Vec<Policy>;
 
     /// The weight, priority and deadline of each waiting lane.
-    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)>;
+    fn precedences(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Precedence)>;
 
     /// The earliest monotonic time for the next entry, after one of `bytes` that is formed `now`.
     fn next_entry_at(&self, _bytes: usize, _now: Duration) -> Duration {
@@ -53,9 +53,9 @@ impl SchedulingRules for std::sync::Arc<SharedState> {
         channels.iter().map(|id| policy(id).unwrap_or_default()).collect()
     }
 
-    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)> {
+    fn precedences(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Precedence)> {
         let machine = self.read();
-        waiting.iter().map(|one| (one.lane, claim(&machine, one))).collect()
+        waiting.iter().map(|one| (one.lane, precedence(&machine, one))).collect()
     }
 
     fn next_entry_at(&self, bytes: usize, now: Duration) -> Duration {
@@ -63,10 +63,10 @@ impl SchedulingRules for std::sync::Arc<SharedState> {
     }
 }
 
-/// A lane's claim. Its deadline is the time at which its first event expires.
-fn claim(machine: &Machine, waiting: &WaitingLane) -> Claim {
+/// A lane's precedence. Its deadline is the time at which its first event expires.
+fn precedence(machine: &Machine, waiting: &WaitingLane) -> Precedence {
     // A lane that is suspended, full or deleted will be refused, so its order does not matter.
-    let Ok(supply) = machine.supply(waiting.lane) else { return Claim::default() };
+    let Ok(supply) = machine.supply(waiting.lane) else { return Precedence::default() };
     let timeout = match waiting.first.timeout_ms {
         0 => supply.timeout_ms,
         own => own.into(),
@@ -75,5 +75,5 @@ fn claim(machine: &Machine, waiting: &WaitingLane) -> Claim {
     let stop = waiting.first.stop_ms;
     let stops = (stop > 0).then(|| machine.time_offset().log_time(Timestamp(0).plus_millis(stop)));
     let deadline = ends.into_iter().chain(stops).min();
-    Claim { weight: supply.weight, priority: supply.urgency, deadline }
+    Precedence { weight: supply.weight, priority: supply.urgency, deadline }
 }

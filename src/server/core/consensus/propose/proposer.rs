@@ -403,15 +403,15 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
         let policies = self.rules.policies(&contended);
         for (channel, policy) in contended.into_iter().zip(policies) {
-            let claims = match policy {
+            let precedences = match policy {
                 Policy::RoundRobin => Vec::new(),
                 _ => {
                     let waiting = self.shared.lock().waiting(channel);
-                    self.rules.claims(&waiting)
+                    self.rules.precedences(&waiting)
                 }
             };
             let now = (self.shared.now)();
-            self.shared.lock().intake.set_order(channel, policy, claims, now);
+            self.shared.lock().intake.set_order(channel, policy, precedences, now);
         }
     }
 

@@ -1,6 +1,6 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::core::fairness::Claim;
+use crate::core::fairness::Precedence;
 use crate::core::machine::Publish;
 use crate::core::machine::Settle;
 use crate::support::env::TokioRuntime;
@@ -41,8 +41,8 @@ impl SchedulingRules for Definitions {
         channels.iter().map(policy).collect()
     }
 
-    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)> {
-        let weight = |lane: LaneId| Claim { weight: lane.position, ..Claim::default() };
+    fn precedences(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Precedence)> {
+        let weight = |lane: LaneId| Precedence { weight: lane.position, ..Precedence::default() };
         waiting.iter().map(|one| (one.lane, weight(one.lane))).collect()
     }
 }

@@ -11,7 +11,7 @@ const RESERVED_FOR: Duration = Duration::from_secs(10);
 
 /// The agent that has a name, as this leader knows it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Claim {
+pub(super) struct NameHolder {
     /// Its instance. `None` before this leader's first report, and after the agent has stopped.
     instance: Option<u64>,
     /// Whether it has ever reported a healthy service.
@@ -20,7 +20,7 @@ pub(super) struct Claim {
     contested: Option<Instant>,
 }
 
-impl Claim {
+impl NameHolder {
     /// Whether to take this report. The host has been silent for `silence`.
     pub fn admits(
         &mut self,
@@ -43,7 +43,7 @@ impl Claim {
             return false;
         }
         let contested = self.contested.filter(|_| overrides);
-        *self = Claim { instance: Some(report.instance), has_worked: works, contested };
+        *self = NameHolder { instance: Some(report.instance), has_worked: works, contested };
         true
     }
 
