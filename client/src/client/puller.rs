@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::client::{Attachment, ClientGuard};
 use super::conversation::Mode;
-use super::subscriber::Settler;
+use super::settler::Settler;
 use super::{LeaseTerms, SubscribeOptions};
 use crate::types::{Lease, Name, Rejection, Seq, limits};
 use crate::wire::{Delivery, LeaseRule};
