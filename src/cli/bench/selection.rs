@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use aqueduct_pure::filter::{Filter, Origin, Subject};
+
 use super::harness::BenchCluster;
 use crate::args::BenchContent;
-use crate::server::filter::{Filter, Origin, Subject};
 use crate::support::exit::Failure;
 use crate::support::{connect, expression};
 use crate::types::{EventBytes, Name, Subscription, TypeRef};

@@ -1,5 +1,6 @@
 //! `admin`: manages consumer admins (groups of proxies) and supplier admins (groups of lanes).
 
+use aqueduct_pure::filter::with_existing_text;
 use serde::Serialize;
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use super::existing::{self, Existing};
 use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
-use crate::server::filter::with_existing_text;
 use crate::server::reports::{filters_of, other_qos, other_subscription};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;

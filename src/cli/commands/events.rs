@@ -4,11 +4,12 @@ pub mod pages;
 
 use std::io::Write;
 
+use aqueduct_pure::filter::Origin;
+
 use self::pages::Pages;
 use super::filter::report::errors_text;
 use super::receive::{OutputFormat, say};
 use crate::args::{Common, EventOutput, EventSelection, Events, EventsLs, EventsShow, Format};
-use crate::server::filter::Origin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
 use crate::types::{Name, Seq, Start};

@@ -9,6 +9,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use aqueduct_pure::filter::Origin;
 use tokio::runtime::Handle;
 
 use super::events::pages::Pages;
@@ -16,7 +17,6 @@ use super::publish::records::Record;
 use super::receive::{rfc3339, say};
 use crate::args::{Common, Publish};
 use crate::client::AdminError;
-use crate::server::filter::Origin;
 use crate::support::connect::{self, Admin};
 use crate::support::exit::Failure;
 use crate::support::output;

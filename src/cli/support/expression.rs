@@ -1,8 +1,9 @@
 //! Parses the filter expressions of a command line, before any cluster is asked.
 
+use aqueduct_pure::filter::{Filter, ParseError};
+
 use super::exit::Failure;
 use super::output::escape;
-use crate::server::filter::{Filter, ParseError};
 use crate::types::{Subscription, TypePattern};
 
 /// The advice for an expression that the shell has split into several arguments.

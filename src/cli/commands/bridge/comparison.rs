@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aqueduct_pure::filter::with_existing_text;
+
 use crate::commands::existing::other_flags;
-use crate::server::filter::with_existing_text;
 use crate::server::reports::other_qos;
 use crate::types::{BridgeSpec, Direction, Leg};
 use crate::wire::admin::{BridgeFilters, BridgeReport, LegReport};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use aqueduct_client::unstable::QosEntry;
+use aqueduct_pure::filter::Filter;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use toml::de::{DeTable, DeValue};
 
@@ -11,7 +12,6 @@ use super::entry::{Entry, suggestion};
 use super::model::{Definition, Definitions, Key, Kind, Member, Settings, Webhook};
 use super::schedule::Schedule;
 use super::source::Fault;
-use crate::server::filter::Filter;
 use crate::server::qos_warnings;
 use crate::support::values;
 use crate::types::{

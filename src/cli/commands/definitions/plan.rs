@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use aqueduct_pure::filter::with_existing_text;
+
 use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Scope, Settings, Webhook};
 use super::parse::File;
 use super::render::fields;
-use crate::server::filter::with_existing_text;
 use crate::server::machine::WEBHOOK_REDELIVERY_DELAY;
 use crate::types::{ExpectedLoss, Name, QosKey, RedeliveryDelays};
 

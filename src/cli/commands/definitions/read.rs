@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use aqueduct_pure::filter::Origin;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
@@ -11,7 +12,6 @@ use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Member, Se
 use super::schedule::Schedule;
 use crate::client::AdminError;
 use crate::commands::bridge::comparison::own_legs;
-use crate::server::filter::Origin;
 use crate::server::reports::{filters_of, if_supported};
 use crate::support::connect::Admin;
 use crate::types::{

@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
+use aqueduct_pure::filter::{Filter, Origin, Subject, Value};
 use serde::Serialize;
 
 use crate::args::{Common, FilterTest, Format};
@@ -9,7 +10,6 @@ use crate::commands::events::pages::Pages;
 use crate::commands::publish::form::{EventFormat, Item};
 use crate::commands::publish::input;
 use crate::commands::publish::records::{Framing, Records};
-use crate::server::filter::{Filter, Origin, Subject, Value};
 use crate::support::exit::Failure;
 use crate::support::{expression, output};
 use crate::types::{Name, Seq, Start, limits};

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use aqueduct_pure::filter::Origin;
 use serde_json::{Value, json};
 
 use crate::client::Delivery;
 use crate::commands::publish::body_base64;
-use crate::server::filter::Origin;
 use crate::support::exit::Failure;
 use crate::support::output::escape;
 use crate::types::{self, CloudDefaults, EventBytes, EventQos, Name, Route};

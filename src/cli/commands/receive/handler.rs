@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use aqueduct_pure::filter::Origin;
+
 use super::exec::{self, Limits, Outcome};
 use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
 use crate::args::{Common, Format, Handling, SubAck};
 use crate::client::{Client, Delivery, Interruption, Settler};
-use crate::server::filter::Origin;
 use crate::support::connect;
 use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
