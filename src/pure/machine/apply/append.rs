@@ -10,16 +10,16 @@ use crate::types::{
 };
 
 impl Machine {
-    /// Appends the events that are no duplicates, with the room of events that have passed `passed`
-    /// clusters. If one exceeds a limit, those before it stay.
+    /// Appends the events that are no duplicates, with `extra_limits` further queue limits of
+    /// room. If one exceeds a limit, those before it stay.
     pub(super) fn append_without_lane(
         &mut self,
         key: PayloadKey,
         publish: &Publish,
         supply: &LaneQos,
-        passed: usize,
+        extra_limits: usize,
     ) -> Result<Vec<Placement>, Rejection> {
-        self.append_successors(key, publish, (supply, passed), &[])
+        self.append_successors(key, publish, (supply, extra_limits), &[])
     }
 
     /// The same for a transaction with these `acks`, whose events do not hold their subjects against it.
@@ -27,7 +27,7 @@ impl Machine {
         &mut self,
         key: PayloadKey,
         publish: &Publish,
-        (supply, passed): (&LaneQos, usize),
+        (supply, extra_limits): (&LaneQos, usize),
         acks: &[(ProxyId, Seq, u64)],
     ) -> Result<Vec<Placement>, Rejection> {
         let acks = if self.level >= ProtocolLevel::V16 { acks } else { &[] };
@@ -51,7 +51,8 @@ impl Machine {
             let seq = channel.next_seq();
             let place = PayloadKey { position: key.position.saturating_add(i), ..key };
             let one = std::iter::once((event.len() as u32, &event[..]));
-            if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), offset, one)
+            if let (_, Some(exceeded)) =
+                channel.append((place, now), (supply, extra_limits), offset, one)
             {
                 return Err(limit_rejection(channel, exceeded));
             }

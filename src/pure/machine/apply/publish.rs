@@ -117,9 +117,9 @@ fn accept_once<'a>(
                 {
                     channel.cross(route, now);
                 }
-                let passed = route.as_ref().map_or(0, |route| route.path.len());
+                let extra_limits = route.as_ref().map_or(0, |route| route.path.len());
                 if let (_, Some(exceeded)) =
-                    channel.append((place, now), (supply, passed), offset, one)
+                    channel.append((place, now), (supply, extra_limits), offset, one)
                 {
                     let mut rejection = limit_rejection(channel, exceeded);
                     if matches!(exceeded, ExceededLimit::Subjects | ExceededLimit::KeptBytes) {

@@ -24,9 +24,16 @@ struct Destination {
     supply: LaneQos,
     /// An upper bound on what the transaction adds.
     added: Tally,
-    /// 1 if the transaction also acknowledges there, which doubles the room as for a bridged event.
-    /// Otherwise a worker that publishes into its own full channel could never finish.
-    passed: usize,
+    /// Whether the transaction also acknowledges there.
+    acknowledges: bool,
+}
+
+impl Destination {
+    /// Acknowledging doubles the room, as for a bridged event. Otherwise a worker that publishes into
+    /// its own full channel could never finish.
+    fn extra_limits(&self) -> usize {
+        usize::from(self.acknowledges)
+    }
 }
 
 type Destinations = BTreeMap<ChannelId, Destination>;
@@ -53,7 +60,8 @@ impl Machine {
         let destinations = self.destinations(transact, &sources)?;
         self.check_transaction_bytes(transact, &sources)?;
         let surely_fits = destinations.iter().all(|(id, to)| {
-            self.channel(*id).is_some_and(|channel| channel.surely_takes(to.added, to.passed))
+            self.channel(*id)
+                .is_some_and(|channel| channel.surely_takes(to.added, to.extra_limits()))
         });
         let mut earlier = Earlier::default();
         if !surely_fits {
@@ -123,7 +131,7 @@ impl Machine {
                     new.insert(Destination {
                         supply: supply.map_err(|why| TransactionRefused::of_event(i, why))?,
                         added: Tally::default(),
-                        passed: usize::from(sources.contains(&publish.channel)),
+                        acknowledges: sources.contains(&publish.channel),
                     })
                 }
             };
@@ -205,7 +213,12 @@ impl Machine {
         let mut accepted: Vec<Placement> = Vec::with_capacity(transact.publishes.len());
         for (i, publish) in transact.publishes.iter().enumerate() {
             let to = &destinations[&publish.channel];
-            match self.append_successors(key, publish, (&to.supply, to.passed), &transact.acks) {
+            match self.append_successors(
+                key,
+                publish,
+                (&to.supply, to.extra_limits()),
+                &transact.acks,
+            ) {
                 Ok(placements) => accepted.extend(placements),
                 Err(why) => {
                     let before = transact.publishes.iter().zip(&accepted);

@@ -373,12 +373,11 @@ impl Channel {
 
     /// Appends events, given as size and bytes, with consecutive payload positions from `key` on.
     /// Stops at the first that exceeds a limit; returns the count and that limit. `supply` has the
-    /// default delivery attributes, and `passed` is the number of clusters that the events have
-    /// passed.
+    /// default delivery attributes, and `extra_limits` is as for [`Channel::room`].
     pub(super) fn append<'a>(
         &mut self,
         (key, now): (PayloadKey, Timestamp),
-        (supply, passed): (&LaneQos, usize),
+        (supply, extra_limits): (&LaneQos, usize),
         offset: TimeOffset,
         events: impl Iterator<Item = (u32, &'a [u8])>,
     ) -> (u64, Option<ExceededLimit>) {
@@ -390,7 +389,7 @@ impl Channel {
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
         };
-        let room = self.room(passed);
+        let room = self.room(extra_limits);
         let (count, exceeded) = if self.tracks_subjects() {
             let mut arrivals = events.map(|(size, bytes)| (arrival((size, bytes)), bytes));
             self.append_by_subject(key, now, room, &mut arrivals)
@@ -452,12 +451,12 @@ impl Channel {
 
     /// Whether no limit can refuse this many further events, whatever they are. It must know every limit
     /// of [`Channel::append`], or a transaction could take effect in part.
-    pub(super) fn surely_takes(&self, added: Tally, passed: usize) -> bool {
+    pub(super) fn surely_takes(&self, added: Tally, extra_limits: usize) -> bool {
         let before_last = Tally {
             events: self.pending().events + added.events.saturating_sub(1),
             bytes: self.pending().bytes + added.bytes,
         };
-        !self.room(passed).is_full(before_last, 0)
+        !self.room(extra_limits).is_full(before_last, 0)
             && self.slots.offered.has_room_for(added.events)
             && self.has_room_for_subjects(added)
     }
@@ -471,14 +470,14 @@ impl Channel {
         self.slots.subjects.index.merge(MERGED_MAX);
     }
 
-    /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
-    /// otherwise clusters full of events for each other would deadlock.
-    fn room(&self, passed: usize) -> QueueLimit {
+    /// The queue limit, plus `extra_limits` times as much. An event gets one for each cluster that it
+    /// has come through: otherwise clusters full of events for each other would deadlock.
+    fn room(&self, extra_limits: usize) -> QueueLimit {
         if self.is_system() {
             // It makes room afterwards.
             return QueueLimit { bytes: u64::MAX, events: 0, types: true };
         }
-        let times = 1 + passed as u64;
+        let times = 1 + extra_limits as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);
         let allowance = self.allowance();
         let events = match self.admission.events_max() {
