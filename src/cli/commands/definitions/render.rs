@@ -46,14 +46,16 @@ pub fn file(definitions: &Definitions) -> String {
         if !qos.0.is_empty() {
             own.put("qos", qos.inline());
         }
-        match key.kind {
-            Kind::User | Kind::Member => own.text("token_file", &secret_file(key)),
-            // No answer says whether a bridge has a token.
-            Kind::Bridge => own.text("# if the peer needs a token: token_file", &secret_file(key)),
-            _ => {}
+        if matches!(key.kind, Kind::User | Kind::Member) {
+            own.text("token_file", &secret_file(key));
         }
         let mut lines = vec![format!("[{}]", heading(key))];
         lines.extend(own.lines());
+        // No answer says whether a bridge has a token.
+        if key.kind == Kind::Bridge {
+            let path = quoted(&secret_file(key));
+            lines.push(format!("# if the peer needs a token: token_file = {path}"));
+        }
         tables.push(lines.join("\n") + "\n");
     }
     tables.join("\n")
