@@ -66,8 +66,8 @@ fn attempt_of(entry: &WindowEntry) -> Option<(Lease, Option<Timestamp>, WorkerKe
     }
 }
 
-/// Whether the log has an attempt that was counted ahead, for a delivery that then ended without a failure.
-/// It stands for the event's next delivery.
+/// Whether the records show an unused attempt: the recorded delivery has ended, and the log counts more attempts
+/// than failures. `Logged::has_unused` in `proxy/attempts.rs` has an example.
 pub fn has_unused_attempt(view: &impl StateView, proxy: ProxyId, seq: Seq) -> bool {
     let Some(record) = view.leases(proxy).and_then(|records| records.get(seq)) else {
         return false;

@@ -24,6 +24,11 @@ pub(crate) struct Logged {
     /// Its count of attempts.
     pub counted: u32,
     /// Whether the last of those was counted ahead, for a delivery that then ended without a failure.
+    ///
+    /// For example, an event has failed twice, and its third delivery is counted ahead: `failed` is 2 and
+    /// `counted` is 3. The worker snoozes the event, which is no failure, but the log's count stays 3. The next
+    /// delivery uses that third attempt. Without this flag, a new leader would see 3 failures, and with
+    /// `max_deliveries` of 3 it would make the event a dead letter.
     pub has_unused: bool,
 }
 

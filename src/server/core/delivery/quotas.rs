@@ -89,8 +89,11 @@ impl Rates {
     }
 
     /// Charges a command with events to its quotas, or refuses it. A publish is cut to what the rates
-    /// allow, unless it must stay `whole`. What stays whole passes if one event would, and later
-    /// commands wait the longer.
+    /// allow, unless it must stay `whole`.
+    ///
+    /// A whole publish, like any other command, is admitted if there is room for one event, and is then
+    /// charged for all. At 10 events a second, the bucket holds 10. A whole publish of 30 overfills an
+    /// empty bucket by 20, so the next publish is refused for 2.1 seconds, until 21 have leaked.
     pub(super) fn admit(
         &mut self,
         machines: &MachinePair,
