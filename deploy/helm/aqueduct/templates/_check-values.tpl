@@ -1,0 +1,65 @@
+{{/* Refuses values that are dangerous in any cluster. */}}
+{{- define "aqueduct.checkValues" }}
+{{- $name := include "aqueduct.name" . }}
+{{- if not (regexMatch "^[a-z0-9-]{1,52}$" $name) }}
+  {{- fail (printf "The name %s has a dot or more than 52 characters, so Kubernetes would make no pods. Choose another name for the release." $name) }}
+{{- end }}
+
+{{- if lt (int .Values.replicas) 3 }}
+  {{- fail (printf "replicas is %d. With fewer than 3 nodes, each restart stops the cluster, and one lost volume can lose events. Set at least 3." (int .Values.replicas)) }}
+{{- end }}
+
+{{- if lt (include "aqueduct.bytes" .Values.storage.size | int64) 1000000000 }}
+  {{- fail (printf "storage.size is %s. A node keeps 576Mi in reserve, and refuses publishes without it. Set at least 1Gi." .Values.storage.size) }}
+{{- end }}
+
+{{- with dig "limits" "memory" "" .Values.resources }}
+  {{- if lt (include "aqueduct.bytes" . | int64) 0x10000000 }}
+    {{- fail (printf "resources.limits.memory is %s, at which the same load can kill all nodes. Set at least 256Mi." .) }}
+  {{- end }}
+{{- end }}
+
+{{- $sessions := divf (dig "shutdown_grace_ms" 5000 .Values.settings) 1000 | ceil }}
+{{- $needed := add .Values.preStopSeconds $sessions 20 }}
+{{- if lt (int64 .Values.terminationGracePeriodSeconds) $needed }}
+  {{- fail (printf "terminationGracePeriodSeconds is too short, so Kubernetes could kill a node before it has handed over. Set at least %d: preStopSeconds, plus shutdown_grace_ms, plus 20 s." $needed) }}
+{{- end }}
+
+{{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
+  {{- fail "podLabels has app.kubernetes.io/name, by which the nodes find each other. Remove it." }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses settings that the chart relies on, and misspelt ones, of which a node would only warn. */}}
+{{- define "aqueduct.checkSettings" }}
+{{- $reserved := dict
+  "data_dir"
+    "the data must stay on the pod's claim"
+  "initial_cluster bootstrap join"
+    "the chart lists the nodes itself, and another way to start can found a second cluster"
+  "listen peer admin http advertise_host advertise_listen advertise_peer advertise_admin"
+    "the services, the probes and the other nodes rely on the chart's addresses"
+  "cluster_token_file client_token_file insecure_bind"
+    "the tokens come from the secret in tokens.secretName"
+  "tls_cert_file tls_key_file tls_ca_file tls_mode"
+    "the values under tls decide that"
+  "exit_if_removed"
+    "Kubernetes would restart a removed node without end"
+}}
+{{- $free := splitList " " (regexReplaceAll `\s+` `audit_interval ballast bridge_http_proxy busy_poll
+  client_token_also_file cluster_name cluster_token_also_file cors_allow election_timeout erase_within
+  event_bytes_max event_records_max exit_if_quarantined free_space_floor log log_tail_bytes memory_bytes_max
+  metrics_proxies_max protocol_version_max quic rejoin rpc scrub_bytes_per_s shutdown_grace_ms
+  snapshot_bytes_per_s snapshot_log_bytes sqs_account stay_if_overloaded tls_bridge_ca_file tls_peer_cert_file
+  tls_peer_key_file udp udp_allow udp_channel udp_token_file webhook_allow webhook_ca_file` " ") }}
+{{- range $key, $_ := .Values.settings }}
+  {{- range $keys, $why := $reserved }}
+    {{- if has $key (splitList " " $keys) }}
+      {{- fail (printf "settings.%s cannot be set, because %s. Remove it." $key $why) }}
+    {{- end }}
+  {{- end }}
+  {{- if not (has $key $free) }}
+    {{- fail (printf "settings.%s is no setting of a node. docs/reference/settings.md lists them." $key) }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,59 @@
+{{- if .Values.monitoring.enabled }}
+{{- $name := include "aqueduct.name" . }}
+{{- $labels := merge (include "aqueduct.label" . | fromYaml) .Values.monitoring.labels }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  # The service that also lists the pods that are not ready.
+  selector:
+    matchLabels:
+      {{ include "aqueduct.label" . }}
+      app.kubernetes.io/component: nodes
+  endpoints:
+    - port: http
+      interval: {{ .Values.monitoring.interval }}
+      {{- if .Values.tls.enabled }}
+      scheme: https
+      tlsConfig:
+        # Prometheus dials a pod's address, which no certificate names.
+        serverName: {{ $name }}.{{ .Release.Namespace }}.svc
+        ca:
+          secret: {name: {{ include "aqueduct.tls" . | quote }}, key: ca.crt}
+      {{- end }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ include "aqueduct.job" . }}}
+        # A pod keeps its name, but not its address.
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+---
+{{- $groups := (.Files.Get "alerts.yml" | fromYaml).groups | required "The chart's alerts.yml has no rules. In a checkout, it is a link: copy the chart with `cp -RL`." }}
+{{- /* Each rule sees only this release. Otherwise two releases would raise every alert twice. */}}
+{{- $scoped := printf "${1}{job=%q}" (include "aqueduct.job" .) }}
+{{- $unknown := .Values.monitoring.omitAlerts }}
+{{- range $group := $groups }}
+{{- $rules := list }}
+{{- range .rules }}
+{{- $unknown = without $unknown .alert }}
+{{- if not (has .alert $.Values.monitoring.omitAlerts) }}
+{{- $expr := regexReplaceAll `\b(aqueduct_\w+|up)\b` .expr $scoped | replace "}{" "," }}
+{{- $rules = append $rules (set . "expr" $expr) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $group "rules" $rules }}
+{{- end }}
+{{- with $unknown }}
+{{- fail (printf "monitoring.omitAlerts names %s, which is no alert. docs/operate/alerts.md lists the alerts." (first .)) }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  groups:
+    {{- toYaml $groups | nindent 4 }}
+{{- end }}

@@ -1,0 +1,85 @@
+# docs/operate/kubernetes.md says how to install the chart, and how to change a running cluster.
+# NAME is the release's name if that begins with "aqueduct", and otherwise aqueduct-RELEASE.
+
+image:
+  # Build the image yourself, and push it to a registry that your machines reach.
+  repository: aqueduct
+  # Empty: the chart's version.
+  tag: ""
+  # Empty: the default of Kubernetes.
+  pullPolicy: ""
+  # The names of the secrets for that registry.
+  pullSecrets: []
+
+# The number of nodes, at least 3. Three tolerate the loss of one, and five the loss of two.
+replicas: 3
+
+# The claim of each node. Neither value can change later. The claims outlive the release.
+storage:
+  # Room for three full channels at the default max_queue_bytes of 4GiB. Add 5Gi for each further
+  # one, and any long history, or lower that limit: a short disk stops the publishes of all channels.
+  size: 20Gi
+  # Empty: the default class. Choose one whose volumes survive a restart of the machine.
+  className: ""
+
+# Publishes are refused while a node uses half of its limit on memory.
+# There is no limit on CPU, because a throttled node misses heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+tokens:
+  # Your secret with the keys cluster.token and client.token. Empty: NAME-tokens.
+  # The chart never writes it, so no upgrade or rollback changes a token. All its keys appear
+  # as files in /etc/aqueduct/tokens, for settings such as client_token_also_file.
+  secretName: ""
+
+tls:
+  enabled: false
+  # Take plain connections too, while a running cluster changes to TLS or back.
+  acceptPlain: false
+  # Your secret with the keys tls.crt, tls.key and ca.crt. Empty: NAME-tls.
+  # All its keys appear as files in /etc/aqueduct/tls, for settings such as webhook_ca_file.
+  secretName: ""
+
+# Further settings of the nodes, from docs/reference/settings.md. For example:
+#   settings: {cluster_name: production, webhook_allow: [shop.example.com]}
+# The default cluster_name is the namespace.
+settings: {}
+
+spread:
+  # A machine with two voters can take the majority with it. Turn this off only for a trial.
+  oneNodePerMachine: true
+  # "preferred" spreads the pods evenly over zones where it can.
+  # "required" needs three zones, and leaves a pod pending rather than spread them unevenly.
+  zones: preferred
+
+# These go into each pod as they are.
+nodeSelector: {}
+nodeAffinity: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# How long a deleted pod still serves, so that the service and your load balancer can drop it.
+preStopSeconds: 10
+# At least preStopSeconds, plus the setting shutdown_grace_ms (5 s), plus 20 s for a slow disk.
+terminationGracePeriodSeconds: 40
+
+# "RollingUpdate" replaces one pod at a time, beginning with the last.
+# With "OnDelete", a change reaches a pod only when you delete it.
+updateStrategy: RollingUpdate
+
+monitoring:
+  # Makes a ServiceMonitor, and a PrometheusRule with the alerts. Both need the Prometheus Operator.
+  enabled: false
+  # The labels by which your Prometheus selects those two, such as {release: prometheus}.
+  labels: {}
+  # The time between scrapes.
+  interval: 15s
+  # The alerts to leave out, such as those that you define with other thresholds.
+  omitAlerts: []
+
+# Only for `helm template`: the number of the pod whose claim the maintenance pod mounts.
+maintenance: null

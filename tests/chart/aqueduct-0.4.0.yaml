@@ -1,0 +1,171 @@
+# Three nodes on three machines, in any namespace. docs/operate/containers.md says how to build the image and make the secret aqueduct-tokens.
+
+# For clients: leads to the nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: aqueduct
+  labels: {app.kubernetes.io/name: aqueduct}
+spec:
+  selector: {app.kubernetes.io/name: aqueduct}
+  ports:
+    - {name: client, port: 7400}
+    - {name: admin, port: 7402}
+    - {name: http, port: 7403}
+---
+# Gives each pod its name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: aqueduct-nodes
+  labels: {app.kubernetes.io/name: aqueduct}
+spec:
+  clusterIP: None
+  # No node is ready before it has found the others.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: aqueduct}
+  ports:
+    - {name: client, port: 7400}
+    - {name: peer, port: 7401}
+    - {name: admin, port: 7402}
+    - {name: http, port: 7403}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: aqueduct
+  labels: {app.kubernetes.io/name: aqueduct}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: aqueduct}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: aqueduct
+  labels: {app.kubernetes.io/name: aqueduct}
+spec:
+  replicas: 3
+  serviceName: aqueduct-nodes
+  # The first pod alone never becomes ready. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app.kubernetes.io/name: aqueduct}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          # Room for three full channels at the default max_queue_bytes of 4GiB. Add 5Gi for each further
+          # one, and any long history, or lower that limit: a short disk stops the publishes of all channels.
+          requests: {storage: 20Gi}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: aqueduct}
+    spec:
+      # The services above would add variables such as AQUEDUCT_PORT, which a node reads as settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      # Covers preStop, the handover and the end of sessions. Add what you add to preStop or shutdown_grace_ms.
+      terminationGracePeriodSeconds: 40
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        # Opens the volume and the secrets to the node.
+        fsGroup: 10001
+        # Otherwise each start would open the node's private files to the group again.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      # A machine with two voters would take the majority with it. So the pod of a drained machine
+      # waits for a free one. Remove this only for a trial on fewer machines than pods.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: aqueduct}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: aqueduct}
+      containers:
+        - name: aqueduct
+          image: aqueduct:0.4.0
+          args: [node]
+          # The image sets the data directory and the listen addresses.
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            # What the console calls this cluster. Change it if staging has the same namespace.
+            - {name: AQUEDUCT_CLUSTER_NAME, value: $(NAMESPACE)}
+            - {name: DOMAIN, value: aqueduct-nodes.$(NAMESPACE).svc}
+            - {name: AQUEDUCT_ADVERTISE_HOST, value: $(POD).$(DOMAIN)}
+            - name: AQUEDUCT_INITIAL_CLUSTER
+              value: aqueduct-0.$(DOMAIN),aqueduct-1.$(DOMAIN),aqueduct-2.$(DOMAIN)
+            - {name: AQUEDUCT_CLUSTER_TOKEN_FILE, value: /etc/aqueduct/tokens/cluster.token}
+            - {name: AQUEDUCT_CLIENT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
+            # For commands: kubectl exec aqueduct-0 -- aqueduct status
+            - {name: AQUEDUCT_SERVERS, value: $(POD).$(DOMAIN)}
+            - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
+            # For TLS, make the secret aqueduct-tls and take the # from these four lines.
+            #- {name: AQUEDUCT_TLS_CERT_FILE, value: /etc/aqueduct/tls/tls.crt}
+            #- {name: AQUEDUCT_TLS_KEY_FILE, value: /etc/aqueduct/tls/tls.key}
+            #- {name: AQUEDUCT_TLS_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            #- {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+          ports:
+            - {name: client, containerPort: 7400}
+            - {name: peer, containerPort: 7401}
+            - {name: admin, containerPort: 7402}
+            - {name: http, containerPort: 7403}
+          # The service drops a deleted pod only after a while, and SIGTERM closes the ports at once.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "10"]
+          # Commands, because httpGet would need another scheme with TLS.
+          # A node listens only after it has verified its data, and a second attempt is no faster: one hour.
+          startupProbe:
+            exec:
+              command: [aqueduct, health, --timeout, "4"]
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1800
+          # Passes while a node waits for others. Two minutes, because it reopens its data after a full disk.
+          livenessProbe:
+            exec:
+              command: [aqueduct, health, --timeout, "4"]
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+          readinessProbe:
+            exec:
+              command: [aqueduct, health, --ready, --timeout, "4"]
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 2
+          # No limit on CPU: a throttled node misses heartbeats.
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # No subPath, with which a changed secret would never reach the node.
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/aqueduct}
+            - {name: tokens, mountPath: /etc/aqueduct/tokens, readOnly: true}
+            - {name: tls, mountPath: /etc/aqueduct/tls, readOnly: true}
+      volumes:
+        - name: tokens
+          secret: {secretName: aqueduct-tokens, defaultMode: 0440}
+        - name: tls
+          secret: {secretName: aqueduct-tls, defaultMode: 0440, optional: true}
