@@ -1,5 +1,5 @@
-//! The files under `deploy/docker` and `deploy/kubernetes`: their own commands, variables and probes, through
-//! the procedures of docs/operate/containers.md.
+//! The manifests under `deploy/kubernetes`: their own commands, variables and probes, through the
+//! procedures of docs/operate/kubernetes.md.
 
 mod files;
 mod site;
@@ -189,15 +189,4 @@ async fn a_stateful_set_with_tls_forms_grows_and_shrinks() {
     assert!(deleted.elapsed() < manifest.pod(3).grace);
     run(&pods[0], "cluster remove 4").await;
     voters(&pods[0], 3).await;
-}
-
-#[tokio::test]
-async fn the_services_of_the_compose_file_form_a_cluster() {
-    let _slot = slot().await;
-    let Some(mut site) = Site::new().await else { return };
-    let services = start_all(&mut site, files::compose()).await;
-    voters(&services[2], 3).await;
-    for service in services {
-        site.stop(service).await;
-    }
 }

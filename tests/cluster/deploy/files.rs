@@ -1,6 +1,5 @@
-//! Reads the Dockerfile, the Compose file and the manifests as the containers that they describe.
+//! Reads the Dockerfile and the manifests as the containers that they describe.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use saphyr_parser::{Event, Parser, ScalarStyle};
@@ -15,42 +14,29 @@ fn read(name: &str) -> String {
     std::fs::read_to_string(format!("{}/deploy/{name}", env!("CARGO_MANIFEST_DIR"))).expect(name)
 }
 
-/// The next YAML node, with its aliases and merge keys resolved; `None` at the end of a collection.
-fn node<'a>(
-    yaml: &mut dyn Iterator<Item = Event<'a>>,
-    anchors: &mut BTreeMap<usize, Value>,
-) -> Option<Value> {
-    let (anchor, value) = match yaml.next()? {
-        Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {
-            return node(yaml, anchors);
+/// The next YAML node; `None` at the end of a collection.
+fn node<'a>(yaml: &mut dyn Iterator<Item = Event<'a>>) -> Option<Value> {
+    Some(match yaml.next()? {
+        Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => return node(yaml),
+        Event::Scalar(text, ScalarStyle::Plain, ..) => {
+            serde_json::from_str(&text).unwrap_or(json!(text))
         }
-        Event::Alias(anchor) => return Some(anchors[&anchor].clone()),
-        Event::Scalar(text, ScalarStyle::Plain, anchor, ..) => {
-            (anchor, serde_json::from_str(&text).unwrap_or(json!(text)))
-        }
-        Event::Scalar(text, _, anchor, ..) => (anchor, json!(text)),
-        Event::SequenceStart(anchor, ..) => {
-            (anchor, std::iter::from_fn(|| node(yaml, anchors)).collect())
-        }
-        Event::MappingStart(anchor, ..) => {
+        Event::Scalar(text, ..) => json!(text),
+        Event::SequenceStart(..) => std::iter::from_fn(|| node(yaml)).collect(),
+        Event::MappingStart(..) => {
             let mut members = Map::new();
-            while let Some(Value::String(key)) = node(yaml, anchors) {
-                match node(yaml, anchors)? {
-                    Value::Object(merged) if key == "<<" => members.extend(merged),
-                    value => members.extend([(key, value)]),
-                }
+            while let Some(Value::String(key)) = node(yaml) {
+                members.insert(key, node(yaml)?);
             }
-            (anchor, members.into())
+            members.into()
         }
         _ => return None,
-    };
-    anchors.insert(anchor, value.clone());
-    Some(value)
+    })
 }
 
 fn documents(text: &str) -> Vec<Value> {
     let mut yaml = Parser::new_from_str(text).map(|event| event.unwrap().0);
-    std::iter::from_fn(|| node(&mut yaml, &mut BTreeMap::new())).collect()
+    std::iter::from_fn(|| node(&mut yaml)).collect()
 }
 
 fn text(value: &Value) -> String {
@@ -81,51 +67,15 @@ fn instructions(name: &str) -> Vec<String> {
 fn image(name: &Value, arguments: &Value) -> Container {
     assert_eq!(name, concat!("aqueduct:", env!("CARGO_PKG_VERSION")));
     let exec_form = |text: &str| words(&serde_json::from_str(text).expect(text));
-    let pair = |text: &str, between| {
-        text.split_once(between).map(|(a, b)| (a.to_string(), b.to_string())).expect(text)
-    };
-    let (user, group) = pair(&instructions("USER")[0], ':');
+    let pair =
+        |text: &str| text.split_once('=').map(|(a, b)| (a.to_string(), b.to_string())).expect(text);
     let arguments =
         if arguments.is_null() { exec_form(&instructions("CMD")[0]) } else { words(arguments) };
     Container {
         command: [exec_form(&instructions("ENTRYPOINT")[0]), arguments].concat(),
-        environment: instructions("ENV").iter().map(|text| pair(text, '=')).collect(),
-        user: (user.parse().unwrap(), group.parse().unwrap()),
-        live_probes: vec![exec_form(instructions("HEALTHCHECK")[0].split_once("CMD ").unwrap().1)],
+        environment: instructions("ENV").iter().map(String::as_str).map(pair).collect(),
         ..Container::default()
     }
-}
-
-/// The services of the Compose file.
-pub fn compose() -> Vec<Container> {
-    let file = documents(&read("docker/compose.yaml")).remove(0);
-    let container = |(name, service): (&String, &Value)| {
-        let mut container = image(&service["image"], &service["command"]);
-        let variables = service["environment"].as_object().unwrap().iter();
-        container.environment.extend(variables.map(|(name, value)| (name.clone(), text(value))));
-        let volume = text(&service["volumes"][0]);
-        let (volume, target) = volume.split_once(':').unwrap();
-        assert_eq!(instructions("VOLUME"), [target]);
-        assert!(file["volumes"].get(volume).is_some(), "{volume}");
-        for secret in ["cluster.token", "client.token"] {
-            assert!(words(&service["secrets"]).contains(&secret.into()), "{secret}");
-            assert_eq!(file["secrets"][secret]["file"], format!("secrets/{secret}"));
-        }
-        let mounts = vec![
-            // A new volume takes the owner and the mode that the image has there.
-            Mount::volume(volume, target, container.user, 0o700),
-            Mount::secret("aqueduct-tokens", "/run/secrets", 0, 0o644),
-        ];
-        Container {
-            name: name.clone(),
-            mounts,
-            memory: number::<u64>(&service["mem_limit"], "g") << 30,
-            grace: Duration::from_secs(number(&service["stop_grace_period"], "s")),
-            ready_probe: words(&service["healthcheck"]["test"]).split_off(1),
-            ..container
-        }
-    };
-    file["services"].as_object().unwrap().iter().map(container).collect()
 }
 
 /// The objects of `aqueduct.yaml`.

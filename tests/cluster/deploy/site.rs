@@ -47,7 +47,7 @@ const HOST: &str = r#"
     mount -o remount,ro "$root"
 "#;
 
-/// What a manifest or a Compose file asks for.
+/// What a manifest asks for.
 #[derive(Default)]
 pub struct Container {
     /// The name that resolves to it.
