@@ -7,36 +7,53 @@
 //! | `urls` | answers with the URLs of the nodes, the leader's first |
 //! | `kill` | kills the leader, and starts it again when another leads |
 //! | `pause`, `resume` | stops the leader with SIGSTOP; lets it go on |
+//!
+//! The Python and TypeScript packages skip their slowest tests, unless they inherit
+//! `AQUEDUCT_SLOW_TESTS=1`. `scripts/nightly` sets it.
 
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::transport::Network;
+use aqueduct::types::Name;
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{ChildStdout, Command};
 
-use super::examples::node_urls;
 use super::packages::{self, shell, source};
 use super::tools;
-use crate::support::{CLIENT_TOKEN, Cluster, tls_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, tls_cluster};
 
 /// The longest time without output. Node.js 20 prints the results of a file only at its end.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 
-async fn obey(cluster: &mut Cluster, control: TcpListener) {
+/// The tests ask hundreds of times, which is too often to run `aqueduct status`.
+async fn leader(admin: &AdminClient<Network>) -> u64 {
+    admin.channel(&Name::default_channel()).await.unwrap().answered_by.0
+}
+
+async fn urls(cluster: &Cluster, admin: &AdminClient<Network>) -> String {
+    let first = leader(admin).await;
+    let mut nodes: Vec<_> = cluster.local.nodes.iter().map(|node| &node.ready).collect();
+    nodes.sort_by_key(|node| node.node_id != first);
+    nodes.iter().map(|node| format!("https://{}", node.http_addr)).collect::<Vec<_>>().join(",")
+}
+
+async fn obey(cluster: &mut Cluster, admin: &AdminClient<Network>, control: TcpListener) {
     let mut paused = None;
     loop {
         let (mut stream, mut order) = (control.accept().await.unwrap().0, String::new());
         BufReader::new(&mut stream).read_line(&mut order).await.unwrap();
         let mut answer = "done".to_string();
         match order.trim() {
-            "urls" => answer = node_urls(cluster, "https").await,
+            "urls" => answer = urls(cluster, admin).await,
             "kill" => cluster.replace_leader().await,
             "pause" => {
-                let leader = *paused.insert(cluster.leader().await);
-                cluster.local.node(leader).unwrap().signal(Signal::STOP).unwrap();
+                let node = *paused.insert(leader(admin).await);
+                cluster.local.node(node).unwrap().signal(Signal::STOP).unwrap();
             }
             "resume" => {
                 if let Some(node) = paused.take() {
@@ -53,9 +70,13 @@ async fn obey(cluster: &mut Cluster, control: TcpListener) {
 /// Runs a package's tests, and returns their output.
 async fn run_tests(tests: &mut Command) -> String {
     let mut cluster = tls_cluster(3, "").await;
+    let network = Network::with_ca_file(cluster.path("certs/ca.pem")).unwrap();
+    let servers = AdminOptions::new(cluster.local.servers());
+    let options = AdminOptions { token: CLIENT_TOKEN.into(), patience: SOON, ..servers };
+    let admin = AdminClient::over(network, options);
     let control = TcpListener::bind("127.0.0.1:0").await.unwrap();
     tests.env("CONTROL_PORT", control.local_addr().unwrap().port().to_string());
-    tests.env("NODE_URLS", node_urls(&cluster, "https").await).env("no_proxy", "*");
+    tests.env("NODE_URLS", urls(&cluster, &admin).await).env("no_proxy", "*");
     tests.env("ROOT", source(""));
     tests.env("TOKEN", CLIENT_TOKEN).env("CA_FILE", cluster.path("certs/ca.pem"));
     tests.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -66,7 +87,7 @@ async fn run_tests(tests: &mut Command) -> String {
         async { tokio::join!(read_progress(stdout), stderr.read_to_string(&mut errors)).0 };
     let printed = tokio::select! {
         printed = output => printed,
-        () = obey(&mut cluster, control) => unreachable!(),
+        () = obey(&mut cluster, &admin, control) => unreachable!(),
     };
     assert!(child.wait().await.unwrap().success(), "{printed}{errors}");
     cluster.audit().await;
@@ -93,7 +114,10 @@ async fn the_installed_wheel_passes_its_tests() {
     };
     // `-S` hides all other packages.
     let mut pytest = Command::new(python);
-    pytest.args(["-S", "-B", "-u", "-m", "pytest", "-v", "-x", "-p", "no:cacheprovider"]);
+    pytest.args(["-S", "-u", "-m", "pytest", "-v", "-x", "-p", "no:cacheprovider"]);
+    // Many tests start Python, which would otherwise compile all its imports each time.
+    let bytecode = tempfile::tempdir().unwrap();
+    pytest.env("PYTHONPYCACHEPREFIX", bytecode.path()).env_remove("PYTHONDONTWRITEBYTECODE");
     run_tests(pytest.arg(source("sdk/python/tests")).env("PYTHONPATH", path)).await;
 }
 
