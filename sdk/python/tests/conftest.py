@@ -21,6 +21,15 @@ from aqueduct_client import Client
 SOON = 60
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "slow: runs only with AQUEDUCT_SLOW_TESTS=1")
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("slow") and os.environ.get("AQUEDUCT_SLOW_TESTS") != "1":
+        pytest.skip("left to the nightly run; set AQUEDUCT_SLOW_TESTS=1 to run it")
+
+
 class Cluster:
     """The cluster, as the environment describes it."""
 

@@ -50,7 +50,14 @@ def test_a_job_fails_at_its_time_limit(
     release.set()
 
 
-@pytest.mark.parametrize("ending", ["cancel", "end of the loop", "close"])
+@pytest.mark.parametrize(
+    "ending",
+    [
+        "cancel",
+        pytest.param("end of the loop", marks=pytest.mark.slow),
+        pytest.param("close", marks=pytest.mark.slow),
+    ],
+)
 def test_a_handler_that_still_runs_keeps_its_lease(
     cluster: Cluster, client: Client, channel: str, ending: str
 ) -> None:

@@ -18,7 +18,7 @@ from aqueduct_client import Client, Delivery, JobFailed, NewEvent, _rules
 from aqueduct_client.testing import AsyncMemoryClient, MemoryClient
 
 
-@pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.slow), "pause"])
 def test_a_cancellation_reaches_its_handler_within_five_seconds_of_a_failover(
     cluster: Cluster, client: Client, channel: str, fault: str
 ) -> None:

@@ -30,6 +30,7 @@ def test_calls_with_little_time_leave_a_node_that_never_answers(
         asyncio.run(main(urls))
 
 
+@pytest.mark.slow
 def test_a_stream_leaves_a_node_that_hangs(cluster: Cluster, client: Client, channel: str) -> None:
     others = cluster.leader_first()[1:]
     client.publish(channel, 1)
@@ -45,6 +46,7 @@ def test_a_stream_leaves_a_node_that_hangs(cluster: Cluster, client: Client, cha
         cluster.order("resume")
 
 
+@pytest.mark.slow
 def test_a_worker_stays_with_a_slow_link_and_gets_each_body_once(
     cluster: Cluster, client: Client, channel: str
 ) -> None:
@@ -58,6 +60,7 @@ def test_a_worker_stays_with_a_slow_link_and_gets_each_body_once(
     assert gateway.answer_bytes < 1_300_000
 
 
+@pytest.mark.slow
 def test_a_page_of_a_gateway_is_not_the_answer_of_the_cluster(
     cluster: Cluster, channel: str
 ) -> None:
@@ -76,6 +79,7 @@ def test_a_page_of_a_gateway_is_not_the_answer_of_the_cluster(
         assert time.monotonic() - began < 10
 
 
+@pytest.mark.slow
 def test_an_exclusive_worker_works_behind_a_load_balancer(
     cluster: Cluster, client: Client, channel: str
 ) -> None:
@@ -105,6 +109,7 @@ def test_the_next_exclusive_worker_begins_at_once(client: Client, channel: str) 
     assert time.monotonic() - began < 20
 
 
+@pytest.mark.slow
 def test_a_lease_outlasts_renewals_that_reach_a_hung_node(
     cluster: Cluster, client: Client, channel: str
 ) -> None:

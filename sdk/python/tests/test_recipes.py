@@ -11,6 +11,7 @@ from typing import Any
 
 import django
 import httpx
+import pytest
 from conftest import SOON, Cluster, python
 
 GUIDES = Path(__file__).parents[3] / "docs" / "guides"
@@ -99,6 +100,7 @@ def manage(*arguments: str, **place: Any) -> str:
     return output
 
 
+@pytest.mark.slow
 def test_the_recipes_for_django_work_under_gevent(cluster: Cluster, tmp_path: Path) -> None:
     place = django_project(cluster, tmp_path)
     manage("migrate", **place)

@@ -97,6 +97,7 @@ def test_an_error_names_a_lookup_that_is_slow_or_has_failed(names: NameServer) -
         Client("gone.test", timeout=0.3, http_proxy="").publish("c", 1)
 
 
+@pytest.mark.slow
 def test_a_slow_name_server_holds_up_neither_a_failover_nor_renewals(
     cluster: Cluster, channel: str, names: NameServer
 ) -> None:
@@ -118,7 +119,7 @@ def test_a_slow_name_server_holds_up_neither_a_failover_nor_renewals(
     assert runs == [(1, [])]
 
 
-@pytest.mark.parametrize("hangs", [False, True])
+@pytest.mark.parametrize("hangs", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_failed_renewal_is_repeated_every_second(
     cluster: Cluster, client: Client, channel: str, hangs: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

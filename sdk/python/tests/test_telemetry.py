@@ -12,7 +12,7 @@ from gateway import Gateway
 from aqueduct_client import Client
 
 
-@pytest.mark.parametrize("settings", ["defaults", "more"])
+@pytest.mark.parametrize("settings", ["defaults", pytest.param("more", marks=pytest.mark.slow)])
 def test_each_job_has_its_callers_trace_and_one_report_of_its_own(
     cluster: Cluster, client: Client, channel: str, settings: str
 ) -> None:

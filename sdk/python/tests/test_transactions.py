@@ -35,7 +35,7 @@ def transactions(gateway: Gateway) -> list[Any]:
     return [json.loads(body) for path, body in gateway.requests if path == "/v1/transactions"]
 
 
-@pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.parametrize("fault", ["kill", pytest.param("pause", marks=pytest.mark.slow)])
 def test_each_job_has_one_result_when_the_leader_fails(
     cluster: Cluster, client: Client, channel: str, out: str, fault: str
 ) -> None:
@@ -172,6 +172,7 @@ def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
     assert attempts == [1, 1, 2]
 
 
+@pytest.mark.slow
 def test_a_job_that_is_given_back_does_not_go_to_the_cancelled_pull(
     cluster: Cluster, client: Client, channel: str, out: str
 ) -> None:

@@ -34,6 +34,7 @@ def run(*calls):
 """
 OWN_HANDLER = """
 signal.signal(signal.SIGTERM, lambda *_: print("own handler"))"""
+SIGNALS = [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)]
 
 
 def run(script: str, channel: str) -> tuple[list[str], int]:
@@ -41,7 +42,7 @@ def run(script: str, channel: str) -> tuple[list[str], int]:
         return process.communicate(timeout=SOON)[0].splitlines(), process.returncode
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("number", SIGNALS)
 @pytest.mark.parametrize("first", ["server", "worker"])
 def test_a_job_outlasts_the_server(client: Client, channel: str, first: str, number: int) -> None:
     script = f"""
@@ -56,7 +57,7 @@ run({"serve(), work(handle)" if first == "server" else "work(handle), serve()"})
     assert client.backlog(channel, "p") == (0, 0, 0)
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("number", SIGNALS)
 def test_a_server_that_outlasts_the_worker_cleans_up(
     client: Client, channel: str, number: int
 ) -> None:

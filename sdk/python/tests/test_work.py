@@ -40,7 +40,7 @@ def test_data_comes_through_unchanged(cluster: Cluster, client: Client, channel:
     assert [next(stream).data for _ in sent] == sent
 
 
-@pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.slow), "pause"])
 def test_long_jobs_run_once_although_the_leader_fails(
     cluster: Cluster, client: Client, channel: str, fault: str
 ) -> None:
@@ -75,6 +75,7 @@ def test_long_jobs_run_once_although_the_leader_fails(
     assert cluster.api("GET", f"{channel}/proxies/slow")["acked"] == 6
 
 
+@pytest.mark.slow
 def test_an_idle_worker_leaves_a_node_that_hangs(
     cluster: Cluster, client: Client, channel: str
 ) -> None:
@@ -155,7 +156,9 @@ else:
 
 
 @pytest.mark.parametrize("kind", ["blocking", "asyncio"])
-@pytest.mark.parametrize(("events", "concurrency"), [(5, 2), (2, 4)])
+@pytest.mark.parametrize(
+    ("events", "concurrency"), [(5, 2), pytest.param(2, 4, marks=pytest.mark.slow)]
+)
 def test_sigterm_finishes_what_has_begun_and_leaves_the_rest(
     cluster: Cluster, client: Client, channel: str, kind: str, events: int, concurrency: int
 ) -> None:

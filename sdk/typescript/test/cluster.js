@@ -14,6 +14,12 @@ import { Client } from "aqueduct-client";
 const SOON_MS = 60_000;
 export const access = { token: process.env.TOKEN, ca: process.env.CA_FILE };
 
+/** The options of a test that is left to the nightly run, if `isSlow`. */
+export function nightly(isSlow = true) {
+  const isSkipped = isSlow && process.env.AQUEDUCT_SLOW_TESTS !== "1";
+  return { skip: isSkipped && "left to the nightly run; set AQUEDUCT_SLOW_TESTS=1 to run it" };
+}
+
 /** Has the harness do something to the nodes, and returns its answer. */
 export async function order(command) {
   const control = connect(Number(process.env.CONTROL_PORT), "127.0.0.1");

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, GiveUp, Retry } from "aqueduct-client";
-import { access, api, block, events, gate, order, runProgram, setUp, until, WITH_CLIENT } from "./cluster.js";
+import { access, api, block, events, gate, nightly, order, runProgram, setUp, until, WITH_CLIENT } from "./cluster.js";
 import { forward, refuseField, serve } from "./servers.js";
 
 const settlements = (front) =>
@@ -62,15 +62,19 @@ for (const [when, handle] of Object.entries({
   },
   "after a timer": () => setTimeout(100).then(() => block(450)),
 })) {
-  test(`short jobs keep their leases although they block the event loop ${when}`, async () => {
-    const { client, channel, logged } = await setUp();
-    // An event whose lease ends becomes a dead letter. The first renewal of an exclusive worker needs a new connection.
-    await client.ensureProxy(channel, "q", { qos: { ack_wait: "2s", max_deliveries: 1, exclusive_consumer: true } });
-    await client.publishBatch(channel, events(Array(8).keys()));
-    await client.work(channel, "q", handle, { concurrency: 8, untilEmpty: true });
-    const { acked, dead_lettered } = await api("GET", `${channel}/proxies/q`);
-    assert.deepEqual([acked, dead_lettered, logged], [8, 0, []]);
-  });
+  test(
+    `short jobs keep their leases although they block the event loop ${when}`,
+    nightly(when !== "at once"),
+    async () => {
+      const { client, channel, logged } = await setUp();
+      // An event whose lease ends becomes a dead letter. The first renewal of an exclusive worker needs a new connection.
+      await client.ensureProxy(channel, "q", { qos: { ack_wait: "2s", max_deliveries: 1, exclusive_consumer: true } });
+      await client.publishBatch(channel, events(Array(8).keys()));
+      await client.work(channel, "q", handle, { concurrency: 8, untilEmpty: true });
+      const { acked, dead_lettered } = await api("GET", `${channel}/proxies/q`);
+      assert.deepEqual([acked, dead_lettered, logged], [8, 0, []]);
+    },
+  );
 }
 
 test("a job that exceeds its time limit fails, frees its slot and is told", async () => {

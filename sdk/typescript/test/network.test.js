@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { clearInterval, setInterval } from "node:timers";
 import { inspect } from "node:util";
 import { Client } from "aqueduct-client";
-import { access, api, block, events, order, setUp, until } from "./cluster.js";
+import { access, api, block, events, nightly, order, setUp, until } from "./cluster.js";
 import { accept, forward, problem, reply, serve } from "./servers.js";
 
 const quiet = { log: () => {} };
@@ -37,7 +37,7 @@ test("a node that is slower than the first limit gets more time", async (context
   assert.equal(node.requests.length, attempts + 1);
 });
 
-test("a quick answer ends the longer limit after silence", async (context) => {
+test("a quick answer ends the longer limit after silence", nightly(), async (context) => {
   const hung = [1, 2, 4, 5];
   const front = await serve(context, (request, response) => {
     if (!hung.includes(front.requests.length)) accept(request, response);
@@ -191,24 +191,28 @@ const balancers = {
 };
 
 for (const [kind, start] of Object.entries(balancers)) {
-  test(`an exclusive worker keeps its proxy behind a load balancer: ${kind}`, async (context) => {
-    const { client, channel } = await setUp();
-    await client.ensureProxy(channel, "only", { qos: { exclusive_consumer: true, ack_wait: "2s" } });
-    await client.publishBatch(channel, events(Array(30).keys()));
-    const logged = [];
-    const balanced = new Client(await start(context, await nodeUrls()), {
-      ...access,
-      log: (message) => logged.push(message),
-    });
-    const got = [];
-    const handle = async ({ data, fencing }) => {
-      got.push([data, fencing]);
-      const outlasted = Date.now() + 3000;
-      if (data === 10) await until(() => Date.now() > outlasted);
-    };
-    await balanced.work(channel, "only", handle, { untilEmpty: true });
-    assert.deepEqual([got, logged], [[...Array(30).keys()].map((n) => [n, got[0][1]]), []]);
-  });
+  test(
+    `an exclusive worker keeps its proxy behind a load balancer: ${kind}`,
+    nightly(kind === "TCP"),
+    async (context) => {
+      const { client, channel } = await setUp();
+      await client.ensureProxy(channel, "only", { qos: { exclusive_consumer: true, ack_wait: "2s" } });
+      await client.publishBatch(channel, events(Array(30).keys()));
+      const logged = [];
+      const balanced = new Client(await start(context, await nodeUrls()), {
+        ...access,
+        log: (message) => logged.push(message),
+      });
+      const got = [];
+      const handle = async ({ data, fencing }) => {
+        got.push([data, fencing]);
+        const outlasted = Date.now() + 3000;
+        if (data === 10) await until(() => Date.now() > outlasted);
+      };
+      await balanced.work(channel, "only", handle, { untilEmpty: true });
+      assert.deepEqual([got, logged], [[...Array(30).keys()].map((n) => [n, got[0][1]]), []]);
+    },
+  );
 }
 
 test("a worker gives up an instance that no node is any more", async (context) => {
@@ -263,7 +267,7 @@ test("the next exclusive worker begins at once", async () => {
   assert.ok(Date.now() - began < 20_000);
 });
 
-test("a lease outlasts renewals that reach a hung node", async (context) => {
+test("a lease outlasts renewals that reach a hung node", nightly(), async (context) => {
   const { client, channel } = await setUp();
   await client.ensureProxy(channel, "long", { qos: { ack_wait: "8s" } });
   await client.publish(channel, 1);

@@ -7,7 +7,7 @@ import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { Client, GiveUp, makeDelivery } from "aqueduct-client";
 import { MemoryClient } from "aqueduct-client/testing";
-import { access, api, events, gate, order, until } from "./cluster.js";
+import { access, api, events, gate, nightly, order, until } from "./cluster.js";
 import { forward, problem, reply, serve } from "./servers.js";
 
 const MEMORY = "in memory";
@@ -20,15 +20,15 @@ const soon = { waitMs: 60_000 };
 const never = () => new Promise(() => {});
 
 /** `start` runs a worker, which stops with the test at the latest. */
-function testIn(places, title, check) {
+function testIn(places, title, check, options) {
   for (const place of places) {
-    test(`${title}, ${place}`, async (context) => {
+    test(`${title}, ${place}`, options, async (context) => {
       const logged = [];
       const log = (message) => logged.push(message);
       const client = place === MEMORY ? new MemoryClient({ log }) : new Client(await order("urls"), { ...access, log });
-      function start(queue, handler, options) {
+      function start(queue, handler, workOptions) {
         const controller = new AbortController();
-        const working = queue.work(handler, { signal: controller.signal, ...options });
+        const working = queue.work(handler, { signal: controller.signal, ...workOptions });
         const stop = () => (controller.abort(), working);
         context.after(stop);
         return stop;
@@ -193,6 +193,7 @@ for (const fault of ["kill", "pause"]) {
       }
       await stop();
     },
+    nightly(fault === "kill"),
   );
 }
 

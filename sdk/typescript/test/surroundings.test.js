@@ -12,7 +12,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers";
 import { rootCertificates } from "node:tls";
 import { Client } from "aqueduct-client";
-import { access, api, gate, order, setUp, until } from "./cluster.js";
+import { access, api, gate, nightly, order, setUp, until } from "./cluster.js";
 import { forward, reply, serve } from "./servers.js";
 
 const quiet = { token: access.token, log: () => {} };
@@ -93,7 +93,7 @@ test("an error names a lookup that is slow or has failed", async (context) => {
   await assert.rejects(publish("gone.test"), /the DNS lookup of gone\.test has failed: no such name/);
 });
 
-test("a slow name server holds up neither a failover nor renewals", async (context) => {
+test("a slow name server holds up neither a failover nor renewals", nightly(), async (context) => {
   const { channel } = await setUp();
   const leader = await leaderUrl();
   const names = nameServer(context);
@@ -122,27 +122,31 @@ test("a slow name server holds up neither a failover nor renewals", async (conte
 });
 
 for (const hangs of [false, true]) {
-  test(`a failed renewal is repeated every second: ${hangs ? "no answer" : "a refusal"}`, async (context) => {
-    const { client, channel } = await setUp();
-    // The usual times of this lease would allow a silence of 2.5 seconds.
-    await client.ensureProxy(channel, "long", { qos: { ack_wait: hangs ? "20s" : "2s" } });
-    await client.publish(channel, 1);
-    const leader = await leaderUrl();
-    const times = [];
-    const back = gate();
-    const front = await serve(context, (request, response) => {
-      if (!request.body.includes("touch")) return forward(leader, request, response);
-      times.push(Date.now());
-      if (times.at(-1) > times[0] + 3000) back.open();
-      else if (hangs) return;
-      reply(response, 503, {});
-    });
-    await new Client(front.url, quiet).work(channel, "long", () => back.opened, { untilEmpty: true });
-    assert.ok(
-      times.every((time, index) => index === 0 || time - times[index - 1] < 2000),
-      String(times),
-    );
-  });
+  test(
+    `a failed renewal is repeated every second: ${hangs ? "no answer" : "a refusal"}`,
+    nightly(hangs),
+    async (context) => {
+      const { client, channel } = await setUp();
+      // The usual times of this lease would allow a silence of 2.5 seconds.
+      await client.ensureProxy(channel, "long", { qos: { ack_wait: hangs ? "20s" : "2s" } });
+      await client.publish(channel, 1);
+      const leader = await leaderUrl();
+      const times = [];
+      const back = gate();
+      const front = await serve(context, (request, response) => {
+        if (!request.body.includes("touch")) return forward(leader, request, response);
+        times.push(Date.now());
+        if (times.at(-1) > times[0] + 3000) back.open();
+        else if (hangs) return;
+        reply(response, 503, {});
+      });
+      await new Client(front.url, quiet).work(channel, "long", () => back.opened, { untilEmpty: true });
+      assert.ok(
+        times.every((time, index) => index === 0 || time - times[index - 1] < 2000),
+        String(times),
+      );
+    },
+  );
 }
 
 test("a job that ends during a long outage is acknowledged after it", async (context) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { Client, GiveUp, makeDelivery } from "aqueduct-client";
-import { access, api, events, gate, order, setUp, until } from "./cluster.js";
+import { access, api, events, gate, nightly, order, setUp, until } from "./cluster.js";
 import { forward, problem, reply, serve } from "./servers.js";
 
 const range = (count) => [...Array(count).keys()];
@@ -25,7 +25,8 @@ async function setUpJobs(count, qos, options) {
 }
 
 for (const fault of ["kill", "pause"]) {
-  test(`each job has one result after a ${fault} of the leader`, { timeout: 30_000 }, async (context) => {
+  const options = { timeout: 30_000, ...nightly(fault === "pause") };
+  test(`each job has one result after a ${fault} of the leader`, options, async (context) => {
     const { client, channel, out } = await setUpJobs(100, { keep_last: true }, { timeoutMs: 12_000 });
     const caller = new Client(await order("urls"), { ...access, timeoutMs: 12_000, log() {} });
     const { signal } = context;
@@ -147,7 +148,7 @@ test("a job keeps its lease while a channel is full, and delays no other", async
   assert.deepEqual(attempts, [1, 1, 2]);
 });
 
-test("a job that is given back does not go to the cancelled pull", async (context) => {
+test("a job that is given back does not go to the cancelled pull", nightly(), async (context) => {
   const { client, channel, out, leader } = await setUpJobs(1, { max_queue_length: 1 });
   await client.ensureProxy(channel, "p", { qos: { ack_wait: "1m" }, update: true });
   await client.publish(out, 1);

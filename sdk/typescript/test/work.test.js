@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
 import { GiveUp, LongNumber, Retry } from "aqueduct-client";
-import { api, events, order, setUp, take, until } from "./cluster.js";
+import { api, events, nightly, order, setUp, take, until } from "./cluster.js";
 
 test("data comes through unchanged", async () => {
   const { client, channel } = await setUp();
@@ -32,7 +32,7 @@ test("data comes through unchanged", async () => {
 });
 
 for (const fault of ["kill", "pause"]) {
-  test(`long jobs run once although the leader fails: ${fault}`, async () => {
+  test(`long jobs run once although the leader fails: ${fault}`, nightly(fault === "kill"), async () => {
     const { client, channel } = await setUp();
     const leaseMs = 4000;
     await client.ensureProxy(channel, "slow", { qos: { ack_wait: leaseMs } });
@@ -125,24 +125,28 @@ for (const [count, concurrency] of [
 }
 
 for (const fault of ["kill", "pause"]) {
-  test(`a worker of two proxies and a caller that waits for results outlast the leader: ${fault}`, async () => {
-    const [{ client, channel }, { channel: other }] = [await setUp(), await setUp()];
-    const results = `${channel}-results`;
-    await client.ensureChannel(results, { qos: { keep_last: true } });
-    const stop = new AbortController();
-    const working = client.workMany(
-      [channel, other].map((name) => [name, "p", ({ data }) => 2 * data]),
-      { results, signal: stop.signal },
-    );
-    const double = async (name, n) => client.result(results, await client.publish(name, n), { waitMs: 60_000 });
-    try {
-      assert.equal(await double(other, 1), 2);
-      assert.equal(await order(fault), "done");
-      assert.deepEqual(await Promise.all([double(channel, 2), double(other, 3)]), [4, 6]);
-    } finally {
-      stop.abort();
-      await order("resume");
-    }
-    await working;
-  });
+  test(
+    `a worker of two proxies and a caller that waits for results outlast the leader: ${fault}`,
+    nightly(fault === "pause"),
+    async () => {
+      const [{ client, channel }, { channel: other }] = [await setUp(), await setUp()];
+      const results = `${channel}-results`;
+      await client.ensureChannel(results, { qos: { keep_last: true } });
+      const stop = new AbortController();
+      const working = client.workMany(
+        [channel, other].map((name) => [name, "p", ({ data }) => 2 * data]),
+        { results, signal: stop.signal },
+      );
+      const double = async (name, n) => client.result(results, await client.publish(name, n), { waitMs: 60_000 });
+      try {
+        assert.equal(await double(other, 1), 2);
+        assert.equal(await order(fault), "done");
+        assert.deepEqual(await Promise.all([double(channel, 2), double(other, 3)]), [4, 6]);
+      } finally {
+        stop.abort();
+        await order("resume");
+      }
+      await working;
+    },
+  );
 }
