@@ -95,7 +95,7 @@ unsafe impl GlobalAlloc for Heap {
     }
 }
 
-/// Configures the allocator; call it first in `main`. Uses one arena per worker thread unless
+/// Configures the allocator; call it before any other thread starts. Uses one arena per worker thread unless
 /// `MALLOC_ARENA_MAX` is set, because arenas cannot share free memory.
 pub fn tune() {
     let heaps = thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);

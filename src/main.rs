@@ -4,8 +4,12 @@ use std::process::ExitCode;
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod heap;
+#[cfg(target_os = "linux")]
+mod init;
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    init::fork_if_process_1();
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     heap::tune();
     aqueduct::unstable::version::set_commit(commit());

@@ -24,8 +24,8 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(20);
 /// How long a line for the log may hold up the exit.
 const LOG_MAX: Duration = Duration::from_millis(200);
 
-/// Catches signals from its creation until it is dropped. Process 1 of a container would otherwise lose
-/// them.
+/// Catches signals from its creation until it is dropped. A program that embeds a node may be process 1,
+/// which would otherwise lose them.
 pub struct Signals {
     hangups: Option<Signal>,
     stopping: Watch<bool>,
