@@ -293,7 +293,7 @@ class Cluster(unittest.TestCase):
         for _ in range(2):
             with self.assertRaisesRegex(Failed, "remove-nodes-before-a-rollback-to-3-replicas"):
                 self.command("helm rollback aqueduct 1")
-        self.command("helm rollback aqueduct 2")
+        self.command("kubectl delete secret -l owner=helm,name=aqueduct,status=pending-rollback")
         self.deploy(replicas=5)
         self.settle(5)
         self.assertEqual(identities(self.kubelet.pods()), before)
