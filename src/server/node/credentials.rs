@@ -38,6 +38,8 @@ struct Inner {
     settings_failed: AtomicBool,
     /// Whether the files that the settings in force name have failed. They are tried again.
     files_failed: AtomicBool,
+    /// Whether one of those files has new contents that this process cannot see.
+    has_stale_mount: AtomicBool,
     /// Whether this node has been called at the peer port as a member of a cluster. If not, nobody
     /// is known to share its token, and a changed one takes over at once.
     has_peers: AtomicBool,
@@ -92,6 +94,7 @@ impl Credentials {
             renewal,
             settings_failed: AtomicBool::new(false),
             files_failed: AtomicBool::new(false),
+            has_stale_mount: AtomicBool::new(false),
             has_peers: AtomicBool::new(false),
         })))
     }
@@ -139,6 +142,7 @@ impl Credentials {
     pub fn reload_failed(&self) -> bool {
         self.0.settings_failed.load(Ordering::Relaxed)
             || self.0.files_failed.load(Ordering::Relaxed)
+            || self.0.has_stale_mount.load(Ordering::Relaxed)
     }
 
     pub fn reloader(&self) -> Reloader {

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
+use crate::http::client::Http;
 use crate::support::{SOON, Slot, binary, both, command, json_lines, slot, worker_threads};
 
 /// A machine with four reserved ports and a volume.
@@ -149,6 +150,14 @@ impl Host {
         health.arg("health").args(flags).env("AQUEDUCT_HTTP", self.http());
         let output = health.output().await.expect("run the program");
         (output.status.code(), both(&output))
+    }
+
+    /// The value of a series in `/metrics`.
+    pub async fn metric(&self, name: &str) -> f64 {
+        let answer = Http::new(self.http()).get("/metrics").await;
+        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     }
 
     /// Waits until the node is not ready, for a reason that has these words.

@@ -55,15 +55,8 @@ async fn run(host: &Host, line: &str) -> Vec<Value> {
     host.lines(&line.split(' ').collect::<Vec<_>>()).await
 }
 
-async fn metric(host: &Host, name: &str) -> f64 {
-    let answer = Http::new(host.http()).get("/metrics").await;
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
-}
-
 async fn until_short(host: &Host, is_short: bool) {
-    let look = async || metric(host, "aqueduct_memory_short").await;
+    let look = async || host.metric("aqueduct_memory_short").await;
     until("the node's memory changes", look, |short| (*short == 1.0) == is_short).await;
 }
 
@@ -81,6 +74,7 @@ async fn publish_batch(host: &Host, first: u64) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_node_under_a_real_limit_refuses_publishes_starts_again_and_recovers() {
     let group = match Group::create() {
         Ok(group) => group,
@@ -90,7 +84,7 @@ async fn a_node_under_a_real_limit_refuses_publishes_starts_again_and_recovers()
     let mut host = Host::new();
     group.start(&mut host);
     host.ready().await;
-    assert_eq!(metric(&host, "aqueduct_memory_threshold_bytes").await, (LIMIT_BYTES / 2) as f64);
+    assert_eq!(host.metric("aqueduct_memory_threshold_bytes").await, (LIMIT_BYTES / 2) as f64);
     let qos = "keep_last=true,max_subjects=1000000,dedup_ids=1000000,dedup_window=1h";
     run(&host, &format!("channel create states --qos {qos}")).await;
     run(&host, "proxy create states w --qos order_by_key=true").await;

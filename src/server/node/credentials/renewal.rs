@@ -10,7 +10,9 @@ use super::{Credentials, Current};
 use crate::node::config::Settings;
 use crate::node::error::{NodeError, bad_setting};
 use crate::node::listeners;
-use crate::support::env::secret_files::{Changes, LOOK_EVERY, Look, is_unread_pipe};
+use crate::support::env::secret_files::{
+    Changes, LOOK_EVERY, Look, is_stale_mount, is_unread_pipe,
+};
 use crate::support::log::{info, warn};
 use crate::support::tls::TlsMode;
 
@@ -87,7 +89,21 @@ impl Credentials {
             }
             renewal.logged = failure;
         }
+        self.warn_of_stale_mounts(renewal.changes.paths());
         self.warn_of_expiry(&mut renewal.warned);
+    }
+
+    /// Otherwise an operator who has replaced a leaked token would believe that it is refused.
+    fn warn_of_stale_mounts(&self, paths: &[PathBuf]) {
+        let stale = paths.iter().find(|path| is_stale_mount(path));
+        let has_warned = self.0.has_stale_mount.swap(stale.is_some(), Ordering::Relaxed);
+        if let Some(path) = stale.filter(|_| !has_warned) {
+            warn!(
+                "{} was replaced outside this container, and its old contents stay in force: restart \
+                 the container, and mount the file's directory instead of the file",
+                path.display()
+            );
+        }
     }
 
     fn take_files(&self, changes: &Changes) -> Result<(), NodeError> {

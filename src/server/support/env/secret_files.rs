@@ -43,6 +43,17 @@ pub fn is_unread_pipe(path: &Path) -> bool {
     pipe(path).is_some_and(|id| !PIPES.lock().contains_key(&id))
 }
 
+/// Whether `path` is mounted by itself, and its source has since been replaced or deleted. Such a
+/// mount shows the old contents for ever.
+pub fn is_stale_mount(path: &Path) -> bool {
+    let is_listed = || {
+        let target = path.canonicalize().ok()?.to_str()?.replace(' ', "\\040");
+        let mounts = std::fs::read("/proc/self/mountinfo").ok()?;
+        Some(String::from_utf8_lossy(&mounts).contains(&format!("//deleted {target} ")))
+    };
+    path.metadata().is_ok_and(|file| file.nlink() == 0) && is_listed() == Some(true)
+}
+
 fn pipe(path: &Path) -> Option<(u64, u64)> {
     let file = path.metadata().ok().filter(|file| !file.is_file() && !file.is_dir())?;
     Some((file.dev(), file.ino()))
