@@ -4,6 +4,9 @@ mod copies;
 mod hosts;
 mod hung_disk;
 mod memory;
+#[cfg(target_os = "linux")]
+mod mounts;
+mod removed;
 mod restored;
 mod reverted;
 mod slow_names;

@@ -30,6 +30,8 @@ pub enum Mark {
     SecondCluster,
     /// It was restored or recovered, and has given way to another cluster.
     OtherCluster,
+    /// Its cluster has confirmed that it is no member.
+    Removed,
 }
 
 impl Mark {
@@ -38,6 +40,7 @@ impl Mark {
             Mark::Copy => "copy-of-node",
             Mark::SecondCluster => "second-cluster",
             Mark::OtherCluster => "other-cluster",
+            Mark::Removed => "removed",
         }
     }
 
@@ -61,12 +64,17 @@ impl Mark {
                  keep this node's data instead, do that to the other nodes; then delete the file \
                  '{file}' in {dir}, and restart this node"
             ),
+            Mark::Removed => format!(
+                "this node was removed from its cluster, in which it was {evidence}. Stop it for good. \
+                 To join again under a new id, move the contents of {dir} away, and start it empty"
+            ),
         }
     }
 
     fn runbook(self) -> &'static str {
         match self {
             Mark::Copy => "'Copies of a node' in docs/operate/damage.md",
+            Mark::Removed => "'Remove a node' in docs/operate/nodes.md",
             Mark::SecondCluster | Mark::OtherCluster => {
                 "'There is more than one leader' in docs/operate/outage.md"
             }
@@ -96,7 +104,7 @@ impl Mark {
 /// The mark in the node's directory, with its reason. A mark is removed once the data is gone, unless the
 /// node would found a second cluster again.
 pub fn stored(config: &Config) -> Result<Option<(Mark, String)>, StorageError> {
-    for mark in [Mark::Copy, Mark::SecondCluster, Mark::OtherCluster] {
+    for mark in [Mark::Copy, Mark::SecondCluster, Mark::OtherCluster, Mark::Removed] {
         let path = config.data_dir.join(mark.file());
         if !path.is_file() {
             continue;
@@ -126,7 +134,11 @@ pub async fn serve(
     http_addr: String,
     announce: &impl Fn(Announcement),
 ) -> Result<RunOutcome, NodeError> {
-    if context.settings.config.exit_if_quarantined {
+    if mark == Mark::Removed {
+        if context.settings.exit_if_removed.0 {
+            return exit_as_removed(context, announce).await;
+        }
+    } else if context.settings.config.exit_if_quarantined {
         return Err(NodeError::Failed(reason));
     }
     error!("quarantined: {reason}");
@@ -140,4 +152,19 @@ pub async fn serve(
         () = context.serve_unavailable(listeners, refusal, None) => {}
     }
     Ok(RunOutcome::Stopped)
+}
+
+/// Ends a run like the one in which the node learned of its removal.
+async fn exit_as_removed(
+    context: &NodeContext,
+    announce: &impl Fn(Announcement),
+) -> Result<RunOutcome, NodeError> {
+    let dir = context.settings.config.data_dir.clone();
+    let peeked = context.env.blocking(move || storage::peek(&dir)).await;
+    // Without its data, it is a new node.
+    let Some(identity) = peeked.unwrap_or(Err(StorageError::Closed))? else {
+        return Ok(RunOutcome::Restart);
+    };
+    announce(Announcement::Removed { node_id: identity.node });
+    Err(NodeError::Removed(identity.node))
 }

@@ -42,7 +42,7 @@ use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::log::{info, warn};
 use crate::support::tls::HttpProxy;
 use crate::transport::Network;
-use crate::types::{Code, Rejection, limits};
+use crate::types::{Code, NodeId, Rejection, limits};
 
 /// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
@@ -85,6 +85,30 @@ fn bridge_network(context: &NodeContext) -> Network {
     context.ports.credentials.tls().bridge_network(proxy)
 }
 
+/// Ends the run of a node that has left or was removed. A confirmed removal is stored for its next run.
+async fn end_membership(
+    context: &NodeContext,
+    node_id: NodeId,
+    reason: &StopReason,
+    announce: &impl Fn(Announcement),
+) -> Result<RunOutcome, NodeError> {
+    if !matches!(reason, StopReason::Unlisted) {
+        let stored = Mark::Removed.store(context, &format!("node {node_id}")).await;
+        if !context.settings.exit_if_removed.0 {
+            return stored;
+        }
+        if let Err(error) = stored {
+            warn!("{error}");
+        }
+    }
+    announce(Announcement::Removed { node_id });
+    if matches!(reason, StopReason::Left) {
+        info!("this node has left its cluster");
+        return Ok(RunOutcome::Stopped);
+    }
+    Err(NodeError::Removed(node_id))
+}
+
 /// Why a node stops.
 enum StopReason {
     Requested,
@@ -92,6 +116,8 @@ enum StopReason {
     Left,
     /// It was removed through another node.
     Removed,
+    /// Its own log no longer lists it as a member. That entry may never be committed.
+    Unlisted,
     /// It is the founder of a second cluster; the error if that could not be stored.
     SecondCluster(Result<(), NodeError>),
     /// It was restored, and gives way to this other cluster.
@@ -468,14 +494,8 @@ impl RunningNode {
             }
             StopReason::GivesWay(rival) => Mark::OtherCluster.store(context, &rival.evidence).await,
             StopReason::Copy(evidence) => Mark::Copy.store(context, &evidence).await,
-            StopReason::Left => {
-                info!("this node has left its cluster");
-                announce(Announcement::Removed { node_id: self.member.id });
-                Ok(RunOutcome::Stopped)
-            }
-            StopReason::Removed => {
-                announce(Announcement::Removed { node_id: self.member.id });
-                Err(NodeError::Removed(self.member.id))
+            StopReason::Left | StopReason::Removed | StopReason::Unlisted => {
+                end_membership(context, self.member.id, &reason, &announce).await
             }
             StopReason::Failed => Err(match failure {
                 Some(full) if full.is_full() => NodeError::Full(full),
@@ -526,12 +546,14 @@ impl RunningNode {
         let mut leadership = self.replica.leadership();
         let mut stopping = context.stopping.clone();
         let mut left = self.health.left();
+        // A node that stays up waits until its cluster confirms the removal.
+        let exits = context.settings.exit_if_removed.0;
         loop {
             tokio::select! { biased;
                 _ = stopping.wait_for(|stop| *stop) => return StopReason::Requested,
                 _ = left.wait_for(|left| *left) => return StopReason::Left,
-                now = leadership.wait_for(|now| now.removed) => return match now {
-                    Some(_) => StopReason::Removed,
+                now = leadership.wait_for(|now| now.removed && exits) => return match now {
+                    Some(_) => StopReason::Unlisted,
                     None => StopReason::Failed,
                 },
                 () = self.replica.stopped() => return StopReason::Failed,

@@ -127,6 +127,9 @@ pub struct Settings {
     /// voter.
     pub stay_if_overloaded: bool,
 
+    /// Whether a node exits when it has left its cluster or was removed. If not, it stays in quarantine.
+    pub(crate) exit_if_removed: OnByDefault,
+
     /// The most durable proxies that have series of their own in `/metrics`.
     pub metrics_proxies_max: SeriesLimit,
 
@@ -134,6 +137,17 @@ pub struct Settings {
     /// group, or the machine's memory. Publishes are refused at half of it.
     #[serde(serialize_with = "optional::serialize", deserialize_with = "optional::size")]
     pub memory_bytes_max: Option<ByteSize>,
+}
+
+/// A switch whose default is true.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct OnByDefault(pub bool);
+
+impl Default for OnByDefault {
+    fn default() -> OnByDefault {
+        OnByDefault(true)
+    }
 }
 
 /// The most objects that have series of their own in `/metrics`. The default is 10,000.
