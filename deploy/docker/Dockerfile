@@ -29,6 +29,8 @@ ENV AQUEDUCT_LISTEN=0.0.0.0:7400
 ENV AQUEDUCT_PEER=0.0.0.0:7401
 ENV AQUEDUCT_ADMIN=0.0.0.0:7402
 ENV AQUEDUCT_HTTP=0.0.0.0:7403
+# A removed node stays up and is not ready. If it exited, the engine would start it again without end.
+ENV AQUEDUCT_EXIT_IF_REMOVED=false
 
 # By number, so that Kubernetes can tell that it is not root.
 USER 10001:10001

@@ -8,10 +8,20 @@ x-settings: &settings
   # For commands: docker compose exec aqueduct-1 aqueduct status
   AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
 
+# A directory, because a mounted file keeps its old contents when it is replaced by a rename. User 10001 must
+# be able to read it and its files, so it is the mode of `secrets` that keeps others out.
+# The variable has no default, so that `up` stops no node of a cluster whose tokens have yet to be copied there.
+x-secrets: &secrets
+  type: bind
+  source: ${NODE_SECRETS:?follow 'Start' or 'From the Compose file of 0.4.0' in docs/operate/containers.md}
+  target: /run/secrets
+  read_only: true
+
 x-node: &node
   image: aqueduct:0.5.0
   restart: unless-stopped
-  secrets: [cluster.token, client.token]
+  # Your own settings, such as those for TLS.
+  env_file: .env
   # Compose restarts no unhealthy container, and `up --wait` waits for this.
   healthcheck:
     test: [CMD, aqueduct, health, --ready, --timeout, "4"]
@@ -19,7 +29,7 @@ x-node: &node
     timeout: 5s
     start_period: 5m
   stop_grace_period: 30s
-  mem_limit: 1g
+  mem_limit: ${NODE_MEMORY:-1g}
   read_only: true
   # `recover` and the dumps copy log databases there.
   tmpfs: ["/tmp:mode=1777"]
@@ -30,26 +40,20 @@ services:
   aqueduct-1:
     <<: *node
     environment: {<<: *settings, AQUEDUCT_ADVERTISE_HOST: aqueduct-1}
-    volumes: ["data-1:/var/lib/aqueduct"]
+    volumes: ["data-1:/var/lib/aqueduct", *secrets]
     ports: ["127.0.0.1:7400:7400", "127.0.0.1:7403:7403"]
   aqueduct-2:
     <<: *node
     environment: {<<: *settings, AQUEDUCT_ADVERTISE_HOST: aqueduct-2}
-    volumes: ["data-2:/var/lib/aqueduct"]
+    volumes: ["data-2:/var/lib/aqueduct", *secrets]
     ports: ["127.0.0.1:7410:7400", "127.0.0.1:7413:7403"]
   aqueduct-3:
     <<: *node
     environment: {<<: *settings, AQUEDUCT_ADVERTISE_HOST: aqueduct-3}
-    volumes: ["data-3:/var/lib/aqueduct"]
+    volumes: ["data-3:/var/lib/aqueduct", *secrets]
     ports: ["127.0.0.1:7420:7400", "127.0.0.1:7423:7403"]
 
 volumes:
   data-1:
   data-2:
   data-3:
-
-# Compose mounts these files with the owner and mode that they have here. User 10001 must be able to
-# read them, so it is their directory that keeps others out.
-secrets:
-  cluster.token: {file: secrets/cluster.token}
-  client.token: {file: secrets/client.token}
