@@ -93,7 +93,7 @@ class Publisher:
     """Publishes the numbers from 0 to a new channel, one at a time, for as long as it is open."""
 
     def __init__(self, channel: str) -> None:
-        run(f"aqueduct channel create {channel} --retention 1d")
+        run(f"aqueduct channel create {channel} --history-events 100000")
         self.channel = channel
         self.acknowledged = 0
         self.closing = threading.Event()
