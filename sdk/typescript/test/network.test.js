@@ -68,6 +68,7 @@ test("a worker stays with an answer that keeps arriving", async (context) => {
   const { client, channel } = await setUp();
   await client.publish(channel, "job");
   const [leader] = await nodeUrls();
+  let wasLeft;
   const front = await serve(context, async (request, response) => {
     if (front.requests.length !== 2) return forward(leader, request, response);
     // Longer than the wait of a pull, the limit on silence and the timeout.
@@ -75,12 +76,14 @@ test("a worker stays with an answer that keeps arriving", async (context) => {
     const trickle = setInterval(() => response.write(" "), 20);
     await until(() => Date.now() > due);
     const answer = await api("POST", `${channel}/proxies/p/pull`, request.body).finally(() => clearInterval(trickle));
+    // Read it now, because later requests use this connection too, and may end it on a slow machine.
+    wasLeft = request.socket.destroyed;
     response.end(JSON.stringify(answer));
   });
   const got = [];
   const slow = new Client(front.url, { ...access, timeoutMs: 1000, ...quiet });
   await slow.work(channel, "p", ({ data, delivery }) => got.push([data, delivery]), { untilEmpty: true });
-  assert.deepEqual([got, front.requests[1].socket.destroyed], [[["job", 1]], false]);
+  assert.deepEqual([got, wasLeft], [[["job", 1]], false]);
 });
 
 test("a stream leaves a node that hangs", async (context) => {
