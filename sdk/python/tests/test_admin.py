@@ -27,7 +27,7 @@ def test_a_schedule_is_listed_paused_and_run(
     assert [(of.paused, of.next[0].day) for of in client.schedules(channel)] == [(False, 29)]
 
 
-@pytest.mark.parametrize("right", ["consume", "publish"])
+@pytest.mark.parametrize("right", ["consume", pytest.param("publish", marks=pytest.mark.slow)])
 def test_what_exists_is_ensured_without_manage(
     cluster: Cluster, client: Client, channel: str, right: str
 ) -> None:

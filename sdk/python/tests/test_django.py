@@ -453,7 +453,7 @@ def test_an_enqueue_in_a_transaction_warns_once_without_the_option(
     assert caplog.text.count("Set ENQUEUE_ON_COMMIT") == count
 
 
-@pytest.mark.parametrize("history", [0, 100])
+@pytest.mark.parametrize("history", [0, pytest.param(100, marks=pytest.mark.slow)])
 def test_a_purged_task_fails_and_none_is_searched_by_id(
     nodes: None, cluster: Cluster, paths: list[str], history: int
 ) -> None:
@@ -532,7 +532,7 @@ def test_a_task_finishes_although_its_quota_is_full(
     assert 2 * 5 < sum(path.endswith("._results/events") for path in paths) <= 3 * 5
 
 
-@pytest.mark.parametrize("concurrency", [1, 4])
+@pytest.mark.parametrize("concurrency", [pytest.param(1, marks=pytest.mark.slow), 4])
 def test_the_worker_ends_after_max_tasks(both: None, concurrency: int) -> None:
     with options(MAX_ATTEMPTS=1):
         results = [echo.enqueue(number) for number in range(10)]

@@ -229,7 +229,7 @@ def test_the_signal_and_the_progress_are_no_fields_of_a_delivery() -> None:
     assert (derived.progress, derived.cancelled, derived.interruption) == (0.5, True, "own")
 
 
-@pytest.mark.parametrize("node", ["current", "older"])
+@pytest.mark.parametrize("node", ["current", pytest.param("older", marks=pytest.mark.slow)])
 def test_a_suspect_is_given_back_without_a_failed_attempt(
     cluster: Cluster, client: Client, channel: str, node: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

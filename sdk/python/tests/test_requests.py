@@ -36,7 +36,7 @@ def error(code: str, message: str) -> dict[str, object]:
     return {"code": code, "message": message, "hint": "", "retryable": False}
 
 
-@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("is_async", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_job_costs_one_request(
     cluster: Cluster, gateway: Gateway, behind: Client, channel: str, is_async: bool
 ) -> None:

@@ -63,6 +63,7 @@ def test_a_stream_reports_what_is_no_longer_retained(cluster: Cluster, client: C
     assert (gap, event.data) == (Gap(2, 3), 4)
 
 
+@pytest.mark.slow
 def test_a_stream_reports_a_channel_that_was_made_anew(
     cluster: Cluster, client: Client, channel: str
 ) -> None:

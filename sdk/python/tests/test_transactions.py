@@ -142,6 +142,7 @@ def test_two_deliveries_of_one_event_to_one_worker_have_one_result(
     assert all(len(sent["ack"]) == 1 for sent in transactions(gateway))
 
 
+@pytest.mark.slow
 def test_a_job_keeps_its_lease_while_a_channel_is_full_and_delays_no_other(
     cluster: Cluster, client: Client, channel: str, out: str, caplog: pytest.LogCaptureFixture
 ) -> None:

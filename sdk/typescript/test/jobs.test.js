@@ -94,7 +94,7 @@ test("a job that exceeds its time limit fails, frees its slot and is told", asyn
   await until(() => /has thrown after its time limit/.test(logged.join()));
 });
 
-test("a worker pulls no more while 100 handlers run beyond their time limit", async () => {
+test("a worker pulls no more while 100 handlers run beyond their time limit", nightly(), async () => {
   const { client, channel, logged } = await setUp();
   await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
   await client.publishBatch(channel, events(Array(101).keys()));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { URLSearchParams } from "node:url";
 import { Client } from "aqueduct-client";
-import { api, events, order, setUp, take, until } from "./cluster.js";
+import { api, events, nightly, order, setUp, take, until } from "./cluster.js";
 import { reply, serve } from "./servers.js";
 
 async function dataOf(stream) {
@@ -52,7 +52,7 @@ test("a stream reports what is no longer retained", async () => {
   await stream.return();
 });
 
-test("a stream reports a channel that was made anew", async () => {
+test("a stream reports a channel that was made anew", nightly(), async () => {
   const { client, channel } = await setUp();
   await client.publish(channel, "old");
   const stream = client.stream(channel, { start: "all" });

@@ -10,7 +10,7 @@ const { Suspects } = await import(new URL("suspects.js", import.meta.resolve("aq
 for (const action of ["snooze", "release"]) {
   test(
     `a hung job and a suspect stop no other job, and the suspect is given back by a ${action}`,
-    nightly(action === "release"),
+    nightly(),
     async (context) => {
       const { client, channel } = await setUp();
       await client.ensureProxy(channel, "q", { qos: { max_deliveries: 2, ack_wait: "5m" } });

@@ -119,7 +119,7 @@ test("two deliveries of one event to one worker have one result", async (context
   assert.ok(requests.filter(isTransaction).every(({ body }) => JSON.parse(body).ack.length === 1));
 });
 
-test("a job keeps its lease while a channel is full, and delays no other", async (context) => {
+test("a job keeps its lease while a channel is full, and delays no other", nightly(), async (context) => {
   const { client, channel, out, leader, logged } = await setUpJobs(2, { max_queue_length: 1 });
   await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
   await client.publish(out, 1);

@@ -101,27 +101,31 @@ for (const [count, concurrency] of [
   [5, 2],
   [2, 4],
 ]) {
-  test(`SIGTERM finishes what has begun and leaves the rest: ${count} events`, async (context) => {
-    const { client, channel } = await setUp();
-    await client.publishBatch(channel, events("x".repeat(count)));
-    const words = ["--input-type=module", "-e", WORKER, channel, concurrency];
-    const worker = spawn(process.execPath, words, { stdio: ["pipe", "pipe", "inherit"] });
-    context.after(() => worker.kill("SIGKILL"));
-    let started = "";
-    worker.stdout.on("data", (dots) => (started += dots));
-    await until(() => started === "..");
-    worker.kill("SIGTERM");
-    await until(async () => (await api("GET", `${channel}/proxies/p`)).clients === 0);
-    await client.publish(channel, "late");
-    worker.stdin.end();
-    assert.deepEqual([await once(worker, "close"), started], [[0, null], ".."]);
-    assert.equal((await api("GET", `${channel}/proxies/p`)).acked, 2);
-    const { deliveries } = await api("POST", `${channel}/proxies/p/pull`, '{"wait_ms": 5000}');
-    assert.deepEqual(
-      deliveries.map((pulled) => pulled.delivery),
-      Array(count - 1).fill(1),
-    );
-  });
+  test(
+    `SIGTERM finishes what has begun and leaves the rest: ${count} events`,
+    nightly(count === 2),
+    async (context) => {
+      const { client, channel } = await setUp();
+      await client.publishBatch(channel, events("x".repeat(count)));
+      const words = ["--input-type=module", "-e", WORKER, channel, concurrency];
+      const worker = spawn(process.execPath, words, { stdio: ["pipe", "pipe", "inherit"] });
+      context.after(() => worker.kill("SIGKILL"));
+      let started = "";
+      worker.stdout.on("data", (dots) => (started += dots));
+      await until(() => started === "..");
+      worker.kill("SIGTERM");
+      await until(async () => (await api("GET", `${channel}/proxies/p`)).clients === 0);
+      await client.publish(channel, "late");
+      worker.stdin.end();
+      assert.deepEqual([await once(worker, "close"), started], [[0, null], ".."]);
+      assert.equal((await api("GET", `${channel}/proxies/p`)).acked, 2);
+      const { deliveries } = await api("POST", `${channel}/proxies/p/pull`, '{"wait_ms": 5000}');
+      assert.deepEqual(
+        deliveries.map((pulled) => pulled.delivery),
+        Array(count - 1).fill(1),
+      );
+    },
+  );
 }
 
 for (const fault of ["kill", "pause"]) {
