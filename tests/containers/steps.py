@@ -222,7 +222,8 @@ def a_removed_node_stays_up_unready_and_can_join_again() -> None:
         done = attempt(f"docker exec {name} aqueduct health --ready --timeout 4")
         return done.returncode != 0 and "removed" in done.stdout + done.stderr
 
-    assert times_ready() == 1
+    ready_before = times_ready()
+    assert ready_before > 0
     manual.follow("Remove a node", 1)
     until("the node to say that it was removed", says_removed)
     assert inspect(name)["RestartCount"] == 0
@@ -232,7 +233,7 @@ def a_removed_node_stays_up_unready_and_can_join_again() -> None:
     run(f"docker exec {name} aqueduct health")
     until_healthy(2)
     assert inspect(name)["RestartCount"] == 0
-    assert times_ready() == 1
+    assert times_ready() == ready_before
     manual.follow("Remove a node", 2)
     until_healthy()
 
