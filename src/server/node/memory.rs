@@ -12,11 +12,12 @@ use tokio::task::JoinHandle;
 
 use super::credentials::Credentials;
 use crate::core::consensus::Replica;
+use crate::core::delivery::Transient;
 use crate::core::machine::{Channel, Machine};
 use crate::support::env::{TokioRuntime, memory};
 use crate::support::log::{info, warn};
 use crate::support::metrics::Sample;
-use crate::types::{Name, NodeId};
+use crate::types::NodeId;
 
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// The limit, and what holds the memory, are looked up once in this many measurements.
@@ -25,6 +26,8 @@ const REVIEW_EVERY: u32 = 10;
 const THRESHOLD_MIN: u64 = 96 << 20;
 /// A shortage ends when the use is this part of the threshold below it.
 const MARGIN_PARTS: u64 = 16;
+/// Roughly what a record, an id or a subject takes. It only serves to compare channels.
+const ITEM_BYTES: u64 = 100;
 
 /// The latest measurement. Clones share it.
 #[derive(Clone, Default)]
@@ -57,11 +60,22 @@ impl Handle {
 }
 
 /// Runs until it is dropped.
-pub async fn watch(replica: Replica<TokioRuntime>, credentials: Credentials, handle: Handle) {
-    tokio::join!(measure(&replica, &credentials, &handle), replica.watch_memory_of_voters());
+pub async fn watch(
+    replica: Replica<TokioRuntime>,
+    best_effort: Transient,
+    credentials: Credentials,
+    handle: Handle,
+) {
+    let measuring = measure(&replica, &best_effort, &credentials, &handle);
+    tokio::join!(measuring, replica.watch_memory_of_voters());
 }
 
-async fn measure(replica: &Replica<TokioRuntime>, credentials: &Credentials, handle: &Handle) {
+async fn measure(
+    replica: &Replica<TokioRuntime>,
+    best_effort: &Transient,
+    credentials: &Credentials,
+    handle: &Handle,
+) {
     let mut threshold = None;
     let mut state = None;
     let mut releasing: Option<JoinHandle<()>> = None;
@@ -75,7 +89,9 @@ async fn measure(replica: &Replica<TokioRuntime>, credentials: &Credentials, han
         match threshold.filter(|threshold| is_short(used, *threshold, was_short)) {
             Some(_) if was_short && round > 0 => {}
             Some(threshold) => {
-                let holdings = replica.read(Holdings::of);
+                best_effort.release_memory();
+                let payloads = best_effort.memory_by_channel();
+                let holdings = replica.read(|machine| Holdings::of(machine, payloads));
                 let why = holdings.refusal(replica.me(), used, threshold);
                 if !was_short {
                     warn!("{}. Publishes are refused, because {why}", holdings.state());
@@ -117,12 +133,15 @@ struct Holdings {
     history: u64,
     ids: u64,
     subjects: u64,
-    largest: Option<Name>,
+    best_effort_bytes: u64,
+    largest: Option<String>,
 }
 
 impl Holdings {
-    fn of(machine: &Machine) -> Holdings {
-        let mut all = Holdings::default();
+    /// `payloads` has the bytes of each best-effort channel.
+    fn of(machine: &Machine, payloads: Vec<(String, u64)>) -> Holdings {
+        let best_effort_bytes = payloads.iter().map(|(_, bytes)| bytes).sum();
+        let mut all = Holdings { best_effort_bytes, ..Holdings::default() };
         for channel in machine.channels() {
             let sealed: u64 = channel.sealed_from(0).map(|sealed| sealed.pending().events).sum();
             let pending = channel.pending().events.saturating_sub(sealed);
@@ -131,24 +150,27 @@ impl Holdings {
             all.ids += channel.dedup_usage().keys;
             all.subjects += channel.subject_usage().events;
         }
-        let items = |channel: &&Channel| {
+        let items = |channel: &Channel| {
             channel.records_in_memory()
                 + channel.dedup_usage().keys
                 + channel.subject_usage().events
         };
         let channels = machine.channels().filter(|channel| !channel.is_system());
-        all.largest = channels.max_by_key(items).map(|channel| channel.name().clone());
+        let sizes =
+            channels.map(|channel| (channel.name().to_string(), items(channel) * ITEM_BYTES));
+        all.largest = sizes.chain(payloads).max_by_key(|(_, bytes)| *bytes).map(|(name, _)| name);
         all
     }
 
     /// Any supplier gets this text, so it names no channel.
     fn refusal(&self, node: NodeId, used: u64, threshold: u64) -> String {
         let Holdings { pending, history, ids, subjects, .. } = self;
-        let [used, threshold] = [used, threshold].map(|bytes| ByteSize(bytes).display().iec());
+        let [used, threshold, best_effort] =
+            [used, threshold, self.best_effort_bytes].map(|bytes| ByteSize(bytes).display().iec());
         format!(
             "node {node} is short of memory: it uses {used}, and publishes stop at {threshold}. \
              It holds {pending} pending events, {history} events as history or last values, \
-             {ids} event ids and {subjects} subjects"
+             {ids} event ids, {subjects} subjects and {best_effort} of best-effort events"
         )
     }
 

@@ -420,6 +420,7 @@ impl RunningNode {
     pub fn run_memory_watch(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         super::memory::watch(
             self.replica(),
+            self.services.sessions.cluster.transient(),
             context.ports.credentials.clone(),
             self.health.memory(),
         )

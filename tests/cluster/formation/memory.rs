@@ -151,3 +151,37 @@ async fn one_voter_that_is_short_stops_publishes_but_no_job_and_only_while_it_an
     until_short(&short, false).await;
     run(&leader, "pub default again").await;
 }
+
+#[tokio::test]
+async fn best_effort_events_fill_the_memory_no_further_than_others() {
+    let _slot = slot().await;
+    let mut host = Host::new();
+    let mut node = host.node(&["--bootstrap"]);
+    node.env("AQUEDUCT_MEMORY_BYTES_MAX", "192MiB");
+    host.run(node);
+    host.ready().await;
+    let channels = ["live-1", "live-2", "live-3"];
+    let mut said = String::new();
+    for channel in channels {
+        run(&host, &format!("channel create {channel} --qos event_reliability=best_effort")).await;
+        run(&host, &format!("proxy create {channel} away")).await;
+    }
+    // That would be 150 MiB, and publishes stop at 96 MiB.
+    for channel in channels.iter().cycle().take(30) {
+        let publish = ["pub", channel, "--count", "10", "--size", "512KiB", "--timeout", "3"];
+        said = both(&host.ask(&publish).await);
+        if said.contains("short of memory") {
+            break;
+        }
+    }
+    assert!(said.contains("MiB of best-effort events"), "{said}");
+    let state = run(&host, "status").await[0]["nodes"][0]["state"].to_string();
+    assert!(state.contains("memory short: the channel 'live-"), "{state}");
+
+    for channel in channels {
+        run(&host, &format!("qos set {channel} history_events=0 --yes")).await;
+        run(&host, &format!("proxy purge {channel} away --yes")).await;
+    }
+    until_short(&host, false).await;
+    run(&host, "pub live-1 again").await;
+}

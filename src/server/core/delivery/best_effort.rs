@@ -70,7 +70,8 @@ impl<C: Cluster> BestEffort<C> {
 
     /// Applies a command in memory, or passes it to the log.
     fn route(&self, source: u64, command: Command, done: Done) {
-        let command = match self.transient.apply(command, || self.moment()) {
+        let refuse = |command: &Command| self.cluster.refuse_for_memory(command);
+        let command = match self.transient.apply(command, || self.moment(), &refuse) {
             Ok((reply, short)) => {
                 if short {
                     self.request_ceiling();

@@ -63,6 +63,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         None
     }
 
+    /// The refusal of a command with events while memory is short. The log applies it by itself.
+    fn refuse_for_memory(&self, _command: &Command) -> Option<Rejection> {
+        None
+    }
+
     /// Loads the page that has this event, if it is sealed. The code `storage_failed` says that its records
     /// cannot be read.
     fn load_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {

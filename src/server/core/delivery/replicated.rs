@@ -44,6 +44,10 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::records_max(self)
     }
 
+    fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {
+        Replica::refuse_for_memory(self, command)
+    }
+
     fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
         Replica::load_page(self, channel, seq)
     }

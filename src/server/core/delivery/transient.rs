@@ -17,6 +17,11 @@ use crate::types::{
 
 /// Payload keys from this index on belong to best-effort events. No log grows that long.
 const FIRST_INDEX: u64 = 1 << 63;
+/// Unreferenced payloads of fewer bytes are not worth a scan of all.
+const UNREFERENCED_MIN: u64 = 1 << 20;
+
+/// Gives the reason for which a publish cannot be taken now.
+type Refuse<'a> = &'a dyn Fn(&Command) -> Option<Rejection>;
 
 /// A handle to the in-memory state. Clones share it.
 #[derive(Clone, Default)]
@@ -102,6 +107,7 @@ impl Transient {
 
     /// Applies a command that concerns only best-effort events, and returns any other as the error.
     /// The flag is true if sequences are running out and a log entry should raise the ceiling.
+    /// `refuse` is asked before a publish is taken.
     #[allow(
         clippy::result_large_err,
         reason = "the error is the usual case, and is only passed on"
@@ -110,6 +116,7 @@ impl Transient {
         &self,
         command: Command,
         tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
+        refuse: Refuse<'_>,
     ) -> Result<(Reply, bool), Command> {
         let mut locked = self.lock();
         let Some(memory) = locked.as_mut().filter(|memory| memory.concerns(&command)) else {
@@ -119,7 +126,7 @@ impl Transient {
         if Some(memory.machine.tenure()) != tenure {
             return Err(command);
         }
-        let reply = memory.apply(command, now);
+        let reply = memory.apply(command, now, refuse);
         let short = memory.is_short();
         let touched = memory.machine.take_touched();
         drop(locked);
@@ -148,6 +155,22 @@ impl Transient {
         let transient = locked.as_ref().map(|memory| &memory.machine);
         let transient = transient.filter(|machine| machine.tenure() == replicated.tenure());
         self.rates().admit(&MachinePair::new(replicated, transient), command, whole, now)
+    }
+
+    /// The bytes that the events of each best-effort channel take.
+    pub(crate) fn memory_by_channel(&self) -> Vec<(String, u64)> {
+        let memory = self.lock();
+        let channels = memory.iter().flat_map(|memory| memory.machine.memory_by_channel());
+        channels.map(|(name, bytes)| (name.to_string(), bytes as u64)).collect()
+    }
+
+    /// Frees the payloads of events that are gone, which would otherwise wait for further publishes.
+    pub(crate) fn release_memory(&self) {
+        if let Some(memory) = self.lock().as_mut()
+            && memory.payload_bytes > memory.needed_bytes() + UNREFERENCED_MIN
+        {
+            memory.free_unreferenced();
+        }
     }
 
     /// How many payloads there are, and their bytes.
@@ -225,11 +248,11 @@ impl Memory {
         short && !std::mem::replace(&mut self.asked, true)
     }
 
-    fn apply(&mut self, command: Command, stamp: Timestamp) -> Reply {
+    fn apply(&mut self, command: Command, stamp: Timestamp, refuse: Refuse<'_>) -> Reply {
         if let Command::Publish(publish) = &command {
             // Even if this publish is refused, so that the next is not taken for the lane's first.
             self.machine.begin_lane(publish);
-            if let Err(refusal) = self.admit(publish) {
+            if let Some(refusal) = refuse(&command).or_else(|| self.admit(publish).err()) {
                 return Reply::Rejected(refusal);
             }
             self.keep(publish, stamp);
@@ -283,7 +306,7 @@ impl Memory {
 
     /// Frees unreferenced payloads once they take more memory than the live ones.
     fn trim(&mut self) {
-        if self.payload_bytes > 2 * self.needed_bytes() + (1 << 20) {
+        if self.payload_bytes > 2 * self.needed_bytes() + UNREFERENCED_MIN {
             self.free_unreferenced();
         }
     }
