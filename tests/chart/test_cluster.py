@@ -322,6 +322,37 @@ class Cluster(unittest.TestCase):
         self.install(4)
         self.assertEqual(identities(self.kubelet.claims()), claims)
 
+    def test_an_install_refuses_storage_that_the_kept_claims_do_not_have(self) -> None:
+        self.install(storage={"size": "1.5Ti"})
+        self.deploy(storage={"size": "1.5Ti"})
+        self.command("helm uninstall aqueduct")
+        self.refuses("keep the size 1536Gi.*enlarge the claims", storage={"size": "2Ti"})
+        self.refuses('keep the class "disks".*restore a backup', storage={"className": "fast"})
+        self.deploy(storage={"size": "1Ti", "className": "disks"})
+
+    def test_claims_that_never_had_a_volume_can_make_way_for_another_class(self) -> None:
+        self.deploy(storage={"className": "typo"})
+        self.until("all claims exist", lambda: len(self.kubelet.claims()) == 3)
+        self.command("helm uninstall aqueduct")
+        self.refuses("pending and has no data", storage={"className": "disks"})
+        self.until("the pods are gone", lambda: not self.kubelet.pods())
+        self.command("kubectl delete pvc data-aqueduct-0 data-aqueduct-1 data-aqueduct-2")
+        self.install(storage={"className": "disks"})
+
+    def test_a_wrong_first_install_can_be_corrected_and_keeps_its_claims(self) -> None:
+        self.kubelet.failing = set(pods(0, 1, 2))
+        self.deploy(image={"tag": "wrong"})
+        self.settle(0)
+        claims = identities(self.kubelet.claims())
+        self.deploy(image={"tag": "right"}, tls={"enabled": True})
+        self.settle(0, updated=1)
+        self.command("helm uninstall aqueduct")
+        self.until("the pods are gone", lambda: not self.kubelet.pods())
+        self.kubelet.failing = set()
+        self.install(image={"tag": "right"}, tls={"enabled": True})
+        self.assertEqual(set(map(image, self.kubelet.pods().values())), {"aqueduct:right"})
+        self.assertEqual(identities(self.kubelet.claims()), claims)
+
     def test_storage_and_the_cluster_token_cannot_change(self) -> None:
         storage = {"size": "20480Mi"}
         self.install(storage=storage)

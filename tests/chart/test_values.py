@@ -16,6 +16,16 @@ REFUSED: list[tuple[Json, str]] = [
     ({"storage": None}, "missing property 'storage'"),
     ({"storage": {"size": "500Mi"}}, "storage.size is 500Mi.*at least 1Gi"),
     ({"resources": {"limits": {"memory": "0.2Gi"}}}, "memory is 0.2Gi.*at least 256Mi"),
+    ({"resources": {"requests": {"memory": "4Gi"}}}, "memory is 4Gi.*above the limit of 1Gi"),
+    ({"resources": {"limits": {"cpu": 0.25}}}, "cpu is 500m.*above the limit of 0.25"),
+    ({"image": {"repository": "r:5000/aq:0.5.0"}}, "Move that to image.tag"),
+    ({"image": {"repository": "r/aq@sha256:1f"}}, "Move that to image.tag"),
+    ({"image": {"tag": 1.1}}, "image.tag must be text.*quotes"),
+    ({"settings": {"sqs_account": 0o12345670123}}, "sqs_account must be text.*quotes"),
+    ({"settings": {"log": False}}, "log must be text.*quotes"),
+    ({"settings": {"shutdown_grace_ms": "1m"}}, "too short.*at least 90"),
+    ({"settings": {"shutdown_grace_ms": "soon"}}, "is soon. Give milliseconds"),
+    ({"settings": {"shutdown_grace_ms": -1}}, "is -1. Give milliseconds"),
     ({"tokens": {"cluster": "secret"}}, "'cluster' not allowed"),
     ({"settings": {"data_dir": "/tmp"}}, "data_dir cannot be set.*claim"),
     ({"settings": {"bootstrap": True}}, "bootstrap cannot be set.*second cluster"),
@@ -27,6 +37,21 @@ REFUSED: list[tuple[Json, str]] = [
     ({"settings": {"shutdown_grace_ms": 10001}}, "too short.*at least 41"),
     ({"podLabels": {"app.kubernetes.io/name": "other"}}, "podLabels has"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
+]
+
+# An argument of --set, and a part of what the chart then renders.
+ACCEPTED = [
+    ("image.repository=r:5000/aq,image.tag=1234567", "image: r:5000/aq:1234567\n"),
+    ("image.tag=sha256:1f", "image: aqueduct@sha256:1f\n"),
+    ("image.tag=1.0@sha256:1f", "image: aqueduct:1.0@sha256:1f\n"),
+    ("resources.limits.memory=512Mi", "cpu: 500m\n              memory: 512Mi\n"),
+    ("resources.requests.memory=300Mi", "cpu: 500m\n              memory: 300Mi\n"),
+    ("storage.size=1.5Ti", "{storage: 1.5Ti}"),
+    ("settings.shutdown_grace_ms=10s", 'GRACE_MS, value: "10s"'),
+    ("settings.sqs_account=012345670123", 'ACCOUNT, value: "012345670123"'),
+    ("settings.sqs_account=112345670123", 'ACCOUNT, value: "112345670123"'),
+    ("settings.log=off", 'LOG, value: "off"'),
+    ("settings.cluster_name=$(POD) $$", 'NAME, value: "$$(POD) $$$$"'),
 ]
 
 
@@ -44,6 +69,17 @@ class Values(unittest.TestCase):
         for values, message in REFUSED:
             with self.subTest(values), self.assertRaisesRegex(Failed, message):
                 helm("template", "aqueduct", **values)
+
+    def test_valid_values_keep_their_meaning(self) -> None:
+        for argument, part in ACCEPTED:
+            with self.subTest(argument):
+                self.assertIn(part, helm("template", "aqueduct", "--set", argument))
+
+    def test_a_setting_that_is_null_is_not_set(self) -> None:
+        default = helm("template", "aqueduct")
+        self.assertEqual(helm("template", "aqueduct", settings=None), default)
+        for key in ("log", "cluster_name", "shutdown_grace_ms"):
+            self.assertEqual(helm("template", "aqueduct", f"--set=settings.{key}=null"), default)
 
     def test_a_name_for_which_kubernetes_makes_no_pods_is_refused(self) -> None:
         for name in ("a.b", "x" * 44):

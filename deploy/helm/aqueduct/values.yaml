@@ -4,7 +4,7 @@
 image:
   # Build the image yourself, and push it to a registry that your machines reach.
   repository: aqueduct
-  # Empty: the chart's version.
+  # A tag, or a digest such as sha256:1f0c... Empty: the chart's version.
   tag: ""
   # Empty: the default of Kubernetes.
   pullPolicy: ""
@@ -23,9 +23,10 @@ storage:
   className: ""
 
 # Publishes are refused while a node uses half of its limit on memory.
+# The request for memory equals that limit, unless you give one.
 # There is no limit on CPU, because a throttled node misses heartbeats.
 resources:
-  requests: {cpu: 500m, memory: 1Gi}
+  requests: {cpu: 500m}
   limits: {memory: 1Gi}
 
 tokens:
@@ -44,7 +45,7 @@ tls:
 
 # Further settings of the nodes, from docs/reference/settings.md. For example:
 #   settings: {cluster_name: production, webhook_allow: [shop.example.com]}
-# The default cluster_name is the namespace.
+# The default cluster_name is the namespace. Quote text that YAML takes for something else, such as "off" or "012".
 settings: {}
 
 spread:

@@ -14,10 +14,12 @@
 {{- $live := dict "Values" .Values "Release" .Release "name" $name "set" $set "ready" $ready }}
 {{- if $set }}
   {{- include "aqueduct.checkStorage" $live }}
+{{- else }}
+  {{- include "aqueduct.checkKeptClaims" $live }}
 {{- end }}
 {{- include "aqueduct.checkDepartures" $live }}
-{{- /* Stopped nodes all start with the same values. */}}
-{{- if dig "spec" "replicas" 0 $set }}
+{{- /* Without a ready pod, there is no majority that a restart could cost. */}}
+{{- if $ready }}
   {{- include "aqueduct.checkRestarts" $live }}
   {{- include "aqueduct.checkTls" $live }}
   {{- include "aqueduct.checkTokens" $live }}
@@ -33,6 +35,31 @@
 {{- $class := $claim.storageClassName | default "" }}
 {{- if ne $class .Values.storage.className }}
   {{- fail (printf "storage.className cannot change in a StatefulSet. Keep %q, or restore a backup into a new release." $class) }}
+{{- end }}
+{{- end }}
+
+{{/* A new StatefulSet uses the claims that it finds, whatever its template says. */}}
+{{- define "aqueduct.checkKeptClaims" }}
+{{- $wanted := .Values.storage }}
+{{- range $ordinal := until (int .Values.replicas) }}
+  {{- $name := printf "data-%s-%d" $.name $ordinal }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
+  {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
+    {{- $class := $claim.spec.storageClassName | default "" }}
+    {{- $size := $claim.spec.resources.requests.storage }}
+    {{- /* A volume can be larger than its claim has asked for. */}}
+    {{- $capacity := dig "status" "capacity" "storage" $size $claim }}
+    {{- $bytes := max (include "aqueduct.bytes" $size) (include "aqueduct.bytes" $capacity) }}
+    {{- $unused := ternary "It is pending and has no data, so you can delete it." "" (eq $claim.status.phase "Pending") }}
+    {{- if and $wanted.className (ne $wanted.className $class) }}
+      {{- $advice := $unused | default (printf "Set storage.className to %q, or restore a backup into a release with another name." $class) }}
+      {{- fail (printf "storage.className is %q, but the claim %s exists and would keep the class %q. %s" $wanted.className $name $class $advice) }}
+    {{- end }}
+    {{- if gt (include "aqueduct.bytes" $wanted.size | int64) $bytes }}
+      {{- $advice := $unused | default (printf "Set storage.size to %s, or enlarge the claims first." $size) }}
+      {{- fail (printf "storage.size is %s, but the claim %s exists and would keep the size %s. %s" $wanted.size $name $size $advice) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -5,6 +5,11 @@
   {{- fail (printf "The name %s has a dot or more than 52 characters, so Kubernetes would make no pods. Choose another name for the release." $name) }}
 {{- end }}
 
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
+  {{- fail (printf "image.repository is %s, which ends with a tag or a digest. Move that to image.tag." .Values.image.repository) }}
+{{- end }}
+{{- include "aqueduct.checkText" (list "image.tag" .Values.image.tag) }}
+
 {{- if lt (int .Values.replicas) 3 }}
   {{- fail (printf "replicas is %d. With fewer than 3 nodes, each restart stops the cluster, and one lost volume can lose events. Set at least 3." (int .Values.replicas)) }}
 {{- end }}
@@ -19,7 +24,21 @@
   {{- end }}
 {{- end }}
 
-{{- $sessions := divf (dig "shutdown_grace_ms" 5000 .Values.settings) 1000 | ceil }}
+{{- range $kind := list "cpu" "memory" }}
+  {{- $request := dig "requests" $kind 0 $.Values.resources }}
+  {{- $limit := dig "limits" $kind $request $.Values.resources }}
+  {{- if gt (include "aqueduct.thousandths" $request | int64) (include "aqueduct.thousandths" $limit | int64) }}
+    {{- fail (printf "resources.requests.%s is %v, which is above the limit of %v. Raise resources.limits.%s, or lower the request." $kind $request $limit $kind) }}
+  {{- end }}
+{{- end }}
+
+{{- $grace := include "aqueduct.text" (dig "shutdown_grace_ms" 5000 .Values.settings) }}
+{{- $number := regexFind "^[0-9]+([.][0-9]+)?" $grace }}
+{{- $unit := get (dict "" 1 "ms" 1 "s" 1000 "m" 60000 "h" 3600000) (trimPrefix $number $grace | trim) }}
+{{- if not (and $number $unit) }}
+  {{- fail (printf "settings.shutdown_grace_ms is %s. Give milliseconds, or one number with the unit ms, s, m or h." $grace) }}
+{{- end }}
+{{- $sessions := divf (mulf $number $unit) 1000 | ceil }}
 {{- $needed := add .Values.preStopSeconds $sessions 20 }}
 {{- if lt (int64 .Values.terminationGracePeriodSeconds) $needed }}
   {{- fail (printf "terminationGracePeriodSeconds is too short, so Kubernetes could kill a node before it has handed over. Set at least %d: preStopSeconds, plus shutdown_grace_ms, plus 20 s." $needed) }}
@@ -52,7 +71,7 @@
   metrics_proxies_max protocol_version_max quic rejoin rpc scrub_bytes_per_s shutdown_grace_ms
   snapshot_bytes_per_s snapshot_log_bytes sqs_account stay_if_overloaded tls_bridge_ca_file tls_peer_cert_file
   tls_peer_key_file udp udp_allow udp_channel udp_token_file webhook_allow webhook_ca_file` " ") }}
-{{- range $key, $_ := .Values.settings }}
+{{- range $key, $value := .Values.settings }}
   {{- range $keys, $why := $reserved }}
     {{- if has $key (splitList " " $keys) }}
       {{- fail (printf "settings.%s cannot be set, because %s. Remove it." $key $why) }}
@@ -61,5 +80,20 @@
   {{- if not (has $key $free) }}
     {{- fail (printf "settings.%s is no setting of a node. docs/reference/settings.md lists them." $key) }}
   {{- end }}
+  {{- $isName := has $key (list "cluster_name" "sqs_account" "udp_channel") }}
+  {{- $isFlag := has $key (list "exit_if_quarantined" "stay_if_overloaded") }}
+  {{- if or $isName (and (kindIs "bool" $value) (not $isFlag)) }}
+    {{- include "aqueduct.checkText" (list (print "settings." $key) $value) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Takes a name and a value that must be text. YAML reads 012 as 10, 1.10 as 1.1, and off as false.
+Only --set makes an int64, and it keeps the digits.
+*/}}
+{{- define "aqueduct.checkText" }}
+{{- if not (has (kindOf (last .)) (list "string" "int64")) }}
+  {{- fail (printf "%s must be text, but was read as %s. Put it in quotes, or use --set-string." (first .) (toJson (last .))) }}
 {{- end }}
 {{- end }}

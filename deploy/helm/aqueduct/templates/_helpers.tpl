@@ -53,21 +53,40 @@ imagePullSecrets:
 
 {{/* What their containers have in common. */}}
 {{- define "aqueduct.container" -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $tag := toString .Values.image.tag | default .Chart.AppVersion | trimPrefix "@" }}
+{{- $resources := deepCopy .Values.resources }}
+{{- with dig "limits" "memory" "" $resources }}
+{{- $resources = merge $resources (dict "requests" (dict "memory" .)) }}
+{{- end -}}
+image: {{ .Values.image.repository }}{{ ternary "@" ":" (regexMatch "^sha[0-9]+:" $tag) }}{{ $tag }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
 resources:
-  {{- toYaml .Values.resources | nindent 2 }}
+  {{- toYaml $resources | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{/* The value of a quantity such as 20Gi or 500m, in thousandths, to which Kubernetes rounds it. */}}
+{{- define "aqueduct.thousandths" -}}
+{{- $units := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x400 "Mi" 0x100000 "Gi" 0x40000000 "Ti" 0x10000000000 "Pi" 0x4000000000000 }}
+{{- $number := regexFind "^[0-9.]+" (toString .) }}
+{{- mulf $number (get $units (trimPrefix $number (toString .))) 1000 | int64 }}
+{{- end }}
+
 {{/* The bytes of a quantity such as 20Gi. */}}
 {{- define "aqueduct.bytes" -}}
-{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x400 "Mi" 0x100000 "Gi" 0x40000000 "Ti" 0x10000000000 "Pi" 0x4000000000000 }}
-{{- $number := regexFind "^[0-9.]+" . }}
-{{- mulf $number (get $units (trimPrefix $number .)) | int64 }}
+{{ div (include "aqueduct.thousandths" .) 1000 }}
+{{- end }}
+
+{{/* The text of a setting's value, as a node reads it. */}}
+{{- define "aqueduct.text" -}}
+{{- if kindIs "string" . }}{{ . }}
+{{- else if kindIs "slice" . }}{{ join "," . }}
+{{- /* Printed as it is, a million would become 1e+06. */}}
+{{- else }}{{ toJson . }}
+{{- end }}
 {{- end }}

@@ -1,3 +1,11 @@
+{{- /* Null means "not set", for one setting or for all. */}}
+{{- $settings := dict }}
+{{- range $key, $value := .Values.settings }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $settings $key $value }}
+{{- end }}
+{{- end }}
+{{- $_ := set .Values "settings" $settings }}
 {{- include "aqueduct.checkValues" . }}
 {{- include "aqueduct.checkSettings" . }}
 {{- include "aqueduct.checkCluster" . }}
@@ -115,13 +123,8 @@ spec:
             - {name: AQUEDUCT_TLS_MODE, value: optional}
             {{- end }}
             {{- range $key, $value := .Values.settings }}
-            {{- if kindIs "slice" $value }}
-            {{- $value = join "," $value }}
-            {{- else if not (kindIs "string" $value) }}
-            {{- /* Otherwise a million would become 1e+06. */}}
-            {{- $value = toJson $value }}
-            {{- end }}
-            - {name: AQUEDUCT_{{ upper $key }}, value: {{ quote $value }}}
+            {{- /* Kubernetes expands $(NAME), and reads $$ as $. */}}
+            - {name: AQUEDUCT_{{ upper $key }}, value: {{ include "aqueduct.text" $value | replace "$" "$$" | quote }}}
             {{- end }}
           ports:
             - {name: client, containerPort: 7400}
