@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -66,6 +68,12 @@ def use_token(file: str) -> None:
     os.environ["AQUEDUCT_TOKEN_FILE"] = str(Path(file).resolve())
 
 
+def end_env_without_newline() -> None:
+    """A setting that is appended to this line would be lost in the comment."""
+    with Path(".env").open("a") as file:
+        file.write("# Some editors leave out the last newline.")
+
+
 def the_image_builds() -> None:
     path = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin"
     run(f"docker import --change '{path}' '{BASE_TAR}' {IMAGE}:base")
@@ -80,6 +88,7 @@ def tokens_of_the_former_layout_must_be_copied_first() -> None:
     use_compose_file("new")
     run("mkdir -m 700 secrets && echo a > secrets/client.token && echo b > secrets/cluster.token")
     assert "From the Compose file of 0.4.0" in refusal("docker compose up --wait")
+    end_env_without_newline()
     manual.follow("From the Compose file of 0.4.0")
     tokens = "docker compose run --rm --entrypoint sh aqueduct-1 -c 'cat /run/secrets/*'"
     assert run(tokens).split() == ["a", "b"]
@@ -88,6 +97,7 @@ def tokens_of_the_former_layout_must_be_copied_first() -> None:
 
 def three_nodes_start() -> None:
     use_compose_file("old")
+    end_env_without_newline()
     manual.follow("Start", 1)
     assert manual.follow("Start", 2).count("healthy") == 3
     use_token("secrets/nodes/client.token")
@@ -118,14 +128,24 @@ def a_kill_and_a_hang_of_the_leader_lose_no_event() -> None:
     publisher.close_and_check()
 
 
+def worker_of_the_manual(name: str) -> tuple[list[str], list[str]]:
+    """The words before and after the image, with this test's names."""
+    block = manual.block("Run a worker").replace("\\\n", "")
+    block = block.replace("--name worker", f"--name {name}")
+    block = block.replace("aqueduct_default", f"{PROJECT}_default")
+    before, after = re.split(r" aqueduct:\S+ ", block)
+    return [word.replace("$PWD", os.getcwd()) for word in shlex.split(before)], shlex.split(after)
+
+
 def commands_end_at_a_stop_and_leave_no_zombie() -> None:
-    run("aqueduct channel create jobs && aqueduct pub jobs first")
+    run("aqueduct channel create orders && aqueduct pub orders first")
     # The subshell ends at once, so that process 1 inherits its child.
     job = "(sleep 1000 & echo $! >/tmp/orphan); echo orphaned"
+    _, worker = worker_of_the_manual("worker")
     commands = {
-        "sub": (["sub", "jobs", "--from=all"], "body_base64"),
+        "sub": (["sub", "orders", "--from=all"], "body_base64"),
         "pub": (["pub", "default"], "duplicate"),
-        "exec": (["sub", "jobs", "--name=w", "--from=all", "--exec", job], "orphaned"),
+        "exec": ([job if word == "cat" else word for word in worker], "orphaned"),
         "agent": (["agent", "--name=web"], "client_addr"),
         "watch": (["status", "--watch"], "healthy"),
         # Nothing listens in that container.
@@ -137,19 +157,12 @@ def commands_end_at_a_stop_and_leave_no_zombie() -> None:
 
 def check_process_1(name: str, arguments: list[str], sign: str) -> None:
     """Starts a command, waits until it prints `sign`, and stops it."""
-    options = [
-        f"--name={name}",
-        "--no-healthcheck",
-        f"--label=com.docker.compose.project={PROJECT}",
-        f"--network={PROJECT}_default",
-        f"--volume={Path.cwd()}/secrets/nodes:/run/secrets:ro",
-        "--env=AQUEDUCT_TOKEN_FILE=/run/secrets/client.token",
-        "--env=AQUEDUCT_SERVERS=aqueduct-1",
-    ]
+    docker_run, _ = worker_of_the_manual(name)
+    label = f"--label=com.docker.compose.project={PROJECT}"
     log = WORK / f"{name}.log"
     with log.open("w") as output:
         process = subprocess.Popen(
-            ["docker", "run", "--rm", "-i", *options, f"{IMAGE}:new", *arguments, "--output=jsonl"],
+            [*docker_run, "-i", label, f"{IMAGE}:new", *arguments, "--output=jsonl"],
             stdin=subprocess.PIPE,
             stdout=output,
             stderr=output,
@@ -178,25 +191,43 @@ def a_renamed_token_file_replaces_the_old_token() -> None:
         assert "token" in refusal(f"{status} --token-file '{old}'")
 
 
-def a_restore_can_be_repeated_and_deletes_no_data() -> None:
+def check_that_no_node_runs() -> None:
+    for service in PORTS:
+        assert not inspect(container(service))["State"]["Running"], service
+
+
+def a_failed_restore_starts_no_node() -> None:
     run("aqueduct channel create saved && aqueduct pub saved before")
     manual.follow("Back up")
     assert Path("monday.backup").stat().st_mode & 0o077 == 0
-    for is_repeat in False, True:
-        run("aqueduct pub saved after")
-        manual.follow("Restore", 1)
-        if is_repeat:
-            # As after an interruption: there is no `node` to move.
-            manual.follow("Restore", 1)
-        manual.follow("Restore", 2)
+    run("aqueduct pub saved after")
+    # A user's shell has neither of these options.
+    restore = "set +e +o pipefail\n" + manual.block("Restore")
+
+    run("docker compose exec aqueduct-2 chmod 500 /var/lib/aqueduct")
+    assert "cannot move" in refusal(restore)
+    check_that_no_node_runs()
+    run("docker compose run --rm --entrypoint chmod aqueduct-2 700 /var/lib/aqueduct")
+
+    run("head -c -100 monday.backup > cut.backup")
+    said = refusal(restore.replace("monday.backup", "cut.backup"))
+    assert "is damaged" in said, said
+    check_that_no_node_runs()
+
+
+def a_restore_can_be_repeated_and_deletes_no_data() -> None:
+    for _ in range(2):
+        manual.follow("Restore")
         until_healthy()
         assert bodies("saved") == ["before"]
+        run("aqueduct pub saved after")
     kept = run("docker compose exec aqueduct-1 ls /var/lib/aqueduct")
     assert kept.split() == ["node", "old", "old.~1~"], kept
 
 
 def tls_is_turned_on_without_loss() -> None:
     manual.follow("Turn on TLS", 1)
+    end_env_without_newline()
     manual.follow("Turn on TLS", 2)
     publisher = Publisher("plain")
     apply_the_change()
@@ -246,7 +277,7 @@ def the_nodes_refuse_publishes_before_their_memory_limit_kills_them() -> None:
         assert f"\naqueduct_memory_threshold_bytes {128 << 20}.0\n" in metrics
     publish = "aqueduct pub default --count 20 --size 512KiB --timeout 3"
     until("a refusal", lambda: "is short of memory" in attempt(publish).stderr)
-    assert bodies("saved") == ["before"]
+    assert bodies("saved") == ["before", "after"]
     for service in PORTS:
         found = inspect(container(service))
         assert found["State"]["Running"] and found["RestartCount"] == 0, found["State"]
@@ -269,6 +300,7 @@ def main() -> None:
         a_kill_and_a_hang_of_the_leader_lose_no_event,
         commands_end_at_a_stop_and_leave_no_zombie,
         a_renamed_token_file_replaces_the_old_token,
+        a_failed_restore_starts_no_node,
         a_restore_can_be_repeated_and_deletes_no_data,
         tls_is_turned_on_without_loss,
         a_removed_node_stays_up_unready_and_can_join_again,
