@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 
 /// The modules whose folder a filter may leave out, as it did before 0.2.0.
 const FOLDERS: [(&str, &str); 4] = [
@@ -53,9 +54,19 @@ pub fn check_filter(filter: &str) -> Result<(), String> {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(with_full_paths(filter)).map_err(|e| {
+    EnvFilter::try_new(with_warnings(with_full_paths(filter))).map_err(|e| {
         format!("'{filter}' is not a log filter ({e}): write a level, or info,aqueduct=debug")
     })
+}
+
+/// `tracing` takes a word that is no level, such as `warning`, for the only target to log. Such a filter
+/// would silence the node, so it keeps the warnings and errors.
+fn with_warnings(filter: String) -> String {
+    let is_word = |text: &str| !text.is_empty() && text.chars().all(char::is_alphabetic);
+    let mut words = filter.split(',').map(str::trim).filter(|directive| is_word(directive));
+    let has_target = words.any(|word| word.parse::<LevelFilter>().is_err());
+    // A later level replaces this one.
+    if has_target { format!("warn,{filter}") } else { filter }
 }
 
 /// Repeats each directive that names a module without its folder, with the module's full path.
@@ -74,6 +85,20 @@ fn with_full_paths(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_word_that_is_no_level_does_not_silence_the_warnings() {
+        for (filter, has_warnings) in [
+            ("warning", true),
+            ("verbose,tarpc=off", true),
+            ("error,openraft", false),
+            ("off", false),
+            ("aqueduct=debug", false),
+        ] {
+            let parsed = parse(filter).unwrap().to_string();
+            assert_eq!(parsed.split(',').any(|part| part == "warn"), has_warnings, "{parsed}");
+        }
+    }
 
     #[test]
     fn a_filter_may_leave_out_the_folder() {
