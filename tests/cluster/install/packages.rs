@@ -25,6 +25,8 @@ const FILES: &[&str] = &[
     "share/doc/aqueduct/deploy/monitoring/alerts.yml",
     "share/doc/aqueduct/deploy/monitoring/dashboard.json",
     "share/doc/aqueduct/deploy/kubernetes/aqueduct.yaml",
+    "share/doc/aqueduct/deploy/helm/aqueduct/Chart.yaml",
+    "share/doc/aqueduct/deploy/helm/aqueduct/alerts.yml",
 ];
 
 fn read(path: impl AsRef<Path>) -> String {
