@@ -35,6 +35,11 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 20
+      # Go, Helm and Kubernetes come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - name: Own the checkout, or git refuses it
         run: chown -R root:root .
       - run: .ci/run

@@ -296,6 +296,7 @@ async fn accepted(cluster: &Cluster) -> Option<u64> {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn events_take_the_second_global_channel_while_the_first_is_gone() {
     let [mut west, east, mut first, second] = clusters([3, 1, 1, 1]).await;
     let states = |wanted: [&'static str; 2]| {

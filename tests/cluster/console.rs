@@ -77,6 +77,7 @@ async fn a_page_of_another_origin_uses_the_api() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn pages_stay_small_with_the_most_channels() {
     let Some(browser) = Browser::find() else { return };
     let cluster = secured_cluster(1, "").await;

@@ -230,6 +230,7 @@ async fn a_short_leader_leaves_and_short_disks_refuse_publishes_until_they_have_
 
 /// Nobody frees anything here: settlements, snapshots and the purge do, out of the reserve.
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn consuming_a_backlog_makes_room_on_short_disks() {
     let Some(small) = small_cluster("32MiB").await else { return };
     let cluster = &small.cluster;

@@ -19,6 +19,7 @@ mod clock;
 mod connections;
 mod console;
 mod consuming;
+mod containers;
 mod datagrams;
 mod dead_letters;
 mod dedup;

@@ -74,8 +74,10 @@ fn two_further_seeds_hold() {
 
 #[test]
 fn a_slow_consumer_gets_its_events_from_sealed_pages() {
-    let has_small_burst = |plan: &Plan| plan.load.suppliers.iter().any(|of| of.events_max == 1_100);
-    let is_plain = |plan: &Plan| plan.load.suppliers.iter().all(|of| of.asks.priority == 0.0);
+    let has_small_burst =
+        |plan: &Plan| plan.load.suppliers.iter().any(|supplier| supplier.events_max == 1_100);
+    let is_plain =
+        |plan: &Plan| plan.load.suppliers.iter().all(|supplier| supplier.asks.priority == 0.0);
     let plan = (0..1_000).map(plan::draw).find(|plan| has_small_burst(plan) && is_plain(plan));
     // Without faults the first leader stays long enough to seal.
     let Found { covered, failed, .. } = run_all(&[plan.unwrap().with_steps(Vec::new())]);
@@ -110,6 +112,7 @@ fn plans_in<P: Simulation>(dir: &str) -> Vec<P> {
 }
 
 #[test]
+#[ignore = "slow: scripts/nightly runs it"]
 fn plans_that_found_something_hold() {
     let Found { covered, failed, .. } = run_all(&plans_in::<Plan>("regressions"));
     assert!(failed.is_empty(), "{}", failed.join("\n"));

@@ -120,6 +120,7 @@ async fn celery_outlasts_its_node(balancer: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn celery_outlasts_its_node_behind_nginx() {
     celery_outlasts_its_node("nginx").await;
 }
