@@ -1,6 +1,7 @@
 """Handlers that cannot run a job, and those that only look so."""
 
 import asyncio
+import gc
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
@@ -101,3 +102,11 @@ def test_an_idle_worker_ends_when_its_event_loop_is_closed(
     loop.run_until_complete(asyncio.wait([worker], timeout=0))
     loop.close()
     cluster.until(lambda: "event loop has ended" in caplog.text)
+
+    # asyncio logs an error when it collects the task, which must not reach a later test's log.
+    def is_collected() -> bool:
+        gc.collect()
+        return "destroyed but it is pending" in caplog.text
+
+    del worker
+    cluster.until(is_collected)

@@ -75,7 +75,7 @@ def test_a_handler_learns_of_a_lost_lease_and_its_job_is_not_acknowledged(
 
 
 def test_a_cancelled_job_keeps_its_place_and_reports_no_error(
-    caplog: pytest.LogCaptureFixture,
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     client = MemoryClient()
     queue = client.queue("exports")
@@ -92,6 +92,7 @@ def test_a_cancelled_job_keeps_its_place_and_reports_no_error(
 
     queue.work(export, until_empty=True)
     assert seen == ["running", "cancelled", (1, 0, 0), "next"]
+    cluster.until(lambda: "is cancelled" in caplog.text)  # the handler is told first
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
