@@ -226,7 +226,7 @@ func (c *Client) atNode(ctx context.Context, attempt func(*node) *Error) *Error 
 	if e == nil {
 		e = attempt(n)
 	}
-	if e != nil && ctx.Err() == nil && !e.isFinal && !e.has(429) && e.Code != "partly_accepted" {
+	if e != nil && ctx.Err() == nil && !e.isFinal && !e.lacksRoom() {
 		c.leave(n)
 	}
 	return e
@@ -260,7 +260,7 @@ func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func
 	unfit := map[string]bool{} // The messages name the nodes.
 	for attempts := 1; ctx.Err() == nil; attempts++ {
 		within := limited
-		if last.has(429) {
+		if last.lacksRoom() {
 			within = ctx // To cut it short would make its outcome unknown.
 		}
 		e := attempt(within)

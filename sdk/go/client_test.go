@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -91,6 +92,27 @@ func TestALostAnswerIsRepeatedUnderItsIDAndThenUnknown(t *testing.T) {
 	first := receive(t, bodies)
 	equal(t, receive(t, bodies), first)
 	equal(t, strings.Contains(first, err.(*Error).IDs[0]), true)
+}
+
+func TestAnAcceptedPartOfABatchIsReportedAfterALostAnswer(t *testing.T) {
+	t.Parallel()
+	var hasAnswered atomic.Bool
+	r := rigOf(t, Config{Timeout: 20 * time.Second, URLs: []string{mock(t, func(w http.ResponseWriter, r *http.Request) {
+		if hasAnswered.Swap(true) {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(504)
+		fmt.Fprint(w, `{"error":{"code":"partly_accepted","message":"m"},"results":[{"seq":1},{"error":{"code":"channel_full"}}]}`)
+	})}})
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	go func() {
+		becomes(func() bool { return strings.Contains(r.logged.String(), "EOF") })
+		cancel()
+	}()
+	accepted, err := r.PublishBatch(ctx, "c", []Message[any]{{Data: 1}, {Data: 2}})
+	equal(t, []any{accepted[0].Seq, err.(*Error).Batch[0]}, []any{uint64(1), nil})
+	is(t, err.(*Error).Batch[1], ErrOutcomeUnknown)
 }
 
 func TestAPullIsRepeatedUnderItsIDAndASuspectRunsAlone(t *testing.T) {

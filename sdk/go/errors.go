@@ -96,6 +96,11 @@ func (e *Error) has(statuses ...int) bool {
 	return e != nil && e.Code != "bad_answer" && slices.Contains(statuses, e.Status)
 }
 
+// lacksRoom says whether a node has had no room for the request, or for a part of its events.
+func (e *Error) lacksRoom() bool {
+	return e.has(429) || e != nil && e.Code == "partly_accepted"
+}
+
 // orNil keeps a nil pointer from becoming an error that is not nil.
 func (e *Error) orNil() error {
 	if e == nil {

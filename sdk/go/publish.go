@@ -140,11 +140,19 @@ func (c *Client) PublishBatch(ctx context.Context, channel string, messages []Me
 		}
 	}
 	r, answer := publishRequest(channel, events)
-	e := c.call(ctx, r)
-	results := answer.Accepted
+	var results []itemResult
+	e := c.repeat(ctx, c.timeout, func(ctx context.Context) *Error {
+		e := c.attempt(ctx, r)
+		if e == nil {
+			results = answer.Accepted
+		} else if len(e.results) == len(ids) {
+			results = e.results
+		}
+		return e
+	})
 	if e != nil {
 		e.IDs = ids
-		if results = e.results; len(results) != len(ids) {
+		if results == nil {
 			return nil, e
 		}
 		e.Batch = make([]error, len(ids))
@@ -152,7 +160,11 @@ func (c *Client) PublishBatch(ctx context.Context, channel string, messages []Me
 	accepted := make([]Accepted, len(ids))
 	for i, result := range results {
 		accepted[i] = Accepted{Channel: channel, ID: ids[i], Seq: result.Seq, Duplicate: result.Duplicate}
-		if e != nil && result.Error != nil {
+		switch {
+		case e == nil || result.Error == nil:
+		case e.results == nil: // The results are those of an earlier attempt, and a later one may have taken the event.
+			e.Batch[i] = &Error{Code: e.Code, Message: e.Message, Hint: e.Hint, isUnknown: e.isUnknown}
+		default:
 			e.Batch[i] = result.Error.ofItem()
 		}
 	}

@@ -12,7 +12,15 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from conftest import Cluster
 
-from aqueduct_client import AqueductError, Client, NewEvent, OutcomeUnknown
+from aqueduct_client import AqueductError, Client, NewEvent, OutcomeUnknown, _nodes
+
+
+def test_the_timeout_does_not_cut_the_repeat_of_a_partly_accepted_batch() -> None:
+    retries = _nodes.Retries(_nodes.Nodes("127.0.0.1:1", None, None, 60, ""))
+    deadline = retries.deadline
+    error = {"code": "partly_accepted", "message": "only 1 of 2 events", "hint": ""}
+    retries.pause_after(_nodes.failure_of("url", 504, {"error": error}))
+    assert retries.deadline == deadline + _nodes.ATTEMPT_TIMEOUT
 
 
 def test_each_event_is_taken_once_through_leader_kills(

@@ -2,7 +2,7 @@
 
 import { AqueductError, OutcomeUnknown } from "./errors.js";
 import type { Nodes, Request } from "./nodes.js";
-import { isFull, type Failure, type Outcome } from "./outcomes.js";
+import { isFull, lacksRoom, type Failure, type Outcome } from "./outcomes.js";
 import { Cancellation, onAbort, pause } from "./signals.js";
 import { after, now } from "./timers.js";
 
@@ -41,12 +41,12 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
   const nodeCount = nodes.addresses.length;
   let untrusted: Set<string> | undefined;
   let mayHaveEffect = false;
-  let wasFull = false;
+  let lackedRoom = false;
   for (let attempts = 1; ; attempts++) {
     signal?.throwIfAborted();
     // An attempt at a full channel is not cut short, which would make its outcome unknown.
     const outcome: Outcome<T> = await within(
-      wasFull ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN),
+      lackedRoom ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN),
       attempt,
       signal,
     );
@@ -55,7 +55,8 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
     const { status = 0 } = outcome;
     const problem = (outcome.problem === TOO_LATE.problem && nodes.slowLookup()) || outcome.problem;
     mayHaveEffect ||= outcome.mayHaveEffect && !isEndless;
-    wasFull = isFull(outcome);
+    lackedRoom = lacksRoom(outcome);
+    const wasFull = isFull(outcome);
     // The message names the node. If the certificates were right once, they may be in the middle of a renewal.
     if (problem.code === "untrusted" && !nodes.hasAnswered) untrusted = (untrusted ?? new Set()).add(problem.message);
     const isForeign = problem.code === "bad_answer" && status < 500;

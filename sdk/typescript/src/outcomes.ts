@@ -61,9 +61,14 @@ export function isFull({ status, problem }: Failure): boolean {
   return status === 429 && problem.code !== "bad_answer";
 }
 
+/** Whether the node has had no room for the request, or for a part of its events. */
+export function lacksRoom(failure: Failure): boolean {
+  return isFull(failure) || failure.problem.code === "partly_accepted";
+}
+
 /** Whether another node may do better. */
 export function blamesNode(failure: Failure): boolean {
-  return !failure.isFinal && !isFull(failure) && failure.problem.code !== "partly_accepted";
+  return !failure.isFinal && !lacksRoom(failure);
 }
 
 function parseIfJson(text: string): Record<string, unknown> | undefined {

@@ -146,3 +146,13 @@ test("an endless answer fails its attempt", async (context) => {
   assert.equal((await clientOf(node).publish("c", 1)).seq, 1);
   assert.ok(parts > 256 && parts < 400, `${parts} MiB were read`);
 });
+
+test("the timeout does not cut the repeat of a partly accepted batch", async () => {
+  const { repeat } = await import(new URL("calls.js", import.meta.resolve("aqueduct-client")));
+  const nodes = { timeoutMs: 300, addresses: ["a", "b"], slowLookup() {} };
+  const results = [{ seq: 1 }, { error: problem("channel_full") }];
+  const outcome = { problem: problem("partly_accepted"), status: 504, results, mayHaveEffect: true };
+  const latencies = [0];
+  const call = repeat(nodes, () => sleep(latencies.pop() ?? 2 * nodes.timeoutMs, outcome));
+  await assert.rejects(call, { code: "partly_accepted", results });
+});

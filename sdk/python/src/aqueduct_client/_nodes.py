@@ -186,6 +186,7 @@ class Retries:
         if self._attempts == count + 1:
             self._nodes.warn({"message": error.message, "hint": "trying again"})
         self.deadline = self._began + self._nodes.timeout
-        if cause is Cause.FULL:  # to cut its next attempt short would make the outcome unknown
+        # To cut the next attempt short would hide what has become of the events.
+        if cause is Cause.FULL or error.code == "partly_accepted":
             self.deadline += ATTEMPT_TIMEOUT
         return pause
