@@ -118,7 +118,8 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
             let draining = self.actor.reached(LoadPhase::Drain);
             let batch = tokio::select! {
                 biased;
-                () = drain, if !draining => Vec::new(),
+                // The drain may have begun during the last batch, and no further one may come.
+                () = drain, if !draining || !self.held.is_empty() => Vec::new(),
                 batch = attachment.next() => batch?,
             };
             for delivery in &batch {

@@ -116,6 +116,16 @@ fn a_free_address() -> String {
     candidates.find(|addr| std::net::TcpListener::bind(addr).is_ok()).unwrap()
 }
 
+fn world(addr: &str, memory: &Arc<Memory>) -> World<TcpNet, TokioRuntime> {
+    World {
+        net: Arc::new(|_: &str| TcpNet),
+        env: TokioRuntime::new(),
+        servers: vec![addr.to_string()],
+        token: String::new(),
+        recorder: memory.clone(),
+    }
+}
+
 /// The outcomes of events and consumers, according to the history.
 #[derive(Default)]
 struct Outcomes {
@@ -182,20 +192,13 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
     let addr = a_free_address();
     let node = Node::start(dir.path(), &addr);
     let memory = Arc::new(Memory::default());
-    let world = World {
-        net: Arc::new(|_: &str| TcpNet),
-        env: TokioRuntime::new(),
-        servers: vec![addr.clone()],
-        token: String::new(),
-        recorder: memory.clone(),
-    };
     let mut load = Load::default();
     load.suppliers[2].crash_every = Some(Span::ms(100, 400));
     load.consumers.iter_mut().for_each(|consumer| {
         consumer.behaviour.vanish_every = Some(Span::ms(200, 900));
         consumer.ack_wait_ms = 500;
     });
-    let mut running = load.start(world, 7).await.unwrap();
+    let mut running = load.start(world(&addr, &memory), 7).await.unwrap();
     let probe = Arc::new(OneNode { admin: AdminClient::new(AdminOptions::new([addr.clone()])) });
     running.watch(&probe, &[1], Duration::from_millis(200), Duration::from_millis(200));
 
@@ -215,4 +218,40 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
         // Some were committed while their client vanished and never heard of it.
         assert!(told.acked[consumer].len() > told.accepted.len() / 10, "{consumer} settles");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn held_events_are_settled_if_the_drain_begins_during_the_last_batch() {
+    let dir = tempfile::tempdir().unwrap();
+    let addr = a_free_address();
+    let node = Node::start(dir.path(), &addr);
+    let memory = Arc::new(Memory::default());
+    let holder = ConsumerSpec {
+        behaviour: Behaviour { hold: 1.0, work: Span::ms(1_000, 1_000), ..Behaviour::good() },
+        ack_wait_ms: 600_000,
+        clients: 1,
+        ..ConsumerSpec::new("holder")
+    };
+    let suppliers = vec![SupplierSpec { rate: 20, ..SupplierSpec::default() }];
+    let load = Load { suppliers, consumers: vec![holder], listeners: vec![], ..Load::default() };
+    let mut running = load.start(world(&addr, &memory), 7).await.unwrap();
+    let until = async |holds: fn(usize, usize) -> bool| {
+        let deadline = Instant::now() + SOON;
+        loop {
+            let told = tell(&memory.0.lock());
+            if holds(told.got.get("holder").map_or(0, BTreeSet::len), told.accepted.len()) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{}", memory.ends());
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+
+    until(|got, _| got > 20).await;
+    assert!(running.quiet(SOON).await, "{}", memory.ends());
+    until(|got, accepted| got >= accepted).await;
+    let probe = OneNode { admin: AdminClient::new(AdminOptions::new([addr.clone()])) };
+    assert!(running.drain(Duration::from_secs(20), &probe).await, "{}", memory.ends());
+    running.stop().await;
+    node.stop().await;
 }
