@@ -195,11 +195,12 @@ async fn a_slow_follower_does_not_keep_the_log_of_the_others() {
     let mut supplier = Supplier::open(&leader).await;
     let slow = rig.nodes.values().find(|node| node.me() != leader.me()).unwrap();
     let disk = rig.disks[&slow.me().0].clone();
-    disk.slow_syncs(Duration::from_millis(100));
     let began = std::time::Instant::now();
     let purged_beyond = || leader.status().purged > slow.status().last_log;
     while !purged_beyond() {
         assert!(began.elapsed() < DEADLINE, "the log is kept for it");
+        // The delay grows, because on a busy machine the follower would keep up in spite of a short one.
+        disk.slow_syncs(Duration::from_millis(100) + began.elapsed() / 8);
         supplier.send(&leader, 8, 20_000).await.unwrap();
     }
     disk.slow_syncs(Duration::ZERO);
