@@ -203,12 +203,22 @@ pub(super) fn check_token(findings: &mut Findings, key: &str, file: Option<&Path
 /// Warns of a secret's file that other users can read.
 pub(super) fn check_private(findings: &mut Findings, key: &str, path: &Path) {
     let Ok(file) = std::fs::metadata(path) else { return };
-    // Kubernetes gives a secret to the node through its group.
-    let is_mounted = file.uid() != rustix::process::geteuid().as_raw() || file.mode() & 0o200 == 0;
-    if file.mode() & if is_mounted { 0o027 } else { 0o077 } != 0 {
-        let advice = "chmod 600 it, or mount it with defaultMode 0440 and fsGroup";
+    let user = rustix::process::geteuid().as_raw();
+    if let Some(advice) = advice_on_mode(file.mode(), file.uid(), user) {
         findings.warn(key, format!("others may read {}: {advice}", path.display()));
     }
+}
+
+/// How to keep a secret's file from all but the node's `user`, if others can read it.
+fn advice_on_mode(mode: u32, owner: u32, user: u32) -> Option<String> {
+    // Kubernetes gives a secret to the node through its group.
+    let is_mounted = owner != user || mode & 0o200 == 0;
+    if mode & if is_mounted { 0o027 } else { 0o077 } == 0 {
+        return None;
+    }
+    // The mode alone would lock the node out of another user's file.
+    let chown = if owner == user { String::new() } else { format!("chown {user} and ") };
+    Some(format!("{chown}chmod 600 it, or mount it with defaultMode 0440 and fsGroup"))
 }
 
 fn check_data_dir(dir: &Path, findings: &mut Findings) {
@@ -316,6 +326,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let findings = check(&config(dir.path(), |_| ()));
         assert!(findings.iter().all(|f| f.level < Level::Error), "{findings:?}");
+    }
+
+    #[test]
+    fn the_advice_on_a_secrets_mode_leaves_it_readable_for_the_node() {
+        let advice = |mode, owner| advice_on_mode(mode, owner, 10001);
+        assert!(advice(0o644, 10001).unwrap().starts_with("chmod 600 it"));
+        assert!(advice(0o644, 1000).unwrap().starts_with("chown 10001 and chmod 600 it"));
+        assert_eq!(advice(0o600, 10001), None);
+        assert_eq!(advice(0o440, 0), None);
     }
 
     #[test]
