@@ -187,6 +187,7 @@ fn faults_are_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn processes_and_disks_fail_and_a_cluster_survives() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = options(3, dir.path());
@@ -250,6 +251,7 @@ async fn a_node_whose_syncs_fail_is_restarted_and_reports_no_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn networks_and_members_change_and_a_cluster_survives() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = options(3, dir.path());
@@ -278,6 +280,7 @@ async fn networks_and_members_change_and_a_cluster_survives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn damaged_nodes_are_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let mut testbed = Testbed::start(options(3, dir.path())).await.unwrap();

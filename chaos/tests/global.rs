@@ -19,6 +19,7 @@ static SHORT: Scenario = Scenario {
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn events_cross_between_private_networks_and_nothing_else_does() {
     let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
     let dir = tempfile::tempdir().unwrap();

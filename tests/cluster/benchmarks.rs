@@ -27,6 +27,7 @@ async fn a_load_runs_under_tls_as_a_user() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn security_reports_a_ratio_for_each_row() {
     let report = bench("security --rounds 1 --scale 0.01").await.unwrap();
     let rows = report["rows"].as_array().unwrap();
@@ -48,6 +49,7 @@ async fn a_load_runs_through_each_adapter() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn adapters_reports_each_row() {
     let report = bench("adapters --spawn 1 --rounds 1 --scale 0.01").await.unwrap();
     let rows = report["rows"].as_array().unwrap();
@@ -61,6 +63,7 @@ async fn adapters_reports_each_row() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn workloads_reports_each_row_with_its_memory() {
     let report = bench("workloads --spawn 1 --rounds 1 --scale 0.005").await.unwrap();
     let rows = report["rows"].as_array().unwrap();

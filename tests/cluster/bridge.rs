@@ -105,6 +105,7 @@ async fn events_cross_both_ways_once_through_kills_and_a_cut() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn types_are_picked_before_events_travel_and_a_paused_bridge_keeps_them() {
     let [here, there] = clusters([1; 2]).await;
     let to = there.servers();

@@ -1,5 +1,6 @@
 //! Runs the tests of the image and of the Helm chart. Each says by itself if it lacks a program.
 
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -8,7 +9,7 @@ use tokio::process::Command;
 use crate::real_clients::tools;
 use crate::support::{binary, both, slot};
 
-async fn passes(program: &str, arguments: &[&Path]) {
+async fn passes(program: &str, arguments: &[&OsStr]) {
     let _slot = slot().await;
     let mut test = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join(program));
     let ended = test.args(arguments).stdin(Stdio::null()).status().await.expect(program);
@@ -17,12 +18,18 @@ async fn passes(program: &str, arguments: &[&Path]) {
 
 #[tokio::test]
 async fn the_image_follows_the_compose_steps_of_the_manual() {
-    passes("tests/containers/run", &[binary()]).await;
+    passes("tests/containers/run", &[binary().as_os_str()]).await;
 }
 
 #[tokio::test]
+async fn the_chart_checks_its_values_and_generates_the_manifests() {
+    passes("tests/chart/run", &["-k", "test_values.", "-k", "test_manual."].map(OsStr::new)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_control_plane_installs_upgrades_and_scales_the_chart() {
-    passes("tests/chart/run", &[]).await;
+    passes("tests/chart/run", &["-k", "test_cluster."].map(OsStr::new)).await;
 }
 
 #[test]

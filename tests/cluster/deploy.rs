@@ -76,6 +76,7 @@ async fn receives(host: &Host, consumer: &str, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
     let _slot = slot().await;
     let Some(mut site) = Site::new().await else { return };

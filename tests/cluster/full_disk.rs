@@ -250,6 +250,7 @@ async fn consuming_a_backlog_makes_room_on_short_disks() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn nodes_whose_disks_are_full_wait_for_room_and_go_on_in_the_same_process() {
     let Some(small) = small_cluster("0").await else { return };
     let cluster = &small.cluster;

@@ -169,6 +169,7 @@ async fn what_events_ask_for_comes_with_them() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn limits_of_delivery_and_history_change_while_they_are_used() {
     let cluster = cluster(1, &[]).await;
     let words = ["channel", "create", "jobs", "--history-events", "100", "--max-bytes", "1MiB"];

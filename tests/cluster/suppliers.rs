@@ -87,6 +87,7 @@ async fn suppliers_inherit_wait_while_suspended_and_end_with_their_admin() {
 /// The leader is killed while it polls, twice, and the supplier, too: nothing is lost, and nothing
 /// comes twice, although the supplier starts again with the whole file.
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_polled_file_comes_once_whoever_dies() {
     const LINES: usize = 40_000;
     let mut cluster = cluster(3, &[]).await;

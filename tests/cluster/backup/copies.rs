@@ -117,6 +117,7 @@ async fn a_reseed_is_refused_until_the_original_stops_importing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn an_original_that_returns_and_its_copy_name_each_other() {
     for hangs in [false, true] {
         let [_hub, mut original, copy] = hub_original_and_copy(&[]).await;

@@ -44,6 +44,7 @@ async fn start_with_shim(host: &mut Host, flags: &[&str]) -> impl Fn(u32) + use<
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_former_leader_whose_disk_hangs_says_so_gets_no_transfer_and_still_stops() {
     let ([mut hung, mut second, mut third], _, _slot) = three().await;
     let delay_syncs = start_with_shim(&mut hung, &["--bootstrap"]).await;

@@ -44,6 +44,7 @@ fn named(hosts: &[Host], port: fn(&Host) -> String) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn a_cluster_forms_restarts_and_fails_over_with_slow_lookups() {
     let (mut hosts, _, _slot) = three().await;
     let names = Names::new(&hosts[0]).await;

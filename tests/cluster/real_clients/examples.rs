@@ -177,6 +177,7 @@ async fn python_publishes_and_javascript_consumes_through_a_failover() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn javascript_publishes_and_python_consumes_through_a_failover() {
     let Some((python, javascript)) = Language::python().zip(Language::javascript()) else { return };
     orders_arrive(&javascript, &python).await;

@@ -211,6 +211,7 @@ fn a_copy_taken_under_load_holds_what_was_acknowledged() {
 }
 
 #[test]
+#[ignore = "slow: scripts/nightly runs it"]
 fn a_flipped_bit_or_a_cut_in_any_file_never_goes_unnoticed() {
     let dir = tempfile::tempdir().unwrap();
     let origin = dir.path().join("origin");

@@ -126,6 +126,7 @@ async fn celery_outlasts_its_node_behind_nginx() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
 async fn celery_outlasts_its_node_behind_haproxy() {
     celery_outlasts_its_node("haproxy").await;
 }

@@ -79,11 +79,13 @@ fn cut_power_everywhere(has_journal: bool) {
 }
 
 #[test]
+#[ignore = "slow: scripts/nightly runs it"]
 fn power_may_go_again_while_a_crash_is_cleaned_up() {
     cut_power_twice(false);
 }
 
 #[test]
+#[ignore = "slow: scripts/nightly runs it"]
 fn power_may_go_again_while_a_journal_is_recovered() {
     cut_power_twice(true);
 }
