@@ -206,8 +206,10 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = real_clock_gettime ? real_clock_gettime(clock, now)
                                     : (int)syscall(SYS_clock_gettime, clock, now);
     if (result == 0 && clock == CLOCK_MONOTONIC && control && LOOK(stepped)) {
+        static const long slowdowns[] = {1, 5, 25};
+        long slowdown = slowdowns[now->tv_nsec / 250000 % 3];
         long within = now->tv_nsec % 250000;
-        now->tv_nsec += 240000 + within / 25 - within;
+        now->tv_nsec += 250000 - 250000 / slowdown + within / slowdown - within;
     }
     int64_t offset = offset_of(clock);
     if (result == 0 && offset != 0) {

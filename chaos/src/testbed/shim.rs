@@ -105,9 +105,9 @@ impl ShimControl {
         self.write(CLOCK_OFFSET_NS, &ms.saturating_mul(1_000_000).to_ne_bytes())
     }
 
-    /// Makes the monotonic clock jump by 240 µs, and then take 250 µs for the next 10, again and again. It
-    /// keeps time, and two readings in a row are mostly as close as on a machine 25 times as fast. This
-    /// cannot be undone, because the clock would go back.
+    /// Makes the monotonic clock run 1, 5 and 25 times slower in turn, for 250 µs each, after a jump that
+    /// makes up for it. So it keeps time, and two readings in a row are often 1 to 9 µs apart, in a fast
+    /// build as in a slow one. This cannot be undone, because the clock would go back.
     pub fn step_clock(&self) -> Result<()> {
         self.write(STEPPED, &1u32.to_ne_bytes())
     }
