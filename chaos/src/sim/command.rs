@@ -375,13 +375,6 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_rare_only_among_several_clusters() {
-        assert_eq!(batch::<WorldPlan>(50, &["fault:partition"]).word(), RunResult::Pass);
-        assert_eq!(batch::<WorldPlan>(200, &["fault:partition"]).word(), RunResult::Unknown);
-        assert_eq!(batch::<Plan>(100, &["fault:partition"]).word(), RunResult::Unknown);
-    }
-
-    #[test]
     fn two_missed_paths_or_a_common_one_are_unknown() {
         assert_eq!(batch::<Plan>(100, &["mended", "rotted"]).missed, ["mended", "rotted"]);
         assert_eq!(batch::<Plan>(100, &["fault:kill"]).word(), RunResult::Unknown);

@@ -13,30 +13,14 @@ pub struct Needed {
     pub everything: &'static [&'static str],
     /// Counts of seeds, which one seed in so many must add to.
     pub shares: &'static [(&'static str, u64)],
-    /// Paths that no batch of `enough_seeds` misses by chance. All others count as rare.
-    common: &'static [&'static str],
 }
 
 /// A batch of this many seeds must reach every path: twice the default batch.
 pub const EVERY_PATH_SEEDS: u64 = 200;
 
 /// For single clusters.
-pub const OF_CLUSTERS: Needed = Needed {
-    enough_seeds: 100,
-    everything: MUST_HAPPEN,
-    shares: &[(ON_TRUE_TIME, 4)],
-    common: &[
-        "accepted_answers",
-        "deliveries",
-        "settled",
-        "statuses",
-        ON_TRUE_TIME,
-        "fault:kill",
-        "fault:power-cut",
-        "fault:restart",
-        "fault:partition",
-    ],
-};
+pub const OF_CLUSTERS: Needed =
+    Needed { enough_seeds: 100, everything: MUST_HAPPEN, shares: &[(ON_TRUE_TIME, 4)] };
 
 /// The seeds whose stamps were judged closely. About half have a clock that is too wrong for that.
 const ON_TRUE_TIME: &str = "runs_on_true_time";
@@ -69,8 +53,6 @@ pub const OF_WORLDS: Needed = Needed {
         "journals_recovered",
     ],
     shares: &[],
-    // Only one of these seeds in twenty has a partition around a node, so that is rare here.
-    common: &["accepted_answers", "deliveries", "fault:kill", "fault:power-cut", "fault:restart"],
 };
 
 const MUST_HAPPEN: &[&str] = &[
@@ -167,6 +149,19 @@ const MUST_HAPPEN: &[&str] = &[
 /// Coverage that even a single seed must reach.
 const ALWAYS: &[&str] = &["accepted_answers", "deliveries"];
 
+/// Paths that no batch of [`Needed::enough_seeds`] misses by chance. All others count as rare.
+const COMMON: &[&str] = &[
+    "accepted_answers",
+    "deliveries",
+    "settled",
+    "statuses",
+    ON_TRUE_TIME,
+    "fault:kill",
+    "fault:power-cut",
+    "fault:restart",
+    "fault:partition",
+];
+
 impl Needed {
     /// The required coverage that `seeds` seeds did not reach.
     pub fn missed(&self, coverage: &Coverage, seeds: u64) -> Vec<&'static str> {
@@ -179,7 +174,7 @@ impl Needed {
     /// The one rare path that `seeds` seeds did not reach, if they may pass without it.
     pub fn excused(&self, coverage: &Coverage, seeds: u64) -> Option<&'static str> {
         match self.absent(coverage, seeds)[..] {
-            [path] if seeds < EVERY_PATH_SEEDS && !self.common.contains(&path) => Some(path),
+            [path] if seeds < EVERY_PATH_SEEDS && !COMMON.contains(&path) => Some(path),
             _ => None,
         }
     }

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::global::traffic::is_rare;
 use crate::sim::link_profile::LinkProfile;
-use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, journal_and_poll_ns, pick};
+use crate::sim::plan::{
+    Cut, Founding, Left, OUTAGES, Step, Who, founding, journal_and_poll_ns, pick,
+};
 use crate::sim::unique::SubjectMode;
 
 /// Faults end, and healing begins, this long after the load began.
@@ -148,8 +150,13 @@ pub fn draw(seed: u64, members: Option<u16>) -> Plan {
         Some(members) => many_members(rng, members),
         None => few(rng),
     };
-    let steps = steps(rng);
+    let mut steps = steps(rng);
     let hang = rng.bool().then(|| place(rng));
+    // Every batch must have a partition, and chance gives one to only one seed in twenty.
+    if seed % 10 == 5 {
+        steps.push(timed(rng, &[leaders_isolated]));
+    }
+    steps.sort_by_key(|timed| timed.at_ms);
     let (journal, poll_ns) = journal_and_poll_ns(seed);
     clusters.iter_mut().for_each(|member| member.cluster.journal = journal);
     // All clusters share one simulated processor, which many of them would use up.
@@ -223,11 +230,12 @@ fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
         kinds.push(leaders_at_once);
     }
     let count = rng.u64(2..12);
-    let mut steps: Vec<Timed> = (0..count)
-        .map(|_| Timed { at_ms: rng.u64(0..FAULTS_FOR_MS - 500), trouble: pick(rng, &kinds)(rng) })
-        .collect();
-    steps.sort_by_key(|timed| timed.at_ms);
-    steps
+    (0..count).map(|_| timed(rng, &kinds)).collect()
+}
+
+/// Draws a fault of one of these kinds, and its start time.
+fn timed(rng: &mut fastrand::Rng, kinds: &[fn(&mut fastrand::Rng) -> GlobalFault]) -> Timed {
+    Timed { at_ms: rng.u64(0..FAULTS_FOR_MS - 500), trouble: pick(rng, kinds)(rng) }
 }
 
 const KINDS: &[fn(&mut fastrand::Rng) -> GlobalFault] = &[
@@ -270,6 +278,11 @@ fn leaders_at_once(rng: &mut fastrand::Rng) -> GlobalFault {
     GlobalFault::Within { place: *pick(rng, &[Place::Everywhere, Place::Members]), step }
 }
 
+fn leaders_isolated(rng: &mut fastrand::Rng) -> GlobalFault {
+    let step = Step::Partition { cut: Cut::Around(Who::Leader), for_ms: rng.u64(100..5_000) };
+    GlobalFault::Within { place: Place::Everywhere, step }
+}
+
 /// A node is away for so long that it may need a snapshot.
 fn absence(rng: &mut fastrand::Rng) -> GlobalFault {
     let step = Step::Crash {
@@ -289,5 +302,24 @@ fn cut(rng: &mut fastrand::Rng) -> GlobalFault {
         for_ms,
         // The pauses between attempts double.
         late_ms: rng.u64(for_ms / 2..for_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_ten_seeds_in_a_row_have_a_partition_around_a_node() {
+        let isolates = |timed: &Timed| match &timed.trouble {
+            GlobalFault::Within { step, .. } => {
+                matches!(step, Step::Partition { cut: Cut::Around(_), .. })
+            }
+            _ => false,
+        };
+        for first in 0..200 {
+            let mut steps = (first..first + 10).flat_map(|seed| draw(seed, None).steps);
+            assert!(steps.any(|timed| isolates(&timed)), "from seed {first}");
+        }
     }
 }
