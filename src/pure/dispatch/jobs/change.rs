@@ -129,13 +129,18 @@ impl Dispatcher {
         self.queues.get(&proxy).is_some_and(|queue| queue.settling.contains(seq))
     }
 
+    /// Whether an event is not pending, or its settlement only waits for its commit.
+    pub(crate) fn is_settled(&self, view: &impl StateView, proxy: ProxyId, seq: Seq) -> bool {
+        !view.is_pending(proxy, seq) || self.is_settling(proxy, seq)
+    }
+
     fn check_unsettled(
         &self,
         view: &impl StateView,
         proxy: ProxyId,
         seq: Seq,
     ) -> Result<(), Rejection> {
-        if view.is_pending(proxy, seq) && !self.is_settling(proxy, seq) {
+        if !self.is_settled(view, proxy, seq) {
             return Ok(());
         }
         let message = format!("event {seq} is not pending for this proxy");

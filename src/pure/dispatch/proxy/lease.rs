@@ -64,7 +64,7 @@ impl Dispatcher {
         if slot.is_some_and(|slot| matches!(slot.state, State::InFlight { .. })) {
             return Ok(());
         }
-        if !view.is_pending(proxy, seq) {
+        if self.is_settled(view, proxy, seq) {
             let message = format!("event {seq} is settled");
             return Err(Rejection::new(Code::AlreadySettled, message));
         }

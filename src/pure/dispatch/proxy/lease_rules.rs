@@ -20,7 +20,7 @@ impl Dispatcher {
         {
             return Err(Rejection::new(Code::LeaseEnded, format!("event {seq} is a dead letter")));
         }
-        if !view.is_pending(proxy, seq) || queue.is_some_and(|queue| queue.settling.contains(seq)) {
+        if self.is_settled(view, proxy, seq) {
             return Ok(());
         }
         self.check_running(view, proxy, seq, lease, now)

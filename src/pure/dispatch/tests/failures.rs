@@ -1,8 +1,10 @@
-//! Suspects, the reasons of failures, and the names of workers.
+//! Suspects, the reasons of failures, cancelled jobs, and the names of workers.
 
 use super::fake::FakeFacts;
 use crate::dispatch::*;
-use crate::types::{ConsumerIdentity, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp};
+use crate::types::{
+    Code, ConsumerIdentity, Lease, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp,
+};
 
 const PROXY: ProxyId = ProxyId(7);
 const PULLER: ConsumerKey = ConsumerKey(1);
@@ -144,4 +146,23 @@ fn a_name_is_kept_only_while_it_has_events_or_a_consumer() {
     (0..5000).for_each(|number| rig.dispatcher.set_worker(PULLER, &format!("worker-{number}")));
     assert_eq!(rig.dispatcher.worker_of(PROXY, 1), Some("holds"));
     assert_eq!(rig.dispatcher.worker_name(done), None);
+}
+
+#[test]
+fn a_renewal_learns_of_a_cancellation_before_and_after_its_commit() {
+    let mut rig = Rig::new(2, 5);
+    let pulled = rig.pull(2);
+    let lease = Lease { tenure: Tenure(1), delivery: 1 };
+    let refusals = |rig: &Rig| -> Vec<Option<Code>> {
+        let renew = |seq: &Seq| rig.dispatcher.check_out(&rig.facts, PROXY, *seq, lease);
+        pulled.iter().map(|seq| renew(seq).err().map(|refusal| refusal.code)).collect()
+    };
+    assert_eq!(refusals(&rig), [None, None]);
+
+    rig.dispatcher.cancel_job(&rig.facts, PROXY, pulled[0]).unwrap();
+    rig.dispatcher.give_up_job(&rig.facts, PROXY, pulled[1], "given up", rig.now).unwrap();
+    assert!(pulled.iter().all(|seq| rig.facts.is_pending(PROXY, *seq)));
+    assert_eq!(refusals(&rig), [Some(Code::AlreadySettled); 2]);
+    rig.poll();
+    assert_eq!(refusals(&rig), [Some(Code::AlreadySettled); 2]);
 }
