@@ -81,18 +81,21 @@ impl<'a, E: RaftRuntime> Appends<'a, E> {
         if let Err(reason) = check_confirmed(replica.log(), &head.vote, head.held, stop) {
             return Some(Response::Failed(reason));
         }
-        let is_current = head.vote >= saved_vote(replica.log());
-        if is_current {
-            replica.note_contact(head.vote, head.commit.map_or(0, |id| id.index));
-            self.time_heartbeat(head);
+        let followed = saved_vote(replica.log());
+        if head.vote < followed {
+            // openraft would refuse the request too, but act on the commit that it has heard of. After
+            // a disk was reverted, this log may have other entries up to that index.
+            return Some(Response::Appended(Appended::HigherVote(followed)));
         }
+        replica.note_contact(head.vote, head.commit.map_or(0, |id| id.index));
+        self.time_heartbeat(head);
         let request = Request::<E> {
             vote: head.vote,
             prev_log_id: head.prev,
             entries,
             leader_commit: head.commit,
         };
-        if is_current && self.needs_no_disk(head) {
+        if self.needs_no_disk(head) {
             if replica.log_activity().hung_for(replica.env().monotonic()).is_some() {
                 return Some(Response::Failed("its disk hangs".into()));
             }

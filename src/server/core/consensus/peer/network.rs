@@ -37,7 +37,7 @@ use crate::core::consensus::member::Member;
 use crate::core::consensus::raft::config::{
     Proposal, RaftEntry, RaftLogId, RaftPayload, RaftRuntime, RaftVote, Types,
 };
-use crate::core::consensus::raft::entry::{is_unread, pack};
+use crate::core::consensus::raft::entry::{entry_id, is_unread, pack};
 use crate::core::consensus::raft::log_activity::LogActivity;
 use crate::core::consensus::snapshot::build::{RaftSnapshot, SnapshotData};
 use crate::core::consensus::snapshot::send::SnapshotSender;
@@ -317,7 +317,7 @@ impl<E: RaftRuntime> Peer<E> {
         let head = AppendHead {
             vote: rpc.vote,
             prev: rpc.prev_log_id,
-            commit: rpc.leader_commit,
+            commit: rpc.leader_commit.filter(|commit| self.has_logged(commit)),
             held: self.confirmed.by(self.target, &vote),
             entries: heads,
         };
@@ -351,6 +351,19 @@ impl<E: RaftRuntime> Peer<E> {
             };
             self.confirm(vote, matched);
             Ok(Ok(matched))
+        })
+    }
+
+    /// Whether the entry is in this node's log, or was purged from it.
+    ///
+    /// A new leader repeats the last commit that it has heard of. If a reverted disk has helped to
+    /// elect it, its log may lack that entry. The peer would then count entries as applied that have
+    /// yet to be written, and skip them.
+    fn has_logged(&self, entry: &RaftLogId) -> bool {
+        self.sender.shared.upgrade().is_some_and(|shared| {
+            let log = &shared.payloads.log;
+            log.id(entry.index) == Some(entry_id(entry))
+                || log.state().purged.is_some_and(|purged| entry.index < purged.index)
         })
     }
 

@@ -1,8 +1,13 @@
 //! A disk returns to an earlier state, and its node helps to elect a leader that lacks committed entries.
 
-use super::rig::{Node, Rig, Supplier, until};
+use std::time::Duration;
+
+use openraft::raft::AppendEntriesRequest;
+
+use super::rig::{DEADLINE, Node, Rig, Supplier, member, until};
 use crate::core::consensus::KeyEntry;
 use crate::core::consensus::divergence::LeaderLog;
+use crate::core::consensus::peer::rpc::{AppendHead, Request};
 use crate::core::consensus::raft::entry::{log_id, vote};
 use crate::support::env::disk::Keep;
 use crate::types::{EntryId, NodeId};
@@ -71,6 +76,53 @@ async fn a_nodes_own_snapshot_is_evidence_without_saved_key_entries() {
     assert_only_the_third_stops(rig, &[]).await;
 }
 
+/// Node 2 has heard of a commit that it lacks. Node 1 is reverted to a still shorter log, so it will
+/// elect node 2. Returns the heartbeat that node 2 has heard.
+async fn revert_behind_a_heard_commit(rig: &mut Rig) -> AppendHead {
+    rig.agree().await;
+    let image = rig.disks[&1].crash(Keep::Nothing, 0);
+    rig.agree().await;
+    // Node 2 has applied the last checkpoint, but may not have synced it.
+    rig.nodes[&2].shutdown().await;
+    rig.kill(2).await;
+    publish(rig, 5).await;
+    let last = rig.nodes[&3].key_entries().last().unwrap().id;
+    rig.kill(3).await;
+    rig.kill(1).await;
+    rig.disks.insert(1, image);
+
+    let vote = vote(last.term, last.node, true);
+    let commit = Some(log_id(last));
+    let heartbeat =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: commit };
+    rig.start(2).await.raft().append_entries(heartbeat).await.map(drop).unwrap();
+    rig.start(1).await;
+    // With fast disks, the new leader's own first commit can replace the old one in time.
+    rig.disks.values().for_each(|disk| disk.slow_syncs(Duration::from_millis(100)));
+    AppendHead { vote, prev: None, commit, held: None, entries: vec![] }
+}
+
+#[tokio::test]
+async fn a_new_leader_does_not_pass_on_a_commit_that_its_log_lacks() {
+    let mut rig = Rig::new(3, 64 << 20).await;
+    revert_behind_a_heard_commit(&mut rig).await;
+    publish(&rig, 10).await;
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_deposed_leader_does_not_make_its_successor_skip_entries() {
+    let mut rig = Rig::new(3, 64 << 20).await;
+    let heartbeat = revert_behind_a_heard_commit(&mut rig).await;
+    let link = rig.nodes[&1].link_to(member(2));
+    let is_new = |id: &EntryId| id.term > heartbeat.vote.leader_id.term;
+    // The heartbeat arrives again while node 2 syncs its first entry as the leader.
+    until("a new entry", || rig.nodes[&2].log().state().last.filter(is_new)).await;
+    link.call(&Request::Append(heartbeat), Vec::new(), DEADLINE).await.unwrap();
+    publish(&rig, 10).await;
+    rig.stop().await;
+}
+
 /// A node that leads alone, and its last committed entry.
 async fn single_node() -> (Rig, Node, EntryId) {
     let rig = Rig::new(1, 64 << 20).await;
@@ -105,7 +157,7 @@ async fn uncommitted_entries_of_a_deposed_leader_are_no_evidence() {
 #[tokio::test]
 async fn a_working_majority_refuses_a_diverged_leader_and_goes_on() {
     let (rig, node, _) = single_node().await;
-    let admitted = node.admit(super::rig::member(2)).await.unwrap();
+    let admitted = node.admit(member(2)).await.unwrap();
     let last = node.key_entries().last().unwrap().id;
     let prev = Some(log_id(EntryId { term: 50, node: admitted, ..last }));
     let other = vote(50, admitted, true);

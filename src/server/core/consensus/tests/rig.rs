@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -62,23 +62,34 @@ pub struct Rig {
     /// How long it takes from now on to make a connection, in milliseconds.
     pub dial_ms: Arc<AtomicU64>,
     pub links: Arc<NarrowLinks>,
+    /// Whether the latest run of each node was killed.
+    killed: BTreeMap<u64, Arc<AtomicBool>>,
 }
 
-/// A network of nodes that are far from each other.
+/// The network of one run of a node, which may be far from the others.
 #[derive(Clone)]
-struct Distant(MemNet, Arc<AtomicU64>, Arc<NarrowLinks>);
+struct Distant {
+    net: MemNet,
+    dial_ms: Arc<AtomicU64>,
+    links: Arc<NarrowLinks>,
+    is_killed: Arc<AtomicBool>,
+}
 
 impl Net for Distant {
     type Stream = <MemNet as Net>::Stream;
     type Listener = <MemNet as Net>::Listener;
 
     async fn dial(&self, addr: &str) -> io::Result<Self::Stream> {
-        tokio::time::sleep(Duration::from_millis(self.1.load(Ordering::Relaxed))).await;
-        self.2.clone().carry(addr, self.0.dial(addr).await?).await
+        tokio::time::sleep(Duration::from_millis(self.dial_ms.load(Ordering::Relaxed))).await;
+        // The task of a link outlives a kill, and would deliver the requests that it has queued.
+        if self.is_killed.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::NetworkDown.into());
+        }
+        self.links.clone().carry(addr, self.net.dial(addr).await?).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<Self::Listener> {
-        self.0.listen(addr).await
+        self.net.listen(addr).await
     }
 }
 
@@ -116,6 +127,7 @@ impl Rig {
             timing,
             dial_ms: Arc::default(),
             links: Arc::default(),
+            killed: BTreeMap::new(),
         };
         rig.start(1).await.bootstrap().await.unwrap();
         for id in 2..=size {
@@ -136,7 +148,13 @@ impl Rig {
     /// Starts a node on its disk.
     pub async fn start(&mut self, id: u64) -> Node {
         let storage = self.open(id).healthy().unwrap();
-        let net = Distant(self.net.host(host(id)), self.dial_ms.clone(), self.links.clone());
+        let net = Distant {
+            net: self.net.host(host(id)),
+            dial_ms: self.dial_ms.clone(),
+            links: self.links.clone(),
+            is_killed: Arc::default(),
+        };
+        self.killed.insert(id, net.is_killed.clone());
         let (timing, snapshot_log_bytes) = (self.timing, self.snapshot_log_bytes);
         let payload_cache_bytes = self.payload_cache_bytes;
         let defaults = Options::new(member(id));
@@ -172,6 +190,7 @@ impl Rig {
 
     /// Cuts a node's power: the network resets, and what was not synced is gone.
     pub async fn kill(&mut self, id: u64) {
+        self.killed[&id].store(true, Ordering::Relaxed);
         self.net.crash(&host(id));
         let node = self.nodes.remove(&id).unwrap();
         let disk = self.disks[&id].crash(Keep::Nothing, id);
