@@ -242,9 +242,11 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
                     }
                     env.sleep(RETRY_PAUSE).await;
                 }
+                let stamp = clock_sync.clock.now();
+                let stamped_at = env.monotonic();
                 let batch = Batch {
                     tenure: Tenure(0),
-                    stamp: clock_sync.clock.now(),
+                    stamp,
                     commands: vec![Command::BeginTenure { node: me }],
                 };
                 let (tell, told) = oneshot::channel();
@@ -255,6 +257,8 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
                 if let Ok(EntryOutcome::Applied(replies)) = told.await
                     && let Some(Reply::TenureBegun { tenure }) = replies.first()
                 {
+                    // The entries of earlier leaders may have been applied only now.
+                    clock_sync.clock.resume(stamp, stamped_at);
                     return *tenure;
                 }
                 // openraft takes no entry until a majority has answered this leader.

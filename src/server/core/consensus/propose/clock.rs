@@ -91,6 +91,19 @@ impl Clock {
             (self.stamp, self.at) = (time, monotonic);
         }
     }
+
+    /// Regains the time since `stamp` was given. An entry that is applied late sets the clock to
+    /// its own timestamp, and so takes the wait off it.
+    fn resume(
+        &mut self,
+        stamp: Timestamp,
+        given_at: Duration,
+        monotonic: Duration,
+        wall: Duration,
+    ) {
+        let elapsed = micros(monotonic.saturating_sub(given_at));
+        self.catch_up(Timestamp(stamp.0.saturating_add(elapsed)), monotonic, wall);
+    }
 }
 
 /// A node's log clock, shared by the state machine and the proposer.
@@ -142,6 +155,11 @@ impl<E: Runtime> LogClock<E> {
     /// Jumps forward to `time`, if that is later than log time.
     pub fn catch_up(&self, time: Timestamp) {
         self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
+    }
+
+    /// Advances the clock to at least `stamp` plus the time since the monotonic time `given_at`.
+    pub(crate) fn resume(&self, stamp: Timestamp, given_at: Duration) {
+        self.lock().resume(stamp, given_at, self.env.monotonic(), self.env.wall());
     }
 
     /// Advances the clock to at least a timestamp from the log, and takes the log's offset.
@@ -204,6 +222,17 @@ mod tests {
             assert_eq!(stamp.0, micros(wall(formed)));
             clock.observe(stamp, formed + ms(1));
         }
+    }
+
+    #[test]
+    fn the_time_that_a_late_entry_takes_off_the_clock_is_regained() {
+        let mut clock = Clock::default();
+        clock.observe(Timestamp(5_000_000), ms(0));
+        let stamp = clock.now(ms(0), ms(5_000));
+        clock.observe(Timestamp(5_300_000), ms(2_000));
+        assert_eq!(clock.now(ms(2_000), ms(7_000)), Timestamp(5_300_000));
+        clock.resume(stamp, ms(0), ms(2_000), ms(7_000));
+        assert_eq!(clock.now(ms(2_000), ms(7_000)), Timestamp(7_000_000));
     }
 
     #[test]
