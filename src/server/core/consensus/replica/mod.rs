@@ -371,13 +371,16 @@ impl<E: RaftRuntime> Replica<E> {
         let payloads = &self.0.shared.payloads;
         let failure = self.0.shared.failure();
         let stopped = metrics.running_state.as_ref().err().map(|error| error.to_string());
-        let reported = metrics.local_committed.index().unwrap_or(0);
+        let applied = self.0.shared.read().applied();
+        // openraft reports a commit before the log is truncated and written for it. Its report is
+        // needed only for a snapshot, whose commit the log is not told.
+        let reported = metrics.local_committed.index().unwrap_or(0).min(applied);
         ReplicaStatus {
             role,
             term: metrics.current_term,
             leader: metrics.current_leader.map(NodeId),
             tenure: self.0.leadership.peek().tenure,
-            applied: self.0.shared.read().applied(),
+            applied,
             committed: reported.max(self.0.log_activity.committed()),
             committed_anywhere: metrics.cluster_committed.index().unwrap_or(0),
             last_log: metrics.last_log_index.unwrap_or(0),
