@@ -20,16 +20,19 @@ const REMOVAL_MAX_MS: u64 = 3_000;
 
 /// Spawns a task for each fault of the schedule. Each fault undoes itself.
 ///
-/// Returns the number of power cuts at a removal, and of full disks, that have not ended. The former can
-/// come seconds after their time in the schedule. Under the latter, nodes are up for moments only.
+/// Returns the number of faults that have not ended, and that a cluster with a leader can hide. A power
+/// cut at a removal can come seconds after its time in the schedule. With full disks, nodes are up for
+/// moments only. Behind links that stall, a leader is replaced only after seconds.
 pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) -> Arc<AtomicUsize> {
     let open_faults = Arc::new(AtomicUsize::new(0));
     // An edit must not be recorded as a fault, which would excuse duplicates.
     for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
         let open_faults = open_faults.clone();
-        let is_awaited =
-            matches!(timed.step, Step::CutPowerAtRemoval { .. } | Step::FullDisk { .. });
+        let is_awaited = matches!(
+            timed.step,
+            Step::CutPowerAtRemoval { .. } | Step::FullDisk { .. } | Step::StallLarge { .. }
+        );
         let count = usize::from(is_awaited);
         open_faults.fetch_add(count, Ordering::Relaxed);
         executor::spawn(async move {
