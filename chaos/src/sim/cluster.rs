@@ -406,6 +406,23 @@ impl Cluster {
         self.host(slot, |host| host.state = State::Retired);
     }
 
+    /// Stops the nodes whose removal was given up, and was committed nevertheless. A real node
+    /// asks the others when it misses its leader, but the simulation does not run that code.
+    pub fn retire_removed(&self) {
+        let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return };
+        let status = leader.status();
+        if status.committed < status.last_log {
+            return;
+        }
+        let members = leader.members();
+        for slot in self.slots() {
+            let is_leaving = self.host(slot, |host| host.standing) == Some(Standing::Leaving);
+            if is_leaving && members.iter().all(|info| info.member.id.0 != self.id(slot)) {
+                self.retire(slot);
+            }
+        }
+    }
+
     // Faults of hosts ----------------------------------------------------------------------------
 
     /// Changes something about a host's disk, for a down or running process alike.

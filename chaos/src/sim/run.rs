@@ -340,7 +340,11 @@ async fn settle(
     if let Some(jobs) = unique {
         jobs.judge(drain_max).await.map_err(|error| error.to_string())?;
     }
-    if !until(converge_max(cluster), || cluster.agrees()).await {
+    let members_agree = || {
+        cluster.retire_removed();
+        cluster.agrees()
+    };
+    if !until(converge_max(cluster), members_agree).await {
         return Err(format!("members do not agree: {}", cluster.describe()));
     }
     Ok(())
