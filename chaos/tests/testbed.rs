@@ -241,6 +241,21 @@ async fn a_power_cut_takes_what_was_not_synced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_disk_works_after_a_power_cut_during_which_another_namespace_had_it_mounted() {
+    let (_dir, testbed) = testbed(1, |options| options.disks = DiskKind::Ext4Images).await;
+    let Some(mut testbed) = permitted("ext4 images", testbed) else { return };
+    let mut other = tokio::process::Command::new("unshare")
+        .args(["--mount", "sh", "-c", "echo; sleep 1"])
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    other.stdout.take().unwrap().read_u8().await.unwrap();
+    testbed.power_cut(&[1]).await.unwrap();
+    assert_eq!(testbed.restart(1).await.unwrap(), State::Ready);
+    other.wait().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_shim_fails_syncs_and_shifts_the_clock() {
     let (_dir, testbed) = testbed(1, |options| options.shim = true).await;
     let mut testbed = testbed.unwrap();

@@ -18,6 +18,7 @@ const NO_LOG_FLUSH: u32 = 2;
 
 /// How long to retry an unmount, since a file may briefly be in use.
 const UNMOUNT_WITHIN: Duration = Duration::from_secs(10);
+const UNMOUNT_PAUSE: Duration = Duration::from_millis(20);
 
 /// Less than this is not worth filling.
 const BLOCK_BYTES: u64 = 4096;
@@ -79,8 +80,21 @@ impl Disk {
     /// Mounts the disk again after its power was cut; what was not synced is gone. Its processes
     /// must have ended.
     pub fn power_on(&self) -> Result<()> {
-        self.unmount()?;
-        self.mount()
+        let deadline = Instant::now() + UNMOUNT_WITHIN;
+        loop {
+            self.unmount()?;
+            self.mount()?;
+            // While another mount namespace has the old file system, a mount returns that one.
+            match File::open(&self.root).and_then(|root| root.sync_all()) {
+                Ok(()) => return Ok(()),
+                Err(_) if Instant::now() < deadline => std::thread::sleep(UNMOUNT_PAUSE),
+                Err(error) => bail!(
+                    "{} still fails after its power cut: {error}. End the containers and other \
+                     mount namespaces that began during this run",
+                    self.root.display()
+                ),
+            }
+        }
     }
 
     /// Leaves only `leave` bytes free.
@@ -189,7 +203,7 @@ pub fn unmount_patiently(root: &Path) -> Result<()> {
         match unmount(root, UnmountFlags::empty()) {
             Ok(()) | Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOENT) => return Ok(()),
             Err(rustix::io::Errno::BUSY) if Instant::now() < deadline => {
-                std::thread::sleep(Duration::from_millis(20));
+                std::thread::sleep(UNMOUNT_PAUSE);
             }
             Err(error) => {
                 return Err(error).with_context(|| format!("unmount {}", root.display()));
