@@ -54,7 +54,7 @@ impl Clock {
     /// The newest timestamp from the log plus the time since, which no wall clock has affected.
     fn by_log(&self, monotonic: Duration) -> Option<Timestamp> {
         let (stamp, at) = self.logged?;
-        Some(Timestamp(stamp.0.saturating_add(micros(monotonic.saturating_sub(at)))))
+        Some(advanced(stamp, at, monotonic))
     }
 
     /// Goes back to `time`, if that is earlier, but not to before the log's newest timestamp.
@@ -101,8 +101,7 @@ impl Clock {
         monotonic: Duration,
         wall: Duration,
     ) {
-        let elapsed = micros(monotonic.saturating_sub(given_at));
-        self.catch_up(Timestamp(stamp.0.saturating_add(elapsed)), monotonic, wall);
+        self.catch_up(advanced(stamp, given_at, monotonic), monotonic, wall);
     }
 }
 
@@ -130,6 +129,11 @@ impl<E: Runtime> LogClock<E> {
     /// This node's wall-clock time.
     pub fn wall(&self) -> Timestamp {
         Timestamp(micros(self.env.wall()))
+    }
+
+    /// This node's monotonic time.
+    pub(crate) fn monotonic(&self) -> Duration {
+        self.env.monotonic()
     }
 
     /// The log time that a wall time stands for.
@@ -168,6 +172,11 @@ impl<E: Runtime> LogClock<E> {
         clock.offset = offset;
         clock.observe(stamp, self.env.monotonic());
     }
+}
+
+/// What a clock that showed `time` at the monotonic time `then` shows at `now`.
+pub(super) fn advanced(time: Timestamp, then: Duration, now: Duration) -> Timestamp {
+    Timestamp(time.0.saturating_add(micros(now.saturating_sub(then))))
 }
 
 fn micros(duration: Duration) -> u64 {

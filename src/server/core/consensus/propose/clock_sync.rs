@@ -14,7 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::types::Timestamp;
 
-use super::clock::LogClock;
+use super::clock::{LogClock, advanced};
 use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
 use crate::core::consensus::peer::links::{LinkKind, Links};
@@ -90,14 +90,16 @@ impl<E: RaftRuntime> ClockSync<E> {
         let ask = async |member: &Member| {
             let link = self.links.get(member, LinkKind::Heartbeat);
             match link.call(&Request::Time, Vec::new(), ttl).await {
-                Ok((Response::Time(said), _)) => Some(said),
+                Ok((Response::Time(said), _)) => Some((said, self.clock.monotonic())),
                 _ => None,
             }
         };
         let answers = join_all(others.filter_map(|id| membership.get_node(&id)).map(ask)).await;
+        // The early answers have aged during the wait for the last one.
+        let now = self.clock.monotonic();
+        let said = answers.into_iter().flatten().map(|(time, then)| advanced(time, then, now));
         let own = std::iter::once(self.clock.wall());
-        agreed(own.chain(answers.into_iter().flatten()).collect(), voters)
-            .map(|wall| self.clock.log_time(wall))
+        agreed(own.chain(said).collect(), voters).map(|wall| self.clock.log_time(wall))
     }
 }
 
