@@ -200,7 +200,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Hands leadership to `to`, or to the responsive voter with the longest log. Returns the new
     /// leader, which may be another node if elections race. Fails with [`MembershipError::Behind`]
-    /// if no other node leads in time.
+    /// if no other node leads in time, and at once if this node is elected again.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
         self.check_leading()?;
         let me = self.me();
@@ -221,14 +221,25 @@ impl<E: RaftRuntime> Replica<E> {
         }
         let _prepared = self.preparation().run(self.env()).await;
         self.check_leading()?;
+        let mut leadership = self.leadership();
+        let term = leadership.peek().term;
         let started = self.raft().trigger().transfer_leader(target.0).await;
         started.map_err(|error| MembershipError::Failed(error.to_string()))?;
-        let mut leadership = self.leadership();
-        let gone =
-            leadership.wait_for(|seen| seen.leader.as_ref().is_some_and(|leader| leader.id != me));
+        // A node that is prepared delivers nothing, so it must not wait on in a new tenure.
+        let elected = leadership.wait_for(|seen| {
+            let leads_again = seen.term > term && seen.tenure.is_some();
+            leads_again || seen.leader.as_ref().is_some_and(|leader| leader.id != me)
+        });
         tokio::select! { biased;
-            seen = gone => {
-                Ok(seen.and_then(|seen| seen.leader).map_or(target, |leader| leader.id))
+            seen = elected => {
+                let leader = seen.and_then(|seen| seen.leader).map_or(target, |leader| leader.id);
+                if leader == me {
+                    return Err(MembershipError::Failed(format!(
+                        "node {target} has not taken over, and node {me} was elected again; \
+                         check that node {target} reaches the other nodes"
+                    )));
+                }
+                Ok(leader)
             }
             () = self.env().sleep(time_max) => {
                 Err(MembershipError::Behind { node: target, seconds: time_max.as_secs() })
