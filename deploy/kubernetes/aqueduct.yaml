@@ -109,7 +109,7 @@ spec:
               app.kubernetes.io/name: aqueduct
       containers:
         - name: aqueduct
-          image: aqueduct:0.5.0
+          image: aqueduct:0.6.0
           resources:
             limits:
               memory: 1Gi

@@ -24,7 +24,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: aqueduct
-      image: aqueduct:0.5.0
+      image: aqueduct:0.6.0
       resources:
         limits:
           memory: 1Gi
