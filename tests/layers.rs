@@ -19,6 +19,7 @@ const LAYERS: &[&[&str]] = &[
         "trace_context",
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
+    &["clock"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
     &["pager"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],

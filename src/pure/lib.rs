@@ -6,6 +6,7 @@
 //! This crate is internal and may change in any release. Programs depend on `aqueduct`.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+pub mod clock;
 #[doc(hidden)]
 pub mod compat;
 pub mod dispatch;

@@ -5,17 +5,14 @@
 //! index of that entry identifies the tenure. The tenure is published once the entry is applied
 //! locally, and withdrawn as soon as leadership or the quorum is lost.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
-use crate::core::machine::{Batch, Command, Reply};
 use crate::support::env::WatchSender;
 use crate::support::log::{info, warn};
 use crate::support::planted::{Bug, planted};
@@ -23,19 +20,14 @@ use crate::types::{NodeId, Tenure};
 
 use super::failure_detector::FailureDetector;
 use super::participation::LeaderContact;
+use super::tenure::NewLeader;
 use super::timeouts::Timeouts;
 use crate::core::consensus::member::{Leadership, Member};
 use crate::core::consensus::peer::addresses::Addresses;
-use crate::core::consensus::propose::clock_sync::ClockSync;
-use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter, Proposer};
+use crate::core::consensus::propose::proposer::Proposer;
 use crate::core::consensus::raft::config::{RaftRuntime, RaftVote};
-use crate::core::consensus::raft::instance::{Raft, RaftWriter, server_changed};
+use crate::core::consensus::raft::instance::{Raft, server_changed};
 use crate::core::consensus::raft::log_activity::LogActivity;
-
-/// Pause before a leader tries again to begin its tenure.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How often a leader whose time is behind asks the voters for theirs, before it serves without.
-const CLOCK_ATTEMPTS: u32 = 10;
 
 /// openraft's leadership state at one moment.
 #[derive(Clone, PartialEq)]
@@ -75,7 +67,7 @@ pub(crate) struct LeadershipMonitor<E: RaftRuntime> {
     pub me: NodeId,
     pub raft: Raft<E>,
     pub proposer: Proposer,
-    pub clock_sync: ClockSync<E>,
+    pub new_leader: NewLeader<E>,
     pub publisher: WatchSender<Leadership>,
     pub addresses: Addresses,
     pub detector: FailureDetector,
@@ -86,14 +78,12 @@ pub(crate) struct LeadershipMonitor<E: RaftRuntime> {
     pub env: E,
 }
 
-type TenureStart = Pin<Box<dyn Future<Output = Tenure> + Send>>;
-
 impl<E: RaftRuntime> LeadershipMonitor<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let mut metrics = self.raft.server_metrics();
         let mut held: Option<RaftVote> = None;
-        let mut beginning: Option<TenureStart> = None;
+        let mut beginning = None;
         let mut member = false;
         let mut dead_leader = self.detector.watch();
         let mut joint_until = Duration::ZERO;
@@ -105,7 +95,7 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
                     self.proposer.close(view.leader.clone());
                 }
                 held = view.leading;
-                beginning = held.map(|_| self.begin());
+                beginning = held.map(|_| self.new_leader.clone().begin_tenure().boxed());
                 self.publish(&view, None);
                 if planted(Bug::ServesBeforeTenure) && held.is_some() {
                     let tenure = self.next_tenure();
@@ -227,54 +217,6 @@ impl<E: RaftRuntime> LeadershipMonitor<E> {
     fn next_tenure(&self) -> Tenure {
         let last = self.raft.metrics().borrow_watched().last_log_index;
         Tenure(last.map_or(0, |index| index + 1))
-    }
-
-    /// Proposes `BeginTenure` until it is applied. The future is dropped when leadership is lost.
-    fn begin(&self) -> TenureStart {
-        let (me, env, clock_sync) = (self.me, self.env.clone(), self.clock_sync.clone());
-        let writer = RaftWriter(self.raft.clone(), self.timeouts.clone());
-        Box::pin(async move {
-            loop {
-                // After a partition, the time is behind and some connections are not back yet.
-                for _ in 0..CLOCK_ATTEMPTS {
-                    if clock_sync.catch_up().await {
-                        break;
-                    }
-                    env.sleep(RETRY_PAUSE).await;
-                }
-                let stamp = clock_sync.clock.now();
-                let stamped_at = env.monotonic();
-                let batch = Batch {
-                    tenure: Tenure(0),
-                    stamp,
-                    commands: vec![Command::BeginTenure { node: me }],
-                };
-                let (tell, told) = oneshot::channel();
-                let answer = move |outcome| {
-                    let _ = tell.send(outcome);
-                };
-                writer.write(batch.encode(), answer).await;
-                if let Ok(EntryOutcome::Applied(replies)) = told.await
-                    && let Some(Reply::TenureBegun { tenure }) = replies.first()
-                {
-                    // The entries of earlier leaders may have been applied only now.
-                    clock_sync.clock.resume(stamp, stamped_at);
-                    return *tenure;
-                }
-                // openraft takes no entry until a majority has answered this leader.
-                let mut metrics = writer.0.metrics();
-                let first_answer = async {
-                    let before = metrics.borrow_and_update().last_quorum_acked.is_some();
-                    while !before && metrics.changed().await.is_ok() {
-                        if metrics.borrow_and_update().last_quorum_acked.is_some() {
-                            return;
-                        }
-                    }
-                    std::future::pending().await
-                };
-                tokio::select! { biased; () = first_answer => {}, () = env.sleep(RETRY_PAUSE) => {} }
-            }
-        })
     }
 
     /// Completes a joint configuration left behind by a leader of release 0.3.0 or earlier. A

@@ -9,5 +9,6 @@ pub mod participation;
 pub mod preparation;
 mod samples;
 pub mod stall;
+pub mod tenure;
 pub mod timeouts;
 pub mod timer;

@@ -8,10 +8,10 @@ use crate::core::consensus::disk::monitor::{DiskMonitor, SpaceOptions};
 use crate::core::consensus::disk::space::DiskSpace;
 use crate::core::consensus::election::failure_detector::DetectorTask;
 use crate::core::consensus::election::leadership::LeadershipMonitor;
+use crate::core::consensus::election::tenure::NewLeader;
 use crate::core::consensus::member::Leadership;
 use crate::core::consensus::payload::repair::Repairer;
 use crate::core::consensus::peer::dial::Dialer;
-use crate::core::consensus::propose::clock_sync::ClockSync;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::snapshot::erasure::Eraser;
 use crate::core::consensus::snapshot::policy::SnapshotScheduler;
@@ -94,15 +94,17 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The monitor runs for as long as openraft does, and the replica stops with it.
     pub(super) fn spawn_leadership_monitor(&self, publisher: WatchSender<Leadership>) {
-        let clock_sync = ClockSync {
+        let new_leader = NewLeader {
+            me: self.me(),
             raft: self.0.raft.clone(),
             links: self.0.links.clone(),
             timeouts: self.0.timeouts.clone(),
             clock: self.0.clock.clone(),
+            env: self.0.env.clone(),
         };
         let monitor = LeadershipMonitor {
             me: self.me(),
-            clock_sync,
+            new_leader,
             publisher,
             raft: self.0.raft.clone(),
             proposer: self.0.proposer.clone(),
