@@ -12,13 +12,13 @@ pub mod access {
 }
 
 pub mod bridge {
-    pub use crate::adapters::bridge::{BridgeStatus, Handle, Options, StatusTable, supervise};
+    pub use crate::adapters::bridge::{BridgeStatus, Handle, StatusTable};
 }
 
 pub mod consensus {
     pub use crate::core::consensus::{
         ClientRoute, LEADER_WAIT, Member, Options, Pace, ProposeError, RaftRuntime, Replica,
-        SpaceOptions, StartError, offline, route, serve_peer, start,
+        SpaceOptions, StartError, offline, route, serve_peer,
     };
 }
 
@@ -28,7 +28,7 @@ pub mod cron {
 }
 
 pub mod delivery {
-    pub use crate::core::delivery::{BestEffort, Handle, ProxyStats, start};
+    pub use crate::core::delivery::{Handle, ProxyStats};
 }
 
 /// For the targets in `fuzz/`.
@@ -57,21 +57,13 @@ pub mod machine {
 }
 
 pub mod node {
+    pub use crate::node::assembly::{BridgeAccess, Node, Options, Unanswered};
     pub use crate::node::health::{DISK_FULL, DISK_SHORT};
-    pub use crate::node::journal::run as run_journal;
     pub use crate::node::listeners::LISTENERS;
 
     pub mod notify {
         pub use crate::node::notify::*;
     }
-}
-
-pub mod relay {
-    pub use crate::adapters::relay::{RELAYED_WAIT, Relay};
-}
-
-pub mod session {
-    pub use crate::core::session::{Options, Refusals, SubscriberCount, Suppliers, serve};
 }
 
 pub mod storage {

@@ -367,19 +367,13 @@ impl Cluster {
 
     /// Stops a process gracefully.
     pub async fn stop(&self, slot: Slot) {
-        let Some(replica) = self.replica(slot) else { return };
-        if replica.leadership().peek().tenure.is_some() && replica.members().len() > 1 {
-            let transfer = replica.transfer(None);
-            tokio::select! { biased;
-                _ = transfer => {}
-                () = executor::sleep(Duration::from_secs(2)) => {}
-            }
-        }
-        self.host(slot, |host| {
-            if let State::Up(process) = &host.state {
-                process.goodbye.set(true);
-            }
+        let running = self.host(slot, |host| match &host.state {
+            State::Up(process) => Some(process.node.clone()),
+            _ => None,
         });
+        let Some(node) = running.flatten() else { return };
+        let _prepared = node.hand_over().await;
+        node.end_sessions();
         executor::sleep(Duration::from_millis(20)).await;
         self.kill(slot, Left::Everything, false);
     }

@@ -100,9 +100,11 @@ impl Cluster {
     }
 }
 
-/// Paths of all files except the ballast.
+/// Paths of all files except the ballast and the two hints, whose damage a node ignores.
 fn counting(disk: &MemDisk) -> impl Iterator<Item = String> {
-    disk.paths().into_iter().filter(|path| path != BALLAST)
+    disk.paths()
+        .into_iter()
+        .filter(|path| ![BALLAST, "committed", "members"].contains(&path.as_str()))
 }
 
 /// Whether the high-water mark is above the purge floor.

@@ -100,9 +100,9 @@ pub fn run(
         sqs_account: context.settings.effective_sqs_account().into(),
         log: services.access.log.clone(),
         connections: services.access.connections.clone(),
-        cluster: services.identity.cluster,
+        cluster: services.node.identity.cluster,
         version_max: config.protocol_version_max,
-        event_bytes_max: services.sessions.event_bytes_max,
+        event_bytes_max: services.node.sessions.event_bytes_max,
         connections_max: context.http_connections_max(),
         without_token: without_token(config),
         authenticator: Box::new(Tokens { services, current: context.ports.credentials.current() }),
@@ -152,7 +152,7 @@ impl Authenticator for Tokens {
     }
 
     fn access_key(&self, id: &str) -> Option<Arc<KeyRecord>> {
-        self.services.replica.read(|machine| machine.access_key(id).cloned())
+        self.services.node.replica.read(|machine| machine.access_key(id).cloned())
     }
 
     fn origins(&self) -> AllowedOrigins {
@@ -160,7 +160,7 @@ impl Authenticator for Tokens {
     }
 
     fn catch_up(&self) -> BoxFuture<'_, ()> {
-        let replica = &self.services.replica;
+        let replica = &self.services.node.replica;
         let applied = async move {
             let last = replica.status().last_log;
             while replica.status().applied < last {

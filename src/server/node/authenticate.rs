@@ -24,9 +24,9 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 pub async fn review_periodically<N: Net>(services: Arc<Services<N>>) {
     let access = &services.access;
     loop {
-        services.env.sleep(REVIEW_EVERY).await;
+        services.node.env.sleep(REVIEW_EVERY).await;
         access.connections.review(&|token| services.admin_context.principal(token));
-        access.connections.set_shared(services.replica.read(|machine| machine.is_shared()));
+        access.connections.set_shared(services.node.replica.read(|machine| machine.is_shared()));
         access.log.flush();
     }
 }
@@ -89,12 +89,12 @@ impl<N: Net> Services<N> {
             ClientRoute::Here => return known().ok_or_else(unknown_member_cluster),
             ClientRoute::Elsewhere(leader) => leader,
         };
-        self.relay().verify(&self.env, &leader, hello).await?;
-        let until = self.env.monotonic() + CATCH_UP_MAX;
-        while self.env.monotonic() < until {
+        self.node.relay().verify(&self.node.env, &leader, hello).await?;
+        let until = self.node.env.monotonic() + CATCH_UP_MAX;
+        while self.node.env.monotonic() < until {
             match known() {
                 Some(principal) => return Ok(principal),
-                None => self.env.sleep(CATCH_UP_PAUSE).await,
+                None => self.node.env.sleep(CATCH_UP_PAUSE).await,
             }
         }
         let message = "this node is too far behind the leader to verify the token";

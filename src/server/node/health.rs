@@ -151,7 +151,7 @@ impl<N: Net> LocalNode for Health<N> {
             return "stopping".into();
         }
         match self.services() {
-            Ok(services) if services.replica.room().short => DISK_SHORT.into(),
+            Ok(services) if services.node.replica.room().short => DISK_SHORT.into(),
             _ => self.0.memory.state().unwrap_or_else(|| "healthy".into()),
         }
     }
@@ -184,7 +184,7 @@ impl<N: Net> HealthSource for Health<N> {
             return Err("stopping".into());
         }
         let services = self.services()?;
-        let (replica, outage) = (&services.replica, self.0.outage.lock().clone());
+        let (replica, outage) = (&services.node.replica, self.0.outage.lock().clone());
         if let Some(stall) = replica.stall() {
             return Err(stall.to_string());
         }
@@ -205,15 +205,15 @@ impl<N: Net> HealthSource for Health<N> {
             sample.gauge("up", "Whether the node takes part.", self.services().is_ok().into());
             sample.gauge("ready", "Whether /readyz answers 200.", self.ready().is_ok().into());
             let short = match self.services() {
-                Ok(services) => services.replica.room().short,
+                Ok(services) => services.node.replica.room().short,
                 Err(why) => why.starts_with(DISK_FULL),
             };
             sample.gauge("disk_short", "Whether the disk has too little room.", short.into());
             let mut state = None;
             if let Ok(services) = self.services() {
-                let timings = services.replica.timings();
+                let timings = services.node.replica.timings();
                 super::handover::metrics(&self.0.handover, &timings, &mut sample);
-                timing_metrics(&services.replica, &mut sample);
+                timing_metrics(&services.node.replica, &mut sample);
                 super::clock::metrics(&services.admin_context, &mut sample);
                 self.0.comparison.metrics(&mut sample);
                 self.0.memory.metrics(&mut sample);
@@ -264,12 +264,12 @@ impl<N: Net> Services<N> {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
         self.connection_metrics(sample);
-        let stats = self.sessions.delivery.stats(Vec::new()).await;
+        let stats = self.node.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
     }
 
     fn replica_metrics(&self, sample: &mut Sample) {
-        let status = self.replica.status();
+        let status = self.node.replica.status();
         let snapshots = status.snapshots;
         sample.gauge(
             "leader",
@@ -289,10 +289,10 @@ impl<N: Net> Services<N> {
         ] {
             sample.gauge(name, help, value as f64);
         }
-        let refused = self.replica.lacks_room().is_some();
+        let refused = self.node.replica.lacks_room().is_some();
         let help = "Whether this leader refuses publishes for want of disk space.";
         sample.gauge("publishes_refused", help, refused.into());
-        let slowed = self.replica.suppliers_slowed().as_secs_f64();
+        let slowed = self.node.replica.suppliers_slowed().as_secs_f64();
         let help = "Time in which this leader slowed the suppliers, so that a node caught up.";
         sample.counter("suppliers_slowed_seconds", help, slowed);
         for (name, help, value) in [

@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::consensus::Replica;
+use futures::FutureExt;
+
+use crate::core::consensus::{RaftRuntime, Replica};
 use crate::core::storage::StorageError;
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::support::env::{Runtime, TokioRuntime};
 use crate::support::log::warn;
 
 const PATH: &str = "members";
@@ -21,18 +22,14 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Keeps the file up to date until dropped.
-pub async fn save_periodically(
-    replica: Replica<TokioRuntime>,
-    disk: Arc<dyn Disk>,
-    env: TokioRuntime,
-) {
+pub async fn save_periodically<E: RaftRuntime>(replica: Replica<E>, disk: Arc<dyn Disk>, env: E) {
     let (mut written, mut warned) = (String::new(), false);
     loop {
         let others = replica.members().into_iter().filter(|info| info.member.id != replica.me());
         let text: String = others.map(|info| info.member.peer_addr + "\n").collect();
         if text != written && !text.is_empty() {
             let (disk, bytes) = (disk.clone(), text.clone());
-            match env.blocking(move || disk.replace(PATH, bytes.as_bytes())).await {
+            match env.blocking(move || disk.replace(PATH, bytes.as_bytes())).boxed().await {
                 Some(Err(_)) if warned => {}
                 Some(Err(error)) => {
                     warn!(%error, "cannot save the members' addresses; retrying");

@@ -60,21 +60,11 @@ impl Handle {
 }
 
 /// Runs until it is dropped.
-pub async fn watch(
+pub async fn measure(
     replica: Replica<TokioRuntime>,
     best_effort: Transient,
     credentials: Credentials,
     handle: Handle,
-) {
-    let measuring = measure(&replica, &best_effort, &credentials, &handle);
-    tokio::join!(measuring, replica.watch_memory_of_voters());
-}
-
-async fn measure(
-    replica: &Replica<TokioRuntime>,
-    best_effort: &Transient,
-    credentials: &Credentials,
-    handle: &Handle,
 ) {
     let mut threshold = None;
     let mut state = None;

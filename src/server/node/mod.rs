@@ -1,13 +1,13 @@
 //! A server node: its settings, the startup and shutdown of its components, and its health.
 //!
 //! [`Server`] runs a node with its [`Settings`]. The components of the other modules are wired together
-//! here. To read the source, start at `supervisor.rs`, then `serving.rs`.
+//! here. To read the source, start at `supervisor.rs`, then `serving.rs` and `assembly`.
 
 mod accept;
 mod api;
+pub(crate) mod assembly;
 mod authenticate;
 mod clock;
-mod committed;
 mod comparison;
 mod compat;
 pub mod config;
@@ -23,7 +23,6 @@ pub(crate) mod health;
 mod hosts;
 mod http;
 mod join;
-pub(crate) mod journal;
 mod known_peers;
 mod leaderless;
 pub(crate) mod listeners;

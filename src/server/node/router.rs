@@ -9,12 +9,11 @@ use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use super::accept::{Connection, ConnectionHandler};
+use super::assembly::{Node, welcome};
 use super::pacing::{Direction, Pacers};
 use crate::adapters::http::sqs;
-use crate::adapters::relay::{RELAYED_WAIT, Relay};
 use crate::core::access::{Access, Client, Kind, Principal};
-use crate::core::consensus::{ClientRoute, Member, Replica, route, serve_peer};
-use crate::core::delivery::BestEffort;
+use crate::core::consensus::{ClientRoute, Member, serve_peer};
 use crate::core::session;
 use crate::core::storage::Identity;
 use crate::operations::admin::{AdminContext, AdminHandler, Caller, UnavailableHandler};
@@ -24,7 +23,7 @@ use crate::support::version;
 use crate::transport::{ByteStream, Net, Stream, reunite, split};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
-use crate::wire::{ClientOrigin, Greeting, Hello, Service, Welcome};
+use crate::wire::{ClientOrigin, Greeting, Service};
 use aqueduct_client::unstable::{RequestHandler, serve_requests};
 
 /// How long admin requests in progress may continue when the node stops.
@@ -32,12 +31,8 @@ pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
 
 /// The components that serve a node's connections.
 pub struct Services<N> {
-    pub identity: Identity,
-    pub replica: Replica<TokioRuntime>,
-    pub sessions: session::Options<BestEffort<Replica<TokioRuntime>>, TokioRuntime>,
-    pub relay: Relay<N>,
+    pub node: Node<N, TokioRuntime>,
     pub admin_context: AdminContext<N>,
-    pub env: TokioRuntime,
     pub connections: ConnectionCounts,
     /// At this many sessions, relayed clients are refused: they share the peer port with the
     /// members.
@@ -84,7 +79,7 @@ impl<N> Clone for Router<N> {
 
 impl<N: Net> ConnectionHandler for Router<N> {
     fn cluster(&self) -> Option<ClusterId> {
-        Some(self.0.identity.cluster)
+        Some(self.0.node.identity.cluster)
     }
 
     fn receive(&self, connection: Connection<Stream>) -> BoxFuture<'_, ()> {
@@ -107,11 +102,6 @@ impl<N: Net> ConnectionHandler for Router<N> {
 }
 
 impl<N: Net> Services<N> {
-    /// The relay, with the cluster token of now.
-    pub(super) fn relay(&self) -> Relay<N> {
-        Relay { token: self.replica.token(), ..self.relay.clone() }
-    }
-
     async fn serve_client<S: ByteStream + Sync>(&self, connection: Connection<S>) {
         let client = match self.authenticate(&connection).await {
             Ok(client) => client,
@@ -136,44 +126,32 @@ impl<N: Net> Services<N> {
             Err(rejection) => return connection.refuse(rejection).await,
         };
         let _counted = ConnectionGuard::of(&self.connections.relayed);
-        let (relay, leadership) = (self.relay(), self.replica.leadership());
         let Some(connection) = self.paced(connection, Some(leader.id), Direction::Read) else {
             return;
         };
         let client = (connection.hello, connection.reader, connection.writer);
-        let mut shutdown = self.sessions.shutdown.clone();
         tokio::select! { biased;
-            _ = shutdown.wait_for(|shutdown| *shutdown) => {}
             _ = registration.closed() => {}
-            () = relay.carry_from(&self.env, &leadership, leader, client, Some(&origin)) => {}
+            () = self.node.relay_to(leader, client, &origin) => {}
         }
     }
 
-    /// Serves a client that another node relayed; it is never relayed a second time. Waits briefly,
-    /// because the other node may learn of this node's election before its tenure begins.
+    /// Serves a client that another node relayed.
     async fn serve_relayed<S: ByteStream + Sync>(&self, connection: Connection<S>) {
-        if let Some(rejection) = self.overload() {
-            return connection.refuse(rejection).await;
-        }
-        match route(&self.env, &self.replica.leadership(), RELAYED_WAIT).await {
-            Ok(ClientRoute::Here) => match self.overload() {
-                // Check again: many clients may have waited for the tenure to begin.
-                Some(rejection) => connection.refuse(rejection).await,
-                None => match self.authenticate(&connection).await {
-                    Ok(client) => {
-                        let relay = connection.hello.node;
-                        if let Some(connection) = self.paced(connection, relay, Direction::Write) {
-                            self.serve_session(connection, client).await;
-                        }
-                    }
-                    Err(rejection) => connection.refuse(rejection).await,
-                },
-            },
-            Ok(ClientRoute::Elsewhere(leader)) => {
-                let message = format!("node {} does not lead, but {leader}", self.identity.node);
-                connection.refuse(Rejection::new(Code::NoLeader, message).hint("try again")).await;
-            }
-            Err(rejection) => connection.refuse(rejection).await,
+        let admitted = async {
+            self.check_session_limit()?;
+            self.node.admit_relayed().await?;
+            // Check again: many clients may have waited for the tenure to begin.
+            self.check_session_limit()?;
+            self.authenticate(&connection).await
+        };
+        let client = match admitted.await {
+            Ok(client) => client,
+            Err(rejection) => return connection.refuse(rejection).await,
+        };
+        let relay = connection.hello.node;
+        if let Some(connection) = self.paced(connection, relay, Direction::Write) {
+            self.serve_session(connection, client).await;
         }
     }
 
@@ -186,7 +164,7 @@ impl<N: Net> Services<N> {
     ) -> Option<Connection<Stream>> {
         let Connection { hello, reader, writer, from, listener, adapter, origin } = connection;
         let stream = Stream::local_for(reunite(reader, writer).ok()?, adapter);
-        let stream = match to.and_then(|to| self.pacers.to(to, &self.replica)) {
+        let stream = match to.and_then(|to| self.pacers.to(to, &self.node.replica)) {
             Some(pacer) => Stream::local_for(pacer.pace(stream, direction), adapter),
             None => stream,
         };
@@ -194,22 +172,22 @@ impl<N: Net> Services<N> {
         Some(Connection { hello, reader, writer, from, listener, adapter, origin })
     }
 
-    /// The refusal for a relayed client, if this node is at its session limit.
-    fn overload(&self) -> Option<Rejection> {
-        let sessions = self.connections.sessions.load(Ordering::Relaxed);
-        (sessions >= self.sessions_max as u64).then(|| {
-            let most = self.access.connections.largest_share(Kind::Data);
-            let message = format!("the leader has {} clients{most}", self.sessions_max);
-            Rejection::new(Code::Overloaded, message).hint("share connections between clients")
-        })
+    /// Refuses a relayed client if this node is at its session limit.
+    fn check_session_limit(&self) -> Result<(), Rejection> {
+        if self.connections.sessions.load(Ordering::Relaxed) < self.sessions_max as u64 {
+            return Ok(());
+        }
+        let most = self.access.connections.largest_share(Kind::Data);
+        let message = format!("the leader has {} clients{most}", self.sessions_max);
+        Err(Rejection::new(Code::Overloaded, message).hint("share connections between clients"))
     }
 
     /// Runs `served`, but for no longer than [`ADMIN_GRACE`] once the node stops.
     async fn until_shutdown(&self, served: impl Future<Output = ()>) {
-        let mut shutdown = self.sessions.shutdown.clone();
+        let mut shutdown = self.node.sessions.shutdown.clone();
         let over = async {
             shutdown.wait_for(|shutdown| *shutdown).await;
-            self.env.sleep(ADMIN_GRACE).await;
+            self.node.env.sleep(ADMIN_GRACE).await;
         };
         tokio::select! { biased;
             () = served => {}
@@ -225,14 +203,13 @@ impl<N: Net> Services<N> {
         };
         let _counted = ConnectionGuard::of(&self.connections.sessions);
         let event_bytes_max = self.event_bytes_max(&connection);
-        let sessions = session::Options { event_bytes_max, ..self.sessions.clone() };
-        let Some(connection) = self.welcome(connection).await else { return };
-        let Connection { hello, mut reader, mut writer, from, .. } = connection;
-        reader.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
-        writer.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
+        let Connection { hello, reader, writer, from, .. } = connection;
+        let client = hello.name.clone();
         let caller = Some(session::Caller { registration, log: self.access.log.clone() });
-        let end = session::serve_as(reader, writer, &hello, caller, sessions).await;
-        debug!(from, client = hello.name, ?end, "a session ended");
+        let session = self.node.serve_session((hello, reader, writer), caller, event_bytes_max);
+        if let Some(end) = session.await {
+            debug!(from, client, ?end, "a session ended");
+        }
     }
 
     async fn serve_admin<S: ByteStream + Sync>(&self, connection: Connection<S>) {
@@ -258,7 +235,7 @@ impl<N: Net> Services<N> {
         let closed = async {
             registration.closed().await;
             // Each request is decided anew, so those in progress may still be answered.
-            self.env.sleep(ADMIN_GRACE).await;
+            self.node.env.sleep(ADMIN_GRACE).await;
         };
         tokio::select! { biased;
             () = run_admin_rpc(connection, handler) => {}
@@ -268,7 +245,7 @@ impl<N: Net> Services<N> {
 
     async fn accept_peer<S: ByteStream>(&self, connection: Connection<S>) {
         let caller = connection.hello.node;
-        if caller.is_none() || caller == Some(self.identity.node) {
+        if caller.is_none() || caller == Some(self.node.identity.node) {
             let message = match caller {
                 Some(node) => format!("node {node} has connected to itself"),
                 None => "a peer's hello must include its node id".to_string(),
@@ -284,7 +261,7 @@ impl<N: Net> Services<N> {
             self.access.log.refused(None, &from, "consensus", &refusal);
             return;
         }
-        let served = serve_peer(self.replica.clone(), &hello, reader, writer).await;
+        let served = serve_peer(self.node.replica.clone(), &hello, reader, writer).await;
         if let Err(error) = served {
             debug!(peer = hello.name, %error, "a peer connection ended badly");
         }
@@ -295,43 +272,14 @@ impl<N: Net> Services<N> {
         let adapter =
             connection.origin.as_ref().map_or(connection.adapter, |origin| &origin.adapter);
         let header = if adapter == sqs::NAME { sqs::HEADER_BYTES_MAX } else { 0 };
-        (self.sessions.event_bytes_max + header).min(limits::EVENT_BYTES_CEILING)
+        (self.node.sessions.event_bytes_max + header).min(limits::EVENT_BYTES_CEILING)
     }
 
     /// Sends the welcome; `None` if the connection is lost.
     async fn welcome<S: ByteStream>(&self, mut connection: Connection<S>) -> Option<Connection<S>> {
-        let leader = self.replica.leadership().peek().tenure.is_some();
-        let event_bytes_max = self.event_bytes_max(&connection) as u32;
-        let welcome = welcome(
-            &connection.hello,
-            &self.identity,
-            leader,
-            event_bytes_max,
-            self.replica.protocol_version(),
-        );
-        let frame = Greeting::Welcome(welcome).encode().into();
-        connection.writer.write([frame]).await.ok()?;
+        let event_bytes_max = self.event_bytes_max(&connection);
+        self.node.send_welcome(&connection.hello, &mut connection.writer, event_bytes_max).await?;
         Some(connection)
-    }
-}
-
-/// The answer to an accepted hello.
-pub fn welcome(
-    hello: &Hello,
-    identity: &Identity,
-    leader: bool,
-    event_bytes_max: u32,
-    newest: u16,
-) -> Welcome {
-    Welcome {
-        version: hello.version(),
-        cluster: identity.cluster,
-        node: identity.node,
-        incarnation: identity.incarnation,
-        leader,
-        event_bytes_max,
-        lane_in_flight_max: limits::LANE_IN_FLIGHT_MAX as u32,
-        newest,
     }
 }
 

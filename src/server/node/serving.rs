@@ -15,8 +15,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::accept::{Handler, Requires};
+use super::assembly::{self, BridgeAccess, Node};
 use super::context::{NodeContext, RunOutcome};
-use super::copy::{self, CopyCheck, GatedNetwork};
+use super::copy::{self, CopyCheck};
 use super::error::NodeError;
 use super::formation::restored::{RestoreCheck, Rival};
 use super::formation::second_cluster;
@@ -29,23 +30,16 @@ use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services, unavailable_router};
 use super::sockets::Sockets;
 use super::{authenticate, leaderless};
-use crate::adapters::interface::LocalDialer;
-use crate::adapters::relay::Relay;
 use crate::adapters::{bridge, webhook};
 use crate::core::consensus::{self, Member, Replica, SpaceOptions};
-use crate::core::delivery::{self, BestEffort};
-use crate::core::session;
 use crate::core::storage::Storage;
 use crate::operations::admin::{self, AdminContext};
-use crate::support::env::disk::Disk;
 use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::log::{info, warn};
 use crate::support::tls::HttpProxy;
 use crate::transport::Network;
 use crate::types::{Code, NodeId, Rejection, limits};
 
-/// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
-const TRANSFER_MAX: Duration = Duration::from_secs(2);
 /// How long a node that stops waits for its events to reach `@system`.
 const FLUSH_MAX: Duration = Duration::from_millis(200);
 /// How long HTTP requests in progress may continue when the node stops.
@@ -64,17 +58,11 @@ pub struct RunningNode {
     /// those learned by joining.
     seed_peers: Vec<String>,
     health: Health<Network>,
-    /// Set to end sessions and relayed connections.
-    end_sessions: WatchSender<bool>,
     /// Whether the log had no membership at the start. Such a node is not ready until it is a
     /// voter.
     fresh: bool,
     /// Whether no node has run on this directory before, so that it has no original.
     is_first_start: bool,
-    /// Set to let consensus dial the other members.
-    open_network: WatchSender<bool>,
-    bridges: bridge::Handle,
-    disk: Arc<dyn Disk>,
 }
 
 /// The network over which bridges dial their peers.
@@ -163,7 +151,7 @@ impl RunningNode {
         let net = credentials.tls().peer_network();
         let tuning = &context.settings.consensus;
         let defaults = consensus::Options::new(member.clone());
-        let options = consensus::Options {
+        let consensus = consensus::Options {
             token: token.clone(),
             timing: tuning.timing(),
             erase_within: tuning.erase_within,
@@ -179,11 +167,15 @@ impl RunningNode {
             },
             ..defaults
         };
-        let version_max = config.protocol_version_max;
-        let (open_network, is_open) = watch(false);
-        let gated = GatedNetwork { net: net.clone(), is_open };
-        let disk = storage.disk.clone();
-        let replica = consensus::start(options, storage, gated, env.clone(), version_max).await?;
+        let options = assembly::Options {
+            consensus,
+            version_max: config.protocol_version_max,
+            event_bytes_max: config.event_bytes_max.0 as usize,
+            wants_journal: true,
+            bridges: bridge::Handle::over(bridge_network(context)),
+        };
+        let node = Node::start(options, storage, net.clone(), env.clone()).await?;
+        let replica = node.replica.clone();
         let fresh = !replica.is_initialized().await;
         if fresh
             && (config.bootstrap || !context.settings.initial_cluster.is_empty())
@@ -193,32 +185,19 @@ impl RunningNode {
             replica.shutdown().await;
             return Err(error.into());
         }
-        let cluster = BestEffort::new(replica.clone());
-        let delivery = delivery::start(cluster.clone(), env.clone());
-        let (end_sessions, shutdown) = watch(false);
-        let relay = Relay {
-            net: net.clone(),
-            node: identity.node,
-            cluster: identity.cluster,
-            token: token.clone(),
-            incarnation: identity.incarnation,
-        };
-        let suppliers = session::Suppliers::default();
-        let refusals = session::Refusals::default();
-        let bridges = bridge::Handle::over(bridge_network(context));
         let admin_options = admin::Options {
             replica: replica.clone(),
-            delivery: delivery.clone(),
-            transient: cluster.transient(),
+            delivery: node.sessions.delivery.clone(),
+            transient: node.sessions.cluster.transient(),
             net,
             env: env.clone(),
             cluster: identity.cluster,
             token,
             incarnation: identity.incarnation,
             local: Arc::new(health.clone()),
-            suppliers: suppliers.clone(),
-            refusals: refusals.clone(),
-            bridges: bridges.clone(),
+            suppliers: node.sessions.suppliers.clone(),
+            refusals: node.sessions.refusals.clone(),
+            bridges: node.bridges.clone(),
         };
         let deployment = admin::Deployment {
             founders: context.settings.initial_cluster.clone(),
@@ -229,24 +208,9 @@ impl RunningNode {
         let webhooks = credentials.webhooks().clone();
         let admin_context =
             AdminContext::start(admin_options, access.clone(), webhooks, deployment);
-        let sessions = session::Options {
-            cluster,
-            delivery,
-            suppliers,
-            audience: session::SubscriberCount::default(),
-            refusals,
-            env: env.clone(),
-            home: identity.cluster,
-            event_bytes_max: config.event_bytes_max.0 as usize,
-            shutdown,
-        };
         let services = Arc::new(Services {
-            identity,
-            replica: replica.clone(),
-            sessions,
-            relay,
+            node,
             admin_context,
-            env: env.clone(),
             connections: ConnectionCounts::default(),
             sessions_max: context.connections_max,
             access: access.clone(),
@@ -254,19 +218,7 @@ impl RunningNode {
             pacers: Default::default(),
         });
         seed_peers.extend(context.configured_peers());
-        Ok(RunningNode {
-            services,
-            replica,
-            member,
-            seed_peers,
-            health,
-            end_sessions,
-            fresh,
-            is_first_start,
-            open_network,
-            bridges,
-            disk,
-        })
+        Ok(RunningNode { services, replica, member, seed_peers, health, fresh, is_first_start })
     }
 
     /// Checks that a node at a new address has moved, and refuses clients meanwhile. Returns how the run
@@ -293,7 +245,8 @@ impl RunningNode {
         context: &NodeContext,
         listeners: &Sockets,
     ) -> Result<Option<RunOutcome>, NodeError> {
-        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.identity) else {
+        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.node.identity)
+        else {
             return Ok(None);
         };
         let why = "starting: this node was restored or recovered, and checks whether its peers serve \
@@ -314,7 +267,7 @@ impl RunningNode {
         self.health.set_unavailable(why);
         let router = unavailable_router(
             Rejection::new(Code::NoLeader, why).hint("use another node"),
-            Some(self.services.identity),
+            Some(self.services.node.identity),
             self.member.client_addr.clone(),
             self.replica.protocol_version(),
         );
@@ -334,7 +287,7 @@ impl RunningNode {
     fn copy_check<'a>(&'a self, context: &'a NodeContext) -> CopyCheck<'a> {
         CopyCheck {
             context,
-            identity: self.services.identity,
+            identity: self.services.node.identity,
             peer_addr: &self.member.peer_addr,
             is_damaged: false,
         }
@@ -365,37 +318,23 @@ impl RunningNode {
         Arc::new(Router(self.services.clone()))
     }
 
-    /// A dialer for in-process clients of this node, with the rights of root.
-    fn local_root(&self, context: &NodeContext, name: &str) -> LocalDialer {
-        let mut dialer = context.local_dialer("local", Requires::Nothing, self.router());
-        dialer.options.name = name.into();
-        dialer.options.cluster = Some(self.services.identity.cluster);
-        dialer
-    }
-
     /// Runs the cluster's webhooks while this node leads. Never completes.
     pub fn run_webhooks(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        let dialer = self.local_root(context, "webhook");
+        let mut dialer = context.local_dialer("local", Requires::Nothing, self.router());
+        dialer.options.name = "webhook".into();
+        dialer.options.cluster = Some(self.services.node.identity.cluster);
         let handle = context.ports.credentials.webhooks().clone();
-        webhook::supervise(self.services.sessions.cluster.clone(), dialer, handle)
+        webhook::supervise(self.services.node.sessions.cluster.clone(), dialer, handle)
     }
 
-    /// Runs the cluster's bridges while this node leads. Never completes.
-    pub fn run_bridges(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        let identity = self.services.identity;
-        let LocalDialer { net: local_net, options: local, version_max } =
-            self.local_root(context, "bridge");
+    /// Runs the tasks that the simulation runs too. Completes when the replica has stopped.
+    pub fn run_assembly(&self, context: &NodeContext) -> BoxFuture<'static, ()> {
+        let dialer = context.local_dialer("local", Requires::Nothing, self.router());
         let admin_context = self.services.admin_context.clone();
-        bridge::supervise(bridge::Options {
-            local_net,
-            version_max,
+        self.services.node.run(BridgeAccess {
             net: bridge_network(context),
-            env: context.env.clone(),
-            cluster: self.services.sessions.cluster.clone(),
-            cluster_id: identity.cluster,
-            local,
-            handle: self.bridges.clone(),
-            suppliers: self.services.sessions.suppliers.clone(),
+            local_net: dialer.net,
+            local: dialer.options,
             describe: Arc::new(move || {
                 let admin_context = admin_context.clone();
                 Box::pin(async move { admin_context.describe().await })
@@ -416,19 +355,14 @@ impl RunningNode {
         )
     }
 
-    /// Refuses publishes while a voter is short of memory. Never completes.
+    /// Measures this node's memory. Never completes.
     pub fn run_memory_watch(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        super::memory::watch(
+        super::memory::measure(
             self.replica(),
-            self.services.sessions.cluster.transient(),
+            self.services.node.sessions.cluster.transient(),
             context.ports.credentials.clone(),
             self.health.memory(),
         )
-    }
-
-    /// Gives the log its journal, once no node can return to an older release.
-    pub fn run_journal(&self) -> impl Future<Output = ()> + use<> {
-        super::journal::run(self.replica(), self.disk.clone(), TokioRuntime::new())
     }
 
     /// Publishes this node's events in `@system`. Never completes.
@@ -476,7 +410,6 @@ impl RunningNode {
         announce: impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
         let tasks = self.spawn_listeners(context, listeners);
-        self.open_network.set(true);
         self.health.set_serving(self.services.clone());
         let reason = self.wait_for_stop(context, http_addr, &announce).await;
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
@@ -530,14 +463,14 @@ impl RunningNode {
         let check = self.copy_check(context);
         let mut copied = Box::pin(check.while_unreached(&self.replica));
         let mut giving_way = Box::pin(async {
-            match RestoreCheck::of(context, &self.replica, self.services.identity) {
+            match RestoreCheck::of(context, &self.replica, self.services.node.identity) {
                 Some(check) => check.in_service().await,
                 None => std::future::pending().await,
             }
         });
         let mut confirming = Box::pin(self.services.admin_context.confirm_members());
         let mut explaining = std::pin::pin!(async {
-            warn_of_other_clusters(context, self.services.identity.cluster).await;
+            warn_of_other_clusters(context, self.services.node.identity.cluster).await;
             leaderless::explain_outages(context, &self.replica, &self.health).await
         });
         let mut announced = !self.fresh;
@@ -638,7 +571,7 @@ impl RunningNode {
             return;
         }
         let Member { id, client_addr, peer_addr, admin_addr } = self.member.clone();
-        let cluster_id = self.services.identity.cluster;
+        let cluster_id = self.services.node.identity.cluster;
         info!(node = %id, cluster = %cluster_id, client_addr, peer_addr, admin_addr, "ready");
         announce(Announcement::Ready {
             node_id: id,
@@ -660,14 +593,12 @@ impl RunningNode {
         // Before the handover, which would leave their leases to the next leader.
         let _ = tokio::time::timeout(API_GRACE, context.ports.api.polls_ended()).await;
         let _ = tokio::time::timeout(FLUSH_MAX, context.ports.access.announcer().flushed()).await;
-        // Also without another voter: the leases then outlast the restart.
-        let _prepared = self.replica.preparation().run(&context.env).await;
-        self.transfer_leadership(&context.env).await;
+        let _prepared = self.services.node.hand_over().await;
         // HTTP requests in progress need their sessions, now with the next leader.
         let _ = tokio::time::timeout(API_GRACE, api_drained).await;
         // So do the other adapters, which have time limits of their own.
         let _ = (&mut tasks.adapters).await;
-        self.end_sessions.set(true);
+        self.services.node.end_sessions();
         let grace = Duration::from_millis(context.settings.config.shutdown_grace_ms);
         if tokio::time::timeout(grace, &mut tasks.client).await.is_err() {
             warn!(
@@ -680,20 +611,5 @@ impl RunningNode {
         self.replica.shutdown().await;
         self.health.set_unavailable("stopped");
         info!("stopped");
-    }
-
-    /// Transfers leadership if this node leads and there is another voter.
-    async fn transfer_leadership(&self, env: &TokioRuntime) {
-        let voters = self.replica.members().iter().filter(|info| info.voter).count();
-        if self.replica.leadership().peek().tenure.is_none() || voters < 2 {
-            return;
-        }
-        tokio::select! { biased;
-            done = self.replica.transfer(None) => match done {
-                Ok(leader) => info!(%leader, "leadership handed over"),
-                Err(error) => warn!(%error, "leadership could not be handed over"),
-            },
-            () = env.sleep(TRANSFER_MAX) => warn!("leadership was not taken over in time"),
-        }
     }
 }

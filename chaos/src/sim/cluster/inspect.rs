@@ -24,7 +24,7 @@ impl Cluster {
     /// The status of a bridge, if the leader runs it.
     pub fn bridge_progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
         let of = |host: &mut Host| match &host.state {
-            State::Up(process) => Some(process.bridges.clone()),
+            State::Up(process) => Some(process.node.bridges.board.clone()),
             _ => None,
         };
         self.host(self.leader()?, of)??.progress(bridge)

@@ -57,7 +57,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Asks the other voters while this node leads. Runs until it is dropped.
-    pub(crate) async fn watch_memory_of_voters(&self) {
+    pub(crate) async fn watch_memory_of_voters(self) {
         let mut leadership = self.leadership();
         while leadership.wait_for(|now| now.tenure.is_some()).await.is_some() {
             let mut voters = self.members();

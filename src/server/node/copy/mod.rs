@@ -10,14 +10,11 @@
 //! The checks need nothing new from the other members, so they also protect those of earlier releases. The
 //! members' own guard is in `src/server/operations/admin/copies.rs`.
 
-mod gate;
-
 use std::time::{Duration, Instant};
 
 use aqueduct_client::unstable::await_name;
 use tokio::time::{sleep, timeout};
 
-pub use self::gate::GatedNetwork;
 use super::context::NodeContext;
 use super::health::Health;
 use super::known_peers;

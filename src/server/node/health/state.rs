@@ -42,15 +42,15 @@ pub(super) struct State {
 
 impl State {
     pub async fn of<N: Net>(services: &Services<N>) -> State {
-        let subscriber_errors = services.sessions.delivery.subscriber_filter_errors().await;
+        let subscriber_errors = services.node.sessions.delivery.subscriber_filter_errors().await;
         let admin = &services.admin_context;
         let leads = admin.leadership().tenure.is_some();
         let copy = admin.read_state(StateCopy::of);
         let backlogs = match leads {
-            true => services.sessions.delivery.backlogs(&behind(&copy.machines())).await,
+            true => services.node.sessions.delivery.backlogs(&behind(&copy.machines())).await,
             false => None,
         };
-        let delivery = &services.sessions.delivery;
+        let delivery = &services.node.sessions.delivery;
         let proxies: Vec<_> = copy.machines().replicated().all_proxies().map(Proxy::id).collect();
         let activities = delivery.activities(&proxies).await.unwrap_or_default();
         let subscribers = delivery.stats(Vec::new()).await.subscribers;
@@ -58,7 +58,10 @@ impl State {
             activities,
             pages: admin.replica().page_counts(),
             now: admin.replica().now(),
-            clients: Clients { subscribers, suppliers: services.sessions.suppliers.by_channel() },
+            clients: Clients {
+                subscribers,
+                suppliers: services.node.sessions.suppliers.by_channel(),
+            },
             copy,
             backlogs,
             hosts: admin.hosts().unwrap_or_default(),

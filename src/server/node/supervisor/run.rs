@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::core::storage::{Identity, Opened, Released, Storage};
-use crate::node::committed::CommittedFile;
 use crate::node::context::{NodeContext, RunOutcome};
 use crate::node::error::NodeError;
 use crate::node::formation::{Admission, find_cluster};
@@ -15,7 +14,7 @@ use crate::node::mark::{self, Mark};
 use crate::node::ready::Announcement;
 use crate::node::serving::RunningNode;
 use crate::node::sockets::Sockets;
-use crate::node::{http, known_peers, names, quarantine};
+use crate::node::{http, names, quarantine};
 use crate::support::log::warn;
 use crate::transport::{Listener, Network};
 use crate::types::NodeId;
@@ -121,16 +120,8 @@ impl Run {
     ) -> Result<RunOutcome, NodeError> {
         let Run { listeners, http_addr, http_shutdown, health, mut background } = self;
         let member = listeners.member(&context.settings.config, storage.identity.node);
-        let disk = storage.disk.clone();
-        let committed = CommittedFile {
-            disk: disk.clone(),
-            cluster: storage.identity.cluster,
-            env: context.env.clone(),
-        };
-        let key_entries = committed.read().await;
         let ended = async {
             let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
-            node.replica().restore_key_entries(&key_entries);
             let checked = match node.rule_out_copy(context, &listeners).await {
                 Ok(None) => node.rule_out_other_cluster(context, &listeners).await,
                 ended => ended,
@@ -139,14 +130,9 @@ impl Run {
                 node.replica().shutdown().await;
                 return ended;
             }
-            background.spawn(known_peers::save_periodically(
-                node.replica(),
-                disk,
-                context.env.clone(),
-            ));
             spawn_components(&node, context, &mut background);
-            let saving = committed.save_until_stopped(node.replica());
-            tokio::join!(node.run(context, listeners, http_addr, announce), saving).0
+            let assembly = node.run_assembly(context);
+            tokio::join!(node.run(context, listeners, http_addr, announce), assembly).0
         };
         let ended = Box::pin(ended).await;
         http_shutdown.run().await;
@@ -159,12 +145,11 @@ impl Run {
     }
 }
 
+/// Starts the components that the simulation cannot run. Any other belongs in `assembly`.
 fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinSet<()>) {
     tasks.spawn(names::look_up_members(node.replica()));
     tasks.spawn(node.run_memory_watch(context));
     tasks.spawn(node.run_system());
-    tasks.spawn(node.run_journal());
-    tasks.spawn(node.run_bridges(context));
     tasks.spawn(node.run_webhooks(context));
     tasks.spawn(node.run_handover(context));
     tasks.spawn(node.run_hosts(context));

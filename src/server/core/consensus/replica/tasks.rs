@@ -20,7 +20,8 @@ use crate::support::env::disk::Disk;
 use crate::transport::Net;
 
 impl<E: RaftRuntime> Replica<E> {
-    pub(super) fn run_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// Spawns a task that ends when the replica stops.
+    pub(crate) fn run_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut stopped = self.0.stopped.clone();
         self.0.env.spawn(async move {
             tokio::select! { biased;

@@ -4,18 +4,18 @@
 use std::io;
 
 use crate::support::env::Watch;
-use crate::transport::{Net, Network};
+use crate::transport::Net;
 
 /// The network of consensus.
 #[derive(Clone)]
-pub struct GatedNetwork {
-    pub net: Network,
+pub struct GatedNetwork<N> {
+    pub net: N,
     pub is_open: Watch<bool>,
 }
 
-impl Net for GatedNetwork {
-    type Stream = <Network as Net>::Stream;
-    type Listener = <Network as Net>::Listener;
+impl<N: Net> Net for GatedNetwork<N> {
+    type Stream = N::Stream;
+    type Listener = N::Listener;
 
     async fn dial(&self, addr: &str) -> io::Result<Self::Stream> {
         let mut is_open = self.is_open.clone();

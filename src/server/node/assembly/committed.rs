@@ -10,9 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::consensus::{KeyEntry, Replica};
+use futures::FutureExt;
+
+use crate::core::consensus::{KeyEntry, RaftRuntime, Replica};
 use crate::support::env::disk::Disk;
-use crate::support::env::{Runtime, TokioRuntime};
 use crate::support::log::warn;
 use crate::types::ClusterId;
 
@@ -24,28 +25,31 @@ const BYTES_MAX: u64 = 16 << 10;
 
 /// The file of a running node.
 #[derive(Clone)]
-pub struct CommittedFile {
+pub struct CommittedFile<E> {
     pub disk: Arc<dyn Disk>,
     pub cluster: ClusterId,
-    pub env: TokioRuntime,
+    pub env: E,
 }
 
-impl CommittedFile {
+impl<E: RaftRuntime> CommittedFile<E> {
     /// The saved entries; none if the file is unusable.
     pub async fn read(&self) -> Vec<KeyEntry> {
         let disk = self.disk.clone();
         let read = move || disk.read(PATH, 0, disk.len(PATH)?.min(BYTES_MAX) as usize);
-        let bytes = self.env.blocking(read).await.and_then(Result::ok);
+        let bytes = self.env.blocking(read).boxed().await.and_then(Result::ok);
         bytes.and_then(|bytes| decode(self.cluster, &bytes)).unwrap_or_default()
     }
 
     /// Keeps the file up to date, and completes after a last write when the replica has stopped.
-    pub async fn save_until_stopped(self, replica: Replica<TokioRuntime>) {
+    pub async fn save_until_stopped(self, replica: Replica<E>) {
         let mut saved = Vec::new();
         let mut has_warned = false;
         let mut has_stopped = false;
         while !has_stopped {
-            has_stopped = tokio::time::timeout(SAVE_EVERY, replica.stopped()).await.is_ok();
+            has_stopped = tokio::select! { biased;
+                () = replica.stopped() => true,
+                () = self.env.sleep(SAVE_EVERY) => false,
+            };
             let keys = replica.key_entries();
             // After a failure, the directory may be another node's.
             if keys == saved || replica.failure().is_some() {
@@ -53,7 +57,7 @@ impl CommittedFile {
             }
             let disk = self.disk.clone();
             let bytes = encode(self.cluster, &keys);
-            match self.env.blocking(move || disk.write_at(PATH, 0, &bytes)).await {
+            match self.env.blocking(move || disk.write_at(PATH, 0, &bytes)).boxed().await {
                 Some(Err(_)) if has_warned => {}
                 Some(Err(error)) => {
                     warn!(%error, "cannot save which entries are committed; retrying");
