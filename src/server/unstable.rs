@@ -28,7 +28,7 @@ pub mod cron {
 }
 
 pub mod delivery {
-    pub use crate::core::delivery::{Handle, ProxyStats};
+    pub use crate::core::delivery::{Handle, ProxyStats, committed_cancellation};
 }
 
 /// For the targets in `fuzz/`.

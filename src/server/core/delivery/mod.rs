@@ -65,6 +65,7 @@ pub(crate) use copy::StateCopy;
 pub(crate) use cron::Blocked;
 pub use driver::{Driver, Output};
 pub use handle::{Connection, Handle, ProxyStats, Stats};
+pub use jobs::committed_cancellation;
 pub use outbox::{Heads, Outbox, Outgoing};
 pub(crate) use quotas::held_bytes;
 pub use request::{ConsumerId, Request, SessionId};

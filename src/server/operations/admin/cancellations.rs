@@ -7,11 +7,12 @@ use super::context::{AdminContext, after_change};
 use super::jobs::distinct;
 use super::rejections::no_longer_leader;
 use super::scan::{Candidates, Criteria, Selected};
-use crate::core::machine::{Channel, Machine, Proxy, RecordedOutcome};
+use crate::core::delivery::committed_cancellation;
+use crate::core::machine::{Channel, Proxy};
 use crate::support::reports::id_filter;
 use crate::transport::Net;
-use crate::types::{Code, JobState, Name, Outcome, ProxyId, Rejection, Seq};
-use crate::wire::admin::{CancelledJob, JobStage, JobsCancelled};
+use crate::types::{Code, Name, ProxyId, Rejection, Seq};
+use crate::wire::admin::JobsCancelled;
 
 impl<N: Net> AdminContext<N> {
     /// Settles pending events as `skipped`, and answers when that is committed.
@@ -31,26 +32,13 @@ impl<N: Net> AdminContext<N> {
             }
             check_has_jobs(found, proxy)
         })?;
-        let named = seqs.clone();
-        let begun = self.delivery().with_dispatcher(move |dispatcher, state, now| {
-            let stage_of = |seq| {
-                let job = dispatcher.job(state, id, seq, now);
-                match dispatcher.cancel_job(state, id, seq) {
-                    Err(_) => JobStage::Ended,
-                    Ok(()) if job.is_some_and(|job| job.state == JobState::Running) => {
-                        JobStage::Running
-                    }
-                    Ok(()) => JobStage::Waiting,
-                }
-            };
-            (named.into_iter().map(stage_of).collect::<Vec<_>>(), dispatcher.tenure())
-        });
+        let begun = self.delivery().begin_cancellations(id, seqs.clone());
         let (stages, tenure) = begun.await.ok_or_else(no_longer_leader)?;
         self.await_settlements(tenure, id, seqs.clone()).await?;
         let checked = self.read_proxy(channel, name, |machine, _, proxy| {
             let mut cancelled = JobsCancelled::default();
             for (seq, was) in seqs.iter().zip(stages) {
-                cancelled.jobs.push(committed(machine, proxy, *seq, was)?);
+                cancelled.jobs.push(committed_cancellation(machine, proxy, *seq, was)?);
             }
             Ok(cancelled)
         });
@@ -121,28 +109,4 @@ fn matches(selected: Selected) -> Result<Vec<Seq>, Rejection> {
             .hint("cancel the job by its sequence, or see docs/operate/damage.md"));
     }
     Ok(selected.events.iter().map(|event| event.seq).collect())
-}
-
-/// What the log has decided. An acknowledgement may have come first, and a new holder of an exclusive
-/// proxy voids a settlement.
-fn committed(
-    machine: &Machine,
-    proxy: &Proxy,
-    seq: Seq,
-    was: JobStage,
-) -> Result<CancelledJob, Rejection> {
-    if machine.is_pending(proxy.id(), seq) {
-        let message = format!("event {seq} is still pending: the proxy changed meanwhile");
-        return Err(Rejection::new(Code::Overloaded, message).hint("try again"));
-    }
-    let ended = |outcome| CancelledJob::new(seq, JobStage::Ended, outcome);
-    Ok(match machine.recorded_outcome(proxy, seq) {
-        RecordedOutcome::Known(Outcome::Skipped) | RecordedOutcome::Unknown
-            if was != JobStage::Ended =>
-        {
-            CancelledJob::new(seq, was, None)
-        }
-        RecordedOutcome::Known(outcome) => ended(Some(outcome)),
-        _ => ended(None),
-    })
 }
