@@ -36,12 +36,18 @@ const DOWNTIME: Duration = Duration::from_secs(2);
 /// How long consumers may take to receive the rest, and nodes to agree.
 const DRAIN_WITHIN: Duration = Duration::from_secs(30);
 
+const UNOPTIMIZED: &str = "The rates and times below are those of an unoptimized build. \
+                           For servers and benchmarks, build with --release.";
+
 /// Runs the demo.
 pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     if flags.kills > 0 && flags.nodes < 3 {
         return Err(Failure::usage(
             "a cluster of fewer than 3 nodes does not survive a kill: use --nodes 3 or --kills 0",
         ));
+    }
+    if cfg!(debug_assertions) {
+        eprintln!("{UNOPTIMIZED}");
     }
     if flags.global {
         return global::run(common, flags).await;
