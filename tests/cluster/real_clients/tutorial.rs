@@ -15,8 +15,8 @@ use crate::support::{SOON, binary, slot};
 /// Commands that build or install. The test has the program and the package already.
 const PREPARING: [&str; 3] = ["cargo ", "python3 -m venv ", "scripts/test"];
 /// Commands that change nothing. They are repeated until their output is there, as by a reader who waits.
-const LOOKING: [&str; 5] =
-    ["cat ", "grep ", "aqueduct explain ", "aqueduct dead ls ", "aqueduct audit"];
+const LOOKING: [&str; 6] =
+    ["cat ", "grep ", "sort ", "aqueduct explain ", "aqueduct dead ls ", "aqueduct audit"];
 
 /// A shell in a directory like a checkout. Its programs end when it is dropped.
 struct Shell {
