@@ -22,12 +22,15 @@ SOON = 60
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "slow: runs only with AQUEDUCT_SLOW_TESTS=1")
+    config.addinivalue_line("markers", "slow: runs only in its share, as AQUEDUCT_SLOW_TESTS=3/8")
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("slow") and os.environ.get("AQUEDUCT_SLOW_TESTS") != "1":
-        pytest.skip("left to the nightly run; set AQUEDUCT_SLOW_TESTS=1 to run it")
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    share, _, shares = (os.environ.get("AQUEDUCT_SLOW_TESTS") or "0").partition("/")
+    slow = [item for item in items if item.get_closest_marker("slow")]
+    for index, item in enumerate(slow):
+        if index % int(shares or 1) + 1 != int(share):
+            item.add_marker(pytest.mark.skip("slow: scripts/slow-tests runs it"))
 
 
 class Cluster:

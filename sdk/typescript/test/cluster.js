@@ -2,11 +2,12 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { request } from "node:https";
 import { connect } from "node:net";
+import { basename } from "node:path";
 import { json, text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "aqueduct-client";
@@ -14,10 +15,16 @@ import { Client } from "aqueduct-client";
 const SOON_MS = 60_000;
 export const access = { token: process.env.TOKEN, ca: process.env.CA_FILE };
 
-/** The options of a test that is left to the nightly run, if `isSlow`. */
+// Each file runs in a process of its own, so its name decides in which share its slow tests begin.
+let slowIndex = createHash("sha256")
+  .update(basename(process.argv[1] ?? ""))
+  .digest()[0];
+
+/** The options of a test that, if `isSlow`, runs only in its share, as with `AQUEDUCT_SLOW_TESTS=3/8`. */
 export function nightly(isSlow = true) {
-  const isSkipped = isSlow && process.env.AQUEDUCT_SLOW_TESTS !== "1";
-  return { skip: isSkipped && "left to the nightly run; set AQUEDUCT_SLOW_TESTS=1 to run it" };
+  const [share, shares = 1] = (process.env.AQUEDUCT_SLOW_TESTS ?? "0").split("/").map(Number);
+  const isSkipped = isSlow && (slowIndex++ % shares) + 1 !== share;
+  return { skip: isSkipped && "slow: scripts/slow-tests runs it" };
 }
 
 /** Has the harness do something to the nodes, and returns its answer. */
