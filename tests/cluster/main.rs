@@ -68,6 +68,7 @@ mod renewal;
 mod rescue;
 mod rust_worker;
 mod sealed;
+mod slots;
 mod sqs;
 mod suppliers;
 mod support;

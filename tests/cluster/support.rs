@@ -1,9 +1,7 @@
 //! What the cluster tests share: a cluster of real processes and the program as a user runs it.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
-use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
 use aqueduct::cli::local::LocalCluster;
@@ -12,16 +10,9 @@ use aqueduct::types::Name;
 use aqueduct::unstable::local::set_worker_threads;
 use serde_json::Value;
 use tokio::process::Command;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
-/// Clusters that may run at a time: one for each core, and at least the two that [`clusters`] takes.
-static SLOTS: LazyLock<Semaphore> = LazyLock::new(|| {
-    Semaphore::new(std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)))
-});
-
-/// How long a test may hold its [`Slot`].
-const TEST_TIME_MAX: Duration = Duration::from_secs(20 * 60);
+pub use crate::slots::Slot;
 
 /// How long a condition may take to come true. Generous: a deadline, not an expectation.
 pub const SOON: Duration = Duration::from_secs(60);
@@ -60,32 +51,9 @@ pub struct Cluster {
     _slot: Option<Slot>,
 }
 
-/// The right to run clusters, for [`TEST_TIME_MAX`].
-pub struct Slot {
-    _permit: SemaphorePermit<'static>,
-    /// Dropping it ends the thread that watches the time.
-    _held: mpsc::Sender<()>,
-}
-
-impl Slot {
-    async fn take(count: u32) -> Slot {
-        let permit = SLOTS.acquire_many(count).await.expect("the semaphore is never closed");
-        let (held, released) = mpsc::channel();
-        let test = std::thread::current().name().unwrap_or("a test").to_string();
-        std::thread::spawn(move || {
-            if released.recv_timeout(TEST_TIME_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
-                // One thread cannot make another panic, so the whole run fails.
-                let _ = writeln!(std::io::stderr(), "{test} hangs: no end in {TEST_TIME_MAX:?}");
-                std::process::exit(101);
-            }
-        });
-        Slot { _permit: permit, _held: held }
-    }
-}
-
-/// The right to run a cluster, for a test that starts its nodes by itself.
+/// The right to run three nodes, for a test that starts them by itself.
 pub async fn slot() -> Slot {
-    Slot::take(1).await
+    Slot::take(3).await
 }
 
 /// Starts `nodes` nodes, each with the `extra` flags.
@@ -108,7 +76,7 @@ pub async fn tls_cluster(nodes: usize, settings: &str) -> Cluster {
 }
 
 async fn start_secured(nodes: usize, settings: &str, tls: bool) -> Cluster {
-    let slot = Slot::take(1).await;
+    let slot = Slot::take(nodes).await;
     let dir = tempfile::tempdir().expect("make a temporary directory");
     let path = |name: &str| dir.path().join(name);
     std::fs::write(path("client.token"), CLIENT_TOKEN).expect("write a token");
@@ -340,7 +308,7 @@ pub fn nothing_lost(acks: &[Value], deliveries: &[Value]) {
 
 /// A cluster that is not asked for its status, because that needs a token.
 pub async fn unasked_cluster(nodes: usize, extra: &[&str]) -> Cluster {
-    let slot = Slot::take(1).await;
+    let slot = Slot::take(nodes).await;
     start(nodes, extra, Some(slot)).await
 }
 
@@ -351,9 +319,9 @@ pub async fn cluster_beside(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Several clusters of so many nodes each. Together they take two slots.
+/// Several clusters of so many nodes each.
 pub async fn clusters<const N: usize>(sizes: [usize; N]) -> [Cluster; N] {
-    let mut slots = Some(Slot::take(2).await);
+    let mut slots = Some(Slot::take(sizes.iter().sum()).await);
     let mut clusters = Vec::new();
     for nodes in sizes {
         let cluster = start(nodes, &[], slots.take()).await;

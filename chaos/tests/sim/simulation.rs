@@ -11,8 +11,7 @@ use aqueduct_chaos::sim::{Simulation, WorldPlan, draw_world, run, watch_panics};
 use aqueduct_chaos::verdict::Coverage;
 use parking_lot::Mutex;
 
-/// Seeds run here, in a build that is not optimized; scripts/nightly runs others, and so many that
-/// everything must happen.
+/// The seeds that run here. scripts/nightly runs others, and so many that everything must happen.
 const SEEDS: u64 = 8;
 /// The same of worlds with several clusters.
 const WORLD_SEEDS: u64 = 2;
@@ -112,16 +111,35 @@ fn plans_in<P: Simulation>(dir: &str) -> Vec<P> {
 }
 
 #[test]
-#[ignore = "slow: scripts/nightly runs it"]
-fn plans_that_found_something_hold() {
-    let Found { covered, failed, .. } = run_all(&plans_in::<Plan>("regressions"));
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
-    assert!(covered.contains_key("stalled_leaders_replaced"), "no stall was judged");
+fn plans_that_found_something_hold_with_the_journal() {
+    let mut plans = plans_in::<Plan>("regressions");
+    plans.iter_mut().for_each(|plan| plan.cluster.journal = true);
+    let Found { covered, failed, .. } = run_all(&plans);
+    assert!(failed.is_empty(), "with `\"journal\": true`:\n{}", failed.join("\n"));
+    for path in ["stalled_leaders_replaced", "journals_recovered"] {
+        assert!(covered.contains_key(path), "no {path} in {covered:?}");
+    }
 }
 
 #[test]
-fn plans_of_several_clusters_that_found_something_hold() {
-    let failed = run_all(&plans_in::<WorldPlan>("regressions/global")).failed;
+#[ignore = "slow: scripts/nightly runs it"]
+fn plans_that_found_something_without_the_journal_hold_without_it() {
+    let mut plans = plans_in::<Plan>("regressions");
+    plans.retain(|plan| !plan.cluster.journal);
+    let failed = run_all(&plans).failed;
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+fn plans_of_several_clusters_that_found_something_hold_as_stored_and_with_the_journal() {
+    let mut plans = plans_in::<WorldPlan>("regressions/global");
+    for mut plan in plans.clone() {
+        if plan.clusters.iter().any(|member| !member.cluster.journal) {
+            plan.clusters.iter_mut().for_each(|member| member.cluster.journal = true);
+            plans.push(plan);
+        }
+    }
+    let failed = run_all(&plans).failed;
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
