@@ -1,6 +1,6 @@
 package aqueduct
 
-// Most tests need the cluster of tests/cluster/real_clients/sdk.rs, which also explains the orders for faults.
+// Most tests need the cluster of tests/cluster/client_packages.rs, which also explains the orders for faults.
 
 import (
 	"bytes"

@@ -15,6 +15,7 @@ mod bridge;
 mod bridge_operation;
 mod browsing;
 mod by_key;
+mod client_packages;
 mod clock;
 mod connections;
 mod console;

@@ -1,4 +1,4 @@
-//! Other programs use the HTTP API: the client packages and their examples, generated
+//! Other programs use the HTTP API: the examples of the client packages, generated
 //! clients, Alertmanager, and nginx and `curl` as the documents show them. Others use SQS.
 
 mod alertmanager;
@@ -8,8 +8,7 @@ mod generated;
 mod guides;
 mod nginx;
 mod other_languages;
-mod packages;
-mod sdk;
+pub mod packages;
 mod site;
 mod sqs;
 pub mod tools;

@@ -1,4 +1,4 @@
-"""The tests need three nodes with TLS, which `tests/cluster/real_clients/sdk.rs` starts."""
+"""The tests need three nodes with TLS, which `tests/cluster/client_packages.rs` starts."""
 
 import os
 import socket

@@ -8,8 +8,10 @@
 //! | `kill` | kills the leader, and starts it again when another leads |
 //! | `pause`, `resume` | stops the leader with SIGSTOP; lets it go on |
 //!
-//! The Python and TypeScript packages skip their slowest tests, unless they inherit
-//! `AQUEDUCT_SLOW_TESTS=1`. `scripts/nightly` sets it.
+//! The Python and TypeScript packages run only the share of their slow tests that `AQUEDUCT_SLOW_TESTS`
+//! names, such as `3/8`. `scripts/check` and `scripts/slow-tests` set it.
+//!
+//! Tests start in the order of their names. These take longest, so this module's name must come early.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -23,8 +25,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{ChildStdout, Command};
 
-use super::packages::{self, shell, source};
-use super::tools;
+use crate::real_clients::packages::{self, shell, source};
+use crate::real_clients::tools;
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, tls_cluster};
 
 /// The longest time without output. Node.js 20 prints the results of a file only at its end.
@@ -200,7 +202,8 @@ fn a_project_for_the_released_django_backend_runs_its_task() {
         return;
     };
     let variables = [("PYTHON", python.as_path()), ("PYTHONPATH", path)];
-    shell(&source("tests/release/sdk"), &variables, r#""$PYTHON" -S -B django_a67930a8.py"#);
+    let script = r#"for project in django_*.py; do "$PYTHON" -S -B "$project"; done"#;
+    shell(&source("tests/release/sdk"), &variables, script);
 }
 
 #[test]
