@@ -1,4 +1,4 @@
-// Package released uses every exported name of the Go package of release 0.5.0. It must keep compiling.
+// Package released uses every exported name of the Go package of release f96c17d2 (0.5.0). It must keep compiling.
 package released
 
 import (
