@@ -59,17 +59,24 @@ impl Node {
     pub async fn sqs(&self, action: &str, json: &str) -> Value {
         let headers =
             format!("Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}");
-        self.post("/", &headers, json).await
+        serde_json::from_str(&self.request("POST /", &headers, json).await).unwrap()
     }
 
     /// Sends a transaction that must succeed, and returns its answer.
     pub async fn transact(&self, json: &str) -> Value {
-        self.post("/v1/transactions", "Content-Type: application/json", json).await
+        self.call("POST /v1/transactions", json).await
     }
 
-    async fn post(&self, path: &str, headers: &str, json: &str) -> Value {
+    /// Calls a route such as `GET /v1/channels`, which must succeed, and returns its answer.
+    pub async fn call(&self, route: &str, json: &str) -> Value {
+        let answer = self.request(route, "Content-Type: application/json", json).await;
+        serde_json::from_str(&answer).unwrap()
+    }
+
+    /// Like [`Node::call`], with other headers, and with the answer as text.
+    pub async fn request(&self, route: &str, headers: &str, json: &str) -> String {
         let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n\
+            "{route} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n\
              Content-Length: {}\r\n\r\n{json}",
             json.len()
         );
@@ -78,6 +85,6 @@ impl Node {
         let mut answer = String::new();
         tokio::time::timeout(SOON, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{request}: {answer}");
-        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
+        answer.split_once("\r\n\r\n").unwrap().1.to_string()
     }
 }

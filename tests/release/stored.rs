@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
 
-const RELEASES: [&str; 5] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551", "a67930a8"];
+const RELEASES: [&str; 6] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551", "a67930a8", "f96c17d2"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
@@ -36,6 +36,8 @@ const NOT_STORED: &[&str] = &[
     "maybe_redelivered",
     // Follows the tenure on a best-effort channel.
     "first_retained",
+    // The running leader chooses which pages are in memory.
+    "records",
     // Every start publishes in `@system`.
     "system",
     // The catalog of all properties, which may grow. What was set is in `qos`.
@@ -50,7 +52,8 @@ fn unpack(release: &str) -> TempDir {
     dir
 }
 
-fn assert_contains(got: &Value, released: &Value, place: &str) {
+/// Fails unless `got` has every field of `released` with the same value, except those of [`NOT_STORED`].
+pub fn assert_contains(got: &Value, released: &Value, place: &str) {
     match (got, released) {
         (Value::Object(got), Value::Object(released)) => {
             for (key, value) in released.iter().filter(|(key, _)| !NOT_STORED.contains(&&key[..])) {
@@ -102,6 +105,9 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
             let mut answer: Value = serde_json::from_str(line).unwrap();
             if ids == ProxyIds::New && words.starts_with("proxy show") {
                 answer.as_object_mut().unwrap().remove("id");
+            }
+            if ids == ProxyIds::New && words.starts_with("apply") {
+                answer.as_object_mut().unwrap().remove("cluster_id");
             }
             // The next event of a schedule names the new cluster as its source.
             if ids == ProxyIds::New && words.starts_with("cron show") {

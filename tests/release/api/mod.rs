@@ -93,5 +93,6 @@ mod since_37c257e8;
 mod since_92f3b9c7;
 mod since_99b86551;
 mod since_a67930a8;
+mod since_f96c17d2;
 mod types;
 mod wire;
