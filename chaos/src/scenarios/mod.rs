@@ -9,11 +9,11 @@
 //! settle everything) and end (state hashes are compared). If this machine lacks something that a
 //! scenario needs, the run reports what it left out and its result is unknown, never pass.
 
+mod admin;
 mod control;
 mod evaluation;
 mod members;
 mod nemesis;
-mod once;
 mod pages;
 mod pending_kill;
 mod plan;

@@ -373,6 +373,7 @@ impl Run<'_> {
         let http: Vec<String> = testbed.nodes().into_iter().map(|node| node.http_addr).collect();
         running.begin_http(&http).await.context("start the load over HTTP")?;
         running.begin_once(probe).await.context("start the pipeline and the schedule")?;
+        running.begin_cancellations(probe).await.context("start the jobs that are cancelled")?;
         if running.load().bad_jobs {
             let registry = testbed.registry();
             let admin = registry.admin("bad-jobs", &registry.nodes(), Duration::from_secs(10));

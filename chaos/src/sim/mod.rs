@@ -11,6 +11,7 @@
 //! seed always produces the same records. The simulation does *not* cover sled (the log uses plain
 //! files), tokio's runtime, sockets or the admin service.
 
+mod cancellations;
 mod cluster;
 mod command;
 mod control;

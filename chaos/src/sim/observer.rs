@@ -12,7 +12,7 @@ use super::pages::{Unloadable, with_pages_loaded};
 use super::properties::diverted_letters;
 use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
-use crate::workloads::{keys, once};
+use crate::workloads::{cancellations, keys, once};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -169,7 +169,9 @@ impl Cluster {
             let (event, digest, problem) = match found {
                 // Their events have no `Publish` record to compare them with.
                 Ok(_) if channel == keys::CHANNEL || once::has_channel(&channel) => continue,
-                Ok(_) if unique::has_channel(&channel) => continue,
+                Ok(_) if channel == cancellations::CHANNEL || unique::has_channel(&channel) => {
+                    continue;
+                }
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

@@ -297,6 +297,7 @@ pub fn draw(seed: u64) -> Plan {
         weather: baseline,
         load: Load {
             once: seed % 5 == 3,
+            cancellations: seed.is_multiple_of(5),
             ..with_jobs(exclusive(qualified(load(rng), seed), seed), seed)
         },
         properties: Properties::default(),

@@ -117,6 +117,13 @@ impl Recorder for SimRecorder {
     fn record(&self, by: &str, what: What) {
         let by = if self.cluster.is_empty() { by.into() } else { format!("{}/{by}", self.cluster) };
         let record = Record { at: now().as_micros() as u64, by, what };
+        if let What::Violated { invariant, detail } = &record.what {
+            self.report_violation(Violation {
+                invariant: invariant.clone(),
+                at: record.at,
+                detail: detail.clone(),
+            });
+        }
         self.lock().take(&self.cluster, &record);
     }
 }

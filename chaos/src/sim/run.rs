@@ -258,7 +258,9 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
         running.begin_keys(spec).await?;
     }
     plan.properties.set_on_consumers(cluster).await?;
-    running.begin_once(&Arc::new(cluster.clone())).await?;
+    let admin = Arc::new(cluster.clone());
+    running.begin_once(&admin).await?;
+    running.begin_cancellations(&admin).await?;
     Ok(running)
 }
 

@@ -27,6 +27,9 @@ pub struct Load {
     /// Whether the workloads of [`super::once`] run too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub once: bool,
+    /// Whether the workload of [`super::cancellations`] runs too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cancellations: bool,
     /// Whether a real run has a hung job, a failing job and poison jobs too.
     #[serde(skip)]
     pub bad_jobs: bool,
@@ -53,6 +56,7 @@ impl Default for Load {
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,
             once: false,
+            cancellations: false,
             bad_jobs: false,
             replay: false,
             patience: ClientTimeouts::default(),

@@ -9,6 +9,7 @@
 //!   pollers         query cluster and node status through a Probe
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
+//!   cancellations   a supplier and workers that cancel jobs
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
 //!   replay          a subscriber that reads the whole history again and again
 //!   dead letters    read after everything is settled
@@ -32,6 +33,7 @@
 mod actor;
 mod attachment;
 mod bad_jobs;
+pub mod cancellations;
 mod consumer;
 mod dead_letters;
 mod http;

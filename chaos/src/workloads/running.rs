@@ -8,11 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use aqueduct::client::AdminClient;
 use aqueduct::transport::{Net, Network};
+use aqueduct::types::{Name, Qos};
 use aqueduct::unstable::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::actor::{Actor, LoadPhase};
 use super::attachment::Attachment;
+use super::cancellations::{self, Call, CancelAdmin, JobActor};
 use super::consumer::ConsumerClient;
 use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
 use super::keys::{self, KeysSpec};
@@ -44,6 +47,8 @@ pub struct Running<N, E> {
     suppliers: WaitGroup,
     others: WaitGroup,
     asks: Arc<AtomicU64>,
+    /// What the actors of [`cancellations`] have done.
+    job_calls: Arc<Mutex<Vec<Call>>>,
 }
 
 impl<N, E> Drop for Running<N, E> {
@@ -91,6 +96,7 @@ impl Load {
             suppliers: WaitGroup::new(),
             others: WaitGroup::new(),
             asks: Arc::default(),
+            job_calls: Arc::default(),
         };
         running.prepare().await?;
         running.record_filters();
@@ -282,6 +288,28 @@ impl<N: Net, E: Runtime> Running<N, E> {
         Ok(())
     }
 
+    /// Starts the workload of [`cancellations`], if the load has it.
+    ///
+    /// # Errors
+    /// Its channel or its consumer cannot be created.
+    pub async fn begin_cancellations<A: CancelAdmin>(&self, admin: &Arc<A>) -> anyhow::Result<()> {
+        if !self.load.cancellations {
+            return Ok(());
+        }
+        admin.create_channel(&Name::new(cancellations::CHANNEL)?, Qos::default()).await?;
+        self.create("setup", &cancellations::consumer()).await?;
+        let actor = |name: &str| JobActor {
+            actor: self.actor(format!("{}/{name}", cancellations::CHANNEL)),
+            admin: admin.clone(),
+            calls: self.job_calls.clone(),
+        };
+        self.spawn_in(&self.suppliers, actor("supplier").supply());
+        self.spawn_in(&self.suppliers, actor("1").work(LoadPhase::Quiet));
+        self.spawn_in(&self.suppliers, actor("2").work(LoadPhase::Quiet));
+        self.spawn(actor("3").work(LoadPhase::Stop));
+        Ok(())
+    }
+
     /// Lets the operator of the load begin, if it has one.
     pub fn operate<H: Control>(&self, control: &Arc<H>) {
         if let Some(spec) = self.load.operator.clone() {
@@ -328,6 +356,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                     self.read_dead_letters(&view).await;
                     if self.load.once {
                         self.read_results(&view).await;
+                    }
+                    if let Some(ledger) = cancellations::ledger(&view) {
+                        cancellations::record_verdict(&self.job_calls.lock(), ledger, &*recorder);
                     }
                     if self.load.replay {
                         replay::finish(self.actor("replay".into()), &view).await;
@@ -382,7 +413,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
         let keyed = self.load.keys.map(KeysSpec::consumers);
         let stages = pipeline::stages().map(|(spec, _)| spec);
         let stages = stages.iter().filter(|_| self.load.once);
-        self.load.consumers.iter().chain(keyed.iter().flatten()).chain(stages).all(|spec| {
+        let cancelled = self.load.cancellations.then(cancellations::consumer);
+        let others = keyed.iter().flatten().chain(stages).chain(&cancelled);
+        self.load.consumers.iter().chain(others).all(|spec| {
             let channel = view.channels.iter().find(|channel| channel.name == spec.channel);
             let proxies = channel.map(|channel| &channel.proxies[..]).unwrap_or_default();
             proxies.iter().any(|proxy| proxy.name == spec.name && proxy.pending == 0)

@@ -1,4 +1,4 @@
-//! Scenarios with slow and failing jobs, which outlive leaders.
+//! Scenarios with slow, failing and cancelled jobs, which outlive leaders.
 
 use super::crashes::kill;
 use super::{DEFAULT, PLAIN};
@@ -65,6 +65,31 @@ pub const ALL: &[Scenario] = &[
             ("hung_job_reports", 20),
             ("failing_job_reports", 20),
             ("poison_jobs_given_up", 2),
+        ],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "cancelled-jobs",
+        guards: "through kills and hangs of the leader, a job that is cancelled while it waits, is delayed \
+                 or runs does not start again, and no other job is lost",
+        load: |_| {
+            let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
+            Load { cancellations: true, suppliers, ..Load::default() }
+        },
+        plan: |_| {
+            let faults = [
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+            ];
+            Plan::of(Span::ms(1_500, 3_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:pause(leader)", 1),
+            ("cancelled_waiting", 1),
+            ("cancelled_delayed", 1),
+            ("cancelled_running", 1),
+            ("jobs_not_cancelled", 10),
         ],
         ..DEFAULT
     },

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aqueduct::types::{BridgeId, ProxyId};
 use aqueduct::unstable::bridge::BridgeStatus;
 use aqueduct::unstable::consensus::Replica;
-use aqueduct::unstable::delivery::ProxyStats;
+use aqueduct::unstable::delivery::{self, ProxyStats};
 use aqueduct::unstable::storage::LogStore;
 
 use super::{Cluster, Host, Slot, State};
@@ -30,17 +30,22 @@ impl Cluster {
         self.host(self.leader()?, of)??.progress(bridge)
     }
 
+    /// The delivery task of a node that is up.
+    pub fn delivery(&self, slot: Slot) -> Option<delivery::Handle> {
+        let of = |host: &mut Host| match &host.state {
+            State::Up(process) => Some(process.delivery.clone()),
+            _ => None,
+        };
+        self.host(slot, of).flatten()
+    }
+
     /// What the leader's delivery knows of a proxy.
     pub async fn deliveries(
         &self,
         slot: Slot,
         proxies: Vec<ProxyId>,
     ) -> BTreeMap<ProxyId, ProxyStats> {
-        let of = |host: &mut Host| match &host.state {
-            State::Up(process) => Some(process.delivery.clone()),
-            _ => None,
-        };
-        match self.host(slot, of).flatten() {
+        match self.delivery(slot) {
             Some(delivery) => delivery.stats(proxies).await.proxies,
             None => BTreeMap::new(),
         }

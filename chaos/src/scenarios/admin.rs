@@ -1,17 +1,18 @@
-//! Implements `OnceAdmin` for real nodes, through their admin service.
+//! Implements `OnceAdmin` and `CancelAdmin` for real nodes, through their admin service.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use aqueduct::types::{EventBytes, Name, Qos};
-use aqueduct::wire::admin::ScheduleSpec;
+use aqueduct::types::{EventBytes, Name, Qos, Seq};
+use aqueduct::wire::admin::{CancelledJob, ScheduleSpec};
 use tokio::time::timeout;
 
 use super::probe::AdminProbe;
 use crate::history::ScheduleCounts;
 use crate::testbed::Admin;
 use crate::workloads::Probe;
+use crate::workloads::cancellations::CancelAdmin;
 use crate::workloads::once::{OnceAdmin, unix_seconds};
 
 /// How long a request may take.
@@ -22,6 +23,14 @@ impl AdminProbe {
         let nodes = self.nodes();
         let via = nodes.get(self.turn() % nodes.len().max(1));
         via.and_then(|via| self.admin(*via, ANSWER_WITHIN)).context("there is no member")
+    }
+}
+
+impl CancelAdmin for AdminProbe {
+    async fn cancel_job(&self, name: &Name, seq: Seq) -> Result<CancelledJob> {
+        let admin = self.next_member()?;
+        let answer = timeout(ANSWER_WITHIN, admin.cancel_jobs(name, name, vec![seq])).await??;
+        answer.value.jobs.first().copied().context("the answer has no job")
     }
 }
 
