@@ -78,6 +78,8 @@ const MUST_HAPPEN: &[&str] = &[
     "thin_chunks",
     "states_with_sealed_pages",
     "pages_loaded",
+    "delayed_pages_sealed_in_faults",
+    "delayed_pages_loaded_in_faults",
     "records_judged",
     "key_jobs_side_by_side",
     "key_jobs_batched",

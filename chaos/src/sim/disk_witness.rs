@@ -48,10 +48,11 @@ impl DiskWitness {
             .iter()
             .filter(|timed| matches!(timed.step, Step::Grow | Step::Shrink { .. }));
         let first = changes.map(|timed| Duration::from_millis(timed.at_ms)).min();
+        let head_start = Duration::from_millis(plan.load.head_start_ms.unwrap_or(0));
         DiskWitness {
             cluster: cluster.clone(),
             scribe: scribe.clone(),
-            until: now() + first.unwrap_or(plan.faults_for()),
+            until: now() + head_start + first.unwrap_or(plan.faults_for()),
             sample: Mutex::default(),
         }
     }

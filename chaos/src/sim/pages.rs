@@ -8,14 +8,14 @@ use aqueduct::unstable::machine::{Batch, Command, Machine, Reply};
 
 use super::cluster::{Cluster, until};
 use super::env::SimEnv;
-use super::executor::now;
+use super::executor::{self, now};
 use super::placement::Placement;
 use super::plan::{Plan, pick};
 use super::properties::CHANNEL;
 use super::quotas::Quotas;
 use super::recorder::SimRecorder;
 use crate::verdict::Violation;
-use crate::workloads::{ConsumerSpec, Mode, Span, SupplierSpec};
+use crate::workloads::{ConsumerSpec, EventQosSpec, Mode, Span, SupplierSpec};
 
 /// The least credit and window with which a consumer settles a burst before the drain ends.
 const WINDOW_MIN: u32 = 64;
@@ -35,8 +35,9 @@ pub fn add_sealing(plan: Plan) -> Plan {
 /// Makes leaders seal every page that they may.
 ///
 /// The smallest page has 1,024 retained events, none of which has started in the last minute. Few loads make
-/// one. So, where the cluster can carry it, the load begins with a burst, loses its start times, and gets a
-/// consumer that is slow enough to find its events sealed.
+/// one. So, where the cluster can carry it, the load begins with a burst, and gets a consumer that is slow
+/// enough to find its events sealed. If the load has start times, so has the burst, which then comes a minute
+/// before everything else.
 pub fn with_sealing(mut plan: Plan) -> Plan {
     let was_sealing = plan.cluster.sizes.event_records_max.replace(0).is_some();
     let can_carry_burst = plan.cluster.placement == Placement::default()
@@ -46,8 +47,9 @@ pub fn with_sealing(mut plan: Plan) -> Plan {
         return plan;
     }
     let rng = &mut fastrand::Rng::with_seed(plan.seed ^ 0xb0_a5_7e_88);
-    plan.properties.start_delay_ms = 0;
-    plan.load.suppliers.iter_mut().for_each(|supplier| supplier.asks.start = 0.0);
+    let delayed =
+        plan.load.suppliers.iter().map(|supplier| &supplier.asks).find(|asks| asks.start > 0.0);
+    let EventQosSpec { start, start_in, .. } = delayed.cloned().unwrap_or_default();
     plan.load.suppliers.push(SupplierSpec {
         rate: 2_000,
         bytes: Span::bytes(8, 64),
@@ -55,6 +57,7 @@ pub fn with_sealing(mut plan: Plan) -> Plan {
         // The largest makes more pages than stay loaded.
         events_max: *pick(rng, &[1_100, 2_200, 5_500]),
         content: plan.load.suppliers.iter().any(|supplier| supplier.content),
+        asks: EventQosSpec { start, start_in, ..EventQosSpec::default() },
         ..SupplierSpec::default()
     });
     for consumer in &mut plan.load.consumers {
@@ -64,7 +67,34 @@ pub fn with_sealing(mut plan: Plan) -> Plan {
     let slow = ConsumerSpec::of_jobs("behind", *pick(rng, &[Mode::Push, Mode::Pull]), 1_500);
     let (credit, max_in_flight) = (WINDOW_MIN, WINDOW_MIN);
     plan.load.consumers.push(ConsumerSpec { clients: 1, credit, max_in_flight, ..slow });
+    if start > 0.0 || plan.properties.start_delay_ms > 0 {
+        // The pages are sealed in the first seconds of the faults, or partly before them.
+        plan.load.head_start_ms = Some(limits::RESUME_STARTS_MS + rng.u64(..5_000));
+    }
     plan
+}
+
+/// Spawns a task that notes whether pages with start times are sealed and loaded in the phase of the faults.
+pub fn watch_delayed_pages(cluster: &Cluster, plan: &Plan, scribe: &SimRecorder) {
+    if plan.load.head_start_ms.is_none() {
+        return;
+    }
+    let paths = [
+        ("page_seals_proposed", "delayed_pages_sealed_in_faults"),
+        ("pages_loaded", "delayed_pages_loaded_in_faults"),
+    ];
+    let faults_for = plan.faults_for();
+    let cluster = cluster.clone();
+    let scribe = scribe.clone();
+    executor::spawn(async move {
+        let counts = paths.map(|(key, _)| scribe.count(key));
+        executor::sleep(faults_for).await;
+        for ((key, path), before) in paths.into_iter().zip(counts) {
+            if scribe.count(key) > before {
+                cluster.note(path, "");
+            }
+        }
+    });
 }
 
 /// The invariant `records-bounded`: with a budget of 0, a drained cluster soon has in memory only a few loaded

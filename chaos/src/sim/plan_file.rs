@@ -58,6 +58,7 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("max_in_flight", 1.0, 4_096.0),
     ("history_events", 0.0, 1e6),
     ("start_delay_ms", 0.0, 1_000.0),
+    ("head_start_ms", 0.0, 70_000.0),
     ("credit", 1.0, 4_096.0),
     ("behaviour.nack", 0.0, 1.0),
     ("behaviour.hold", 0.0, 1.0),

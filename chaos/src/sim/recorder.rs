@@ -78,6 +78,11 @@ impl SimRecorder {
         self.lock().first.is_some()
     }
 
+    /// How often a path of the coverage has been recorded so far.
+    pub fn count(&self, path: &str) -> u64 {
+        self.lock().coverage.get(path).copied().unwrap_or(0)
+    }
+
     /// Ends the recording. `drained` enables the checks that need a drained run.
     pub fn finish(&self, drained: bool) -> Findings {
         let mut notes = self.lock();

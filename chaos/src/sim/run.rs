@@ -204,6 +204,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     let open_faults = schedule_faults(&cluster, &plan.steps);
     schedule_edits(&cluster, plan);
     watch_stalled_leader(&cluster, plan, &scribe);
+    super::pages::watch_delayed_pages(&cluster, plan, &scribe);
     if violation_within(&scribe, plan.faults_for()).await {
         return Ended::Alarmed;
     }

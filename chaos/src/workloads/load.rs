@@ -14,6 +14,9 @@ const LONG_LEASE_MS: u64 = 30_000;
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
     pub suppliers: Vec<SupplierSpec>,
+    /// The suppliers with an `events_max` begin this long before all other actors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub head_start_ms: Option<u64>,
     /// Durable consumers; they exist before the first event is published.
     pub consumers: Vec<ConsumerSpec>,
     /// Ephemeral consumers.
@@ -52,6 +55,7 @@ impl Default for Load {
         Load {
             suppliers: vec![SupplierSpec::default(), SupplierSpec::default(), crashing],
             consumers: vec![ConsumerSpec::new("worker"), audit],
+            head_start_ms: None,
             keys: None,
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,

@@ -24,7 +24,7 @@ use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::{ClientTimeouts, Load, Mode, World, bad_jobs, dead_letters, replay};
+use super::{ClientTimeouts, Load, Mode, SupplierSpec, World, bad_jobs, dead_letters, replay};
 use crate::history::{ClusterView, Once, What};
 
 /// How long creating the durable consumers may take.
@@ -87,7 +87,7 @@ impl Load {
         seed: u64,
     ) -> anyhow::Result<Running<N, E>> {
         let (phase, news) = watch(LoadPhase::Load);
-        let mut running = Running {
+        let running = Running {
             world,
             load: self,
             seed,
@@ -100,6 +100,10 @@ impl Load {
         };
         running.prepare().await?;
         running.record_filters();
+        if let Some(ms) = running.load.head_start_ms {
+            running.begin_suppliers(|spec| spec.events_max > 0);
+            running.world.env.sleep(Duration::from_millis(ms)).await;
+        }
         running.begin();
         Ok(running)
     }
@@ -226,7 +230,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         Ok(())
     }
 
-    fn begin(&mut self) {
+    fn begin(&self) {
         let load = self.load.clone();
         for spec in load.consumers.iter().filter(|c| matches!(c.mode, Mode::Push | Mode::Pull)) {
             for client in 1..=spec.clients.max(1) {
@@ -241,7 +245,12 @@ impl<N: Net, E: Runtime> Running<N, E> {
             let actor = self.actor(spec.name.clone());
             self.spawn(Listener { actor, spec }.run());
         }
-        for (number, spec) in (1..).zip(load.suppliers).filter(|(_, s)| !s.lane.uses_http()) {
+        self.begin_suppliers(|spec| load.head_start_ms.is_none() || spec.events_max == 0);
+    }
+
+    fn begin_suppliers(&self, is_due: impl Fn(&SupplierSpec) -> bool) {
+        let suppliers = (1..).zip(self.load.suppliers.clone());
+        for (number, spec) in suppliers.filter(|(_, spec)| is_due(spec) && !spec.lane.uses_http()) {
             let supplier = Supplier::new(self.actor(format!("supplier-{number}")), spec, number);
             self.spawn_in(&self.suppliers, supplier.run());
         }
