@@ -1,3 +1,4 @@
 //! The tests are in a module so that `scripts/check` can run them alongside all other tests.
 
+mod jobs;
 mod simulation;
