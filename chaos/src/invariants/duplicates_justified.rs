@@ -4,11 +4,19 @@
 //! certainly the first. The order in which clients read deliveries proves nothing, because the
 //! unmarked one may have waited in a buffer while its lease expired.
 //!
-//! *Justified*: each redelivery needs a cause: a nack, an expired lease, a settlement that was
-//! refused or has an unknown outcome, a client attaching or detaching, or a leader change. An
-//! active fault justifies any number of redeliveries. Causes count from `delivery_lag` before the
-//! first delivery was recorded (clients may read slowly) to `observe_lag` after the duplicate
-//! (observers may notice late), so an unexplained duplicate is reported only after that time.
+//! *Justified*: each repeat needs a cause of its own.
+//!
+//! - The event was nacked, its settlement was not confirmed, or its proxy was redefined.
+//! - It came with another tenure or fencing token. Deliveries over HTTP record neither, so each
+//!   change of leader that an observer saw counts for them.
+//! - A client detached or reconnected. If only one client got the event, it must be that one.
+//! - A lease had time to end, or a clock jumped.
+//! - It went to another client during a fault. A client that is cut off records that only when it
+//!   is back. This counts at most once for each client of the consumer.
+//!
+//! Causes count from the earliest time at which the event can have been sent. That is the latest of
+//! its publish, its start time, and `delivery_lag` before its first delivery was recorded. They
+//! count until `observe_lag` after the repeat, so a violation is reported only after that time.
 //!
 //! *Limited*: `max_deliveries` limits failed attempts: nacks, expired leases and broken
 //! connections. Other returns (the client detached, it reconnected and had not got the event, its
@@ -19,18 +27,25 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use aqueduct::types::limits;
 
+use super::dates::Dates;
+use super::publishes::{Publish, Publishes};
 use super::rules::micros;
 use super::{Invariant, Rules};
-use crate::history::{NodeView, Outcome, Record, Stage, Verdict, What};
+use crate::history::{EventId, NodeView, Outcome, Record, Stage, Verdict, What};
 use crate::table::{Table, entry};
 
 /// Duplicates that may wait for their cause; beyond it the oldest is judged early.
 const WAITING: usize = 65_536;
+/// How long after a delivery on a new connection its client may record the reconnect, in microseconds.
+const RECONNECT_LAG: u64 = 100_000;
+/// The least part of `ack_wait` that a lease lasts by the recorder's clock. The cluster's time slews.
+const LEASE_PERCENT: u64 = 90;
 
 pub(super) struct DuplicatesJustified {
     delivery_lag: u64,
     observe_lag: u64,
-    repeats: u64,
+    publishes: Publishes,
+    dates: Dates,
     consumers: BTreeMap<String, Consumer>,
     cluster: Cluster,
     waiting: VecDeque<Duplicate>,
@@ -62,32 +77,80 @@ struct Consumer {
     moves: Times,
     /// Times at which a client reconnected. Each returns what was lost on its way, once.
     reconnects: Times,
-    /// A settlement did not certainly succeed.
-    unsettled: Times,
+    /// For each event, the settlements that did not certainly succeed.
+    unsettled: HashMap<u64, u64>,
+    /// An event that was dropped under the old definition may be delivered once more.
+    redefinitions: Times,
+    clients: Vec<Client>,
+    repeated: HashMap<u64, Repeats>,
 }
 
-/// The deliveries of one event to one consumer.
+impl Consumer {
+    /// The index of a client, which is added if it is new.
+    fn client(&mut self, name: &str) -> usize {
+        self.clients.iter().position(|client| client.name == name).unwrap_or_else(|| {
+            self.clients.push(Client { name: name.into(), disconnects: Times::default() });
+            self.clients.len() - 1
+        })
+    }
+
+    fn disconnected(&mut self, record: &Record) {
+        let client = self.client(&record.by);
+        self.clients[client].disconnects.0.push(record.at);
+    }
+
+    /// How often a settlement of the event, or the leader's decision to drop it, may have failed.
+    fn failed_settlements(&self, seq: u64, from: u64, to: u64) -> u64 {
+        self.unsettled.get(&seq).unwrap_or(&0) + self.redefinitions.within(from, to)
+    }
+}
+
+struct Client {
+    name: String,
+    /// Times at which it detached or reconnected.
+    disconnects: Times,
+}
+
+/// The deliveries of one event to one consumer. There are millions, so the fields are small.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Event {
     /// When it was first delivered: milliseconds since the run began, plus 1.
     first: u32,
-    deliveries: u16,
+    /// The low bits of the last delivery's tenure and fencing token.
+    grant: (u32, u32),
+    /// The index of the client that got it last.
+    client: u16,
     unmarked: bool,
+}
+
+/// The deliveries of an event after its first.
+#[derive(Clone, Copy, Default)]
+struct Repeats {
+    all: u64,
+    /// Those with another tenure or fencing token than the one before.
+    new_grants: u64,
+    /// Those to another client than the one before.
+    new_clients: u64,
 }
 
 /// A delivery of an event delivered before.
 struct Duplicate {
     consumer: String,
+    client: usize,
     seq: u64,
     at: u64,
     first: u64,
-    repeats: u64,
+    /// The earliest time at which the event can have been sent.
+    from: u64,
+    has_tenure: bool,
+    repeats: Repeats,
 }
 
 /// Cluster-wide causes of redelivery.
 #[derive(Default)]
 struct Cluster {
     leadership: Times,
+    clock_jumps: Times,
     term: u64,
     tenures: u64,
     lives: BTreeMap<u64, u64>,
@@ -111,7 +174,10 @@ impl Cluster {
         self.tenures = self.tenures.max(tenure);
     }
 
-    fn fault(&mut self, at: u64, stage: Stage) {
+    fn fault(&mut self, at: u64, name: &str, stage: Stage) {
+        if name.starts_with("clock") {
+            self.clock_jumps.0.push(at);
+        }
         match stage {
             Stage::Begin if self.faulty == 0 => self.faults.push((at, u64::MAX)),
             Stage::End if self.faulty <= 1 => {
@@ -138,7 +204,8 @@ impl DuplicatesJustified {
         DuplicatesJustified {
             delivery_lag: micros(rules.delivery_lag),
             observe_lag: micros(rules.observe_lag),
-            repeats: rules.repeats_per_cause,
+            publishes: Publishes::default(),
+            dates: Dates::new(rules),
             consumers: BTreeMap::new(),
             cluster: Cluster::default(),
             waiting: VecDeque::new(),
@@ -150,26 +217,62 @@ impl DuplicatesJustified {
         *self.figures.entry(figure).or_default() += 1;
     }
 
-    fn delivered(
-        &mut self,
-        at: u64,
-        name: &str,
-        seq: u64,
-        delivery: u32,
-        unmarked: bool,
-    ) -> Result<(), String> {
+    /// The earliest time at which an event can have been sent, if a client first read it at `first`.
+    fn earliest_send(&self, event: Option<EventId>, first: u64) -> u64 {
+        let unread_since = first.saturating_sub(self.delivery_lag);
+        let Some(publish) = self.publishes.get(event) else { return unread_since };
+        let start = self.dates.of(first).map_or(0, |date| {
+            let since_start = (date + self.dates.tolerance).saturating_sub(publish.asks.start_us());
+            first.saturating_sub(since_start)
+        });
+        unread_since.max(publish.at).max(start)
+    }
+
+    fn delivered(&mut self, record: &Record) -> Result<(), String> {
+        let What::Delivered {
+            consumer: ref name,
+            seq,
+            event,
+            delivery,
+            marked,
+            tenure,
+            fencing,
+            ..
+        } = record.what
+        else {
+            return Ok(());
+        };
+        let at = record.at;
+        let unmarked = delivery <= 1 && !marked;
         let consumer = entry(&mut self.consumers, name);
+        let client = consumer.client(&record.by);
         let slot = consumer.events.slot(seq);
         let before = *slot;
         if before.first == 0 {
             slot.first = u32::try_from(at / 1000 + 1).unwrap_or(u32::MAX);
         }
-        slot.deliveries = before.deliveries.saturating_add(1);
+        slot.grant = (tenure as u32, fencing as u32);
+        slot.client = client as u16;
         slot.unmarked |= unmarked;
-        let (first, repeats) = (u64::from(slot.first - 1) * 1000, u64::from(before.deliveries));
-        if repeats > 0 {
+        let first = u64::from(slot.first - 1) * 1000;
+        let mut seen = 1;
+        if before.first > 0 {
+            let repeats = consumer.repeated.entry(seq).or_default();
+            repeats.all += 1;
+            repeats.new_grants += u64::from(slot.grant != before.grant);
+            repeats.new_clients += u64::from(slot.client != before.client);
+            seen += repeats.all;
+            let duplicate = Duplicate {
+                consumer: name.clone(),
+                client,
+                seq,
+                at,
+                first,
+                repeats: *repeats,
+                from: self.earliest_send(event, first),
+                has_tenure: tenure > 0,
+            };
             self.count("duplicates");
-            let duplicate = Duplicate { consumer: name.into(), seq, at, first, repeats };
             match self.cause(&duplicate) {
                 Some(cause) => self.count(cause),
                 None => self.waiting.push_back(duplicate),
@@ -179,7 +282,7 @@ impl DuplicatesJustified {
             self.count("duplicates_unmarked");
             return Err(format!("{name} got seq {seq} twice, and neither is marked"));
         }
-        self.check_limit(at, name, seq, (delivery, repeats + 1), first)
+        self.check_limit(at, name, seq, (delivery, seen), first)
     }
 
     fn check_limit(
@@ -194,13 +297,16 @@ impl DuplicatesJustified {
         if consumer.max_deliveries == 0 || u64::from(delivery) <= consumer.max_deliveries {
             return Ok(());
         }
+        // The count includes deliveries to a client that had left before the event was published.
         let from = first.saturating_sub(self.delivery_lag);
         // A reconnect excuses only a delivery that no client has seen.
         let unseen = u64::from(delivery).saturating_sub(seen);
         let lost = consumer.reconnects.within(from, at).min(unseen);
         let resent = consumer.resent_nacks.get(&seq).copied().unwrap_or(0);
-        let returned =
-            consumer.moves.within(from, at) + consumer.unsettled.within(from, at) + lost + resent;
+        let returned = consumer.moves.within(from, at)
+            + consumer.failed_settlements(seq, from, at)
+            + lost
+            + resent;
         let unread = (at - from) / (limits::UNREADABLE_RETRY_MS * 1000);
         let allowed =
             consumer.max_deliveries + returned + if self.cluster.damaged { unread } else { 0 };
@@ -216,21 +322,32 @@ impl DuplicatesJustified {
     /// The cause that justifies a duplicate, if one has been seen.
     fn cause(&self, duplicate: &Duplicate) -> Option<&'static str> {
         let consumer = self.consumers.get(&duplicate.consumer)?;
-        let from = duplicate.first.saturating_sub(self.delivery_lag);
-        let to = duplicate.at.saturating_add(self.observe_lag);
-        let leases = (duplicate.at - from).checked_div(consumer.ack_wait).unwrap_or(0);
+        let Duplicate { seq, at, from, repeats, .. } = *duplicate;
+        let to = at.saturating_add(self.observe_lag);
+        let leaders = if duplicate.has_tenure {
+            repeats.new_grants
+        } else {
+            self.cluster.leadership.within(from, to)
+        };
+        let disconnects = if repeats.new_clients == 0 {
+            consumer.clients[duplicate.client].disconnects.within(from, at + RECONNECT_LAG)
+        } else {
+            consumer.clients.iter().map(|client| client.disconnects.within(from, to)).sum()
+        };
+        let shortest_lease = consumer.ack_wait * LEASE_PERCENT / 100;
+        let leases = at.saturating_sub(from).checked_div(shortest_lease).unwrap_or(0);
+        let cut_off = if self.cluster.was_faulty(from, to) { consumer.clients.len() } else { 0 };
         let causes = [
-            ("duplicates_nacked", consumer.nacks.get(&duplicate.seq).copied().unwrap_or(0)),
-            ("duplicates_unsettled", consumer.unsettled.within(from, to)),
-            ("duplicates_leadership", self.cluster.leadership.within(from, to)),
-            ("duplicates_clients", consumer.moves.within(from, to)),
-            ("duplicates_leases", leases),
+            ("duplicates_nacked", consumer.nacks.get(&seq).copied().unwrap_or(0)),
+            ("duplicates_unsettled", consumer.failed_settlements(seq, from, to)),
+            ("duplicates_leadership", leaders),
+            ("duplicates_clients", disconnects),
+            ("duplicates_leases", leases + self.cluster.clock_jumps.within(from, to)),
+            ("duplicates_faults", repeats.new_clients.min(cut_off as u64)),
         ];
-        let enough = causes.iter().map(|(_, times)| times).sum::<u64>() * self.repeats;
-        if duplicate.repeats <= enough {
-            return causes.iter().find(|(_, times)| *times > 0).map(|(name, _)| *name);
-        }
-        self.cluster.was_faulty(from, to).then_some("duplicates_faults")
+        let justified: u64 = causes.iter().map(|(_, times)| times).sum();
+        let (name, _) = causes.into_iter().find(|(_, times)| *times > 0)?;
+        (repeats.all <= justified).then_some(name)
     }
 
     /// Checks the duplicates whose cause should have been seen by now. Returns the first violation.
@@ -245,8 +362,10 @@ impl DuplicatesJustified {
                 Some(cause) => self.count(cause),
                 None => {
                     self.count("duplicates_unjustified");
-                    let Duplicate { consumer, seq, at, first, repeats } = oldest;
-                    let (at, first) = (at / 1000, first / 1000);
+                    let Duplicate { consumer, seq, .. } = oldest;
+                    let at = oldest.at / 1000;
+                    let first = oldest.first / 1000;
+                    let repeats = oldest.repeats.all;
                     return Some(format!(
                         "{consumer} got seq {seq} again at {at} ms (repeat {repeats}; first at \
                          {first} ms), and nothing justifies it"
@@ -269,17 +388,26 @@ impl Invariant for DuplicatesJustified {
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
         let at = record.at;
+        self.dates.observe(record);
         match &record.what {
+            What::Publish { event, asks, .. } => {
+                self.publishes.add(*event, Publish { at, asks: *asks });
+            }
             What::Subscribed { consumer, max_deliveries, ack_wait_ms, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
                 consumer.max_deliveries = u64::from(max_deliveries.unwrap_or(0));
                 consumer.ack_wait = ack_wait_ms * 1000;
             }
-            What::Attached { consumer } | What::Detached { consumer, .. } => {
-                entry(&mut self.consumers, consumer).moves.0.push(at);
+            What::Attached { consumer } => entry(&mut self.consumers, consumer).moves.0.push(at),
+            What::Detached { consumer, .. } => {
+                let consumer = entry(&mut self.consumers, consumer);
+                consumer.moves.0.push(at);
+                consumer.disconnected(record);
             }
             What::Reconnected { consumer, .. } => {
-                entry(&mut self.consumers, consumer).reconnects.0.push(at);
+                let consumer = entry(&mut self.consumers, consumer);
+                consumer.reconnects.0.push(at);
+                consumer.disconnected(record);
             }
             What::Settle { consumer, seqs, verdict: Verdict::Nack } => {
                 let consumer = entry(&mut self.consumers, consumer);
@@ -297,18 +425,24 @@ impl Invariant for DuplicatesJustified {
                     }
                 }
             }
-            // An event dropped under the old definition may be delivered once more.
-            What::Redefine { consumer, .. }
-            | What::Settled { consumer, outcome: Outcome::Fail(_) | Outcome::Unknown(_), .. } => {
-                entry(&mut self.consumers, consumer).unsettled.0.push(at);
+            What::Settled {
+                consumer,
+                seqs,
+                outcome: Outcome::Fail(_) | Outcome::Unknown(_),
+                ..
+            } => {
+                let consumer = entry(&mut self.consumers, consumer);
+                for seq in seqs {
+                    *consumer.unsettled.entry(*seq).or_default() += 1;
+                }
+            }
+            What::Redefine { consumer, .. } => {
+                entry(&mut self.consumers, consumer).redefinitions.0.push(at);
             }
             What::Node { node, view } => self.cluster.saw(at, *node, view),
-            What::Fault { stage, .. } => self.cluster.fault(at, *stage),
+            What::Fault { fault, stage, .. } => self.cluster.fault(at, fault, *stage),
             What::Damaged { .. } => self.cluster.damaged = true,
-            What::Delivered { consumer, seq, delivery, marked, .. } => {
-                let unmarked = *delivery <= 1 && !marked;
-                self.delivered(at, consumer, *seq, *delivery, unmarked)?;
-            }
+            What::Delivered { .. } => self.delivered(record)?,
             _ => {}
         }
         self.judge(at).map_or(Ok(()), Err)

@@ -5,7 +5,10 @@
 //! is added if all pending events are in flight or the in-flight limit is reached, because nothing
 //! can be delivered until a lease expires (pulled events stay leased when their client leaves). The
 //! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
-//! Under a new leader, a short lease lasts 3 s longer, and 5 s at most, so that its holder can renew it.
+//!
+//! A new leader restarts the wait for a lease. Under it, a short lease lasts 3 s longer, and 5 s at
+//! most, so that its holder can renew it. All elections together add no more than a single one at
+//! the end of the wait would, so they cannot hide a consumer that is stuck.
 //!
 //! An expiry is progress only for a proxy whose `timeout` is shorter than a commit and the
 //! channel's start delay take. A discard is progress only within that start delay, when the event
@@ -121,9 +124,10 @@ impl NotStuck {
             let leased = full || consumer.exclusive || proxy.pending <= proxy.in_flight;
             let allowed = self.stuck_after + if leased { consumer.ack_wait } else { 0 };
             let grace = GRACE.min(GRACE_UNTIL.saturating_sub(consumer.ack_wait));
+            let elected = self.tenure.1.min(consumer.fine + allowed);
             // A status can show the room that an ack has made before the ack is confirmed. The wait
             // for that ack was not the cluster's.
-            let waited_until = if leased { self.tenure.1 + grace } else { consumer.leased_at };
+            let waited_until = if leased { elected + grace } else { consumer.leased_at };
             let since = consumer.fine.max(waited_until);
             let gap = at.saturating_sub(since);
             if leased {
@@ -289,6 +293,16 @@ mod tests {
         holds(one(), story.clone().wait(6_900).status(leased.clone()));
         catches(one(), story.clone().wait(7_100).status(leased), "1 of them in flight");
         catches(one(), waits(story.wait(1_001)), "0 of them in flight");
+    }
+
+    #[test]
+    fn repeated_elections_at_most_double_the_wait_for_a_lease() {
+        let elect = |story: HistoryBuilder, term| {
+            let leased = ProxyView { in_flight: 1, ..proxy(0, 1) };
+            story.leads(1, term).wait(1_000).status(view(1, &[leased]))
+        };
+        holds(one(), (1..=63).fold(healed(), elect));
+        catches(one(), (1..=65).fold(healed(), elect), "1 of them in flight");
     }
 
     #[test]

@@ -28,8 +28,6 @@ pub struct Rules {
     /// How long a delivery sent before an ack committed may stay unread. A later one always counts
     /// as sent after the commit.
     pub settled_grace: Duration,
-    /// How often one cause may repeat one event for one consumer.
-    pub repeats_per_cause: u64,
     /// How long a node with damaged data may look like a follower after it was started.
     pub damage_grace: Duration,
     /// Most memory a node's process may use, in bytes.
@@ -78,7 +76,6 @@ impl Default for Rules {
             observe_lag: Duration::from_secs(2),
             attach_lag: Duration::from_secs(2),
             settled_grace: Duration::from_secs(60),
-            repeats_per_cause: 1,
             damage_grace: Duration::from_secs(1),
             rss_bytes_max: 1 << 30,
             descriptors_max: 8192,

@@ -1,7 +1,7 @@
 //! Tests of the `duplicates_justified` invariant.
 
 use super::*;
-use crate::history::QosProperties;
+use crate::history::{EventQos, QosProperties};
 use crate::invariants::testing::*;
 
 fn one() -> DuplicatesJustified {
@@ -14,6 +14,10 @@ const LONG: u64 = 20_000;
 /// One event, delivered once, without faults.
 fn once() -> HistoryBuilder {
     story().leads(1, 1).subscribed(0).attached().wait(LONG).delivered(1, 1).wait(10)
+}
+
+fn reconnect() -> What {
+    What::Reconnected { consumer: "w".into(), away_ms: 1 }
 }
 
 #[test]
@@ -33,7 +37,8 @@ fn each_cause_justifies_one() {
         ("duplicates_unsettled", failed(Outcome::Fail("tenure_lost".into()))),
         ("duplicates_leadership", once().leads(2, 2)),
         ("duplicates_clients", once().detached()),
-        ("duplicates_clients", once().attached()),
+        ("duplicates_clients", once().then(reconnect())),
+        ("duplicates_leases", once().clock_jumps()),
         ("duplicates_leases", once().wait(15_000)),
     ];
     for (cause, story) in causes {
@@ -47,7 +52,9 @@ fn each_cause_justifies_one() {
 }
 
 #[test]
-fn a_nack_of_another_event_justifies_nothing() {
+fn a_settlement_of_another_event_justifies_nothing() {
+    let failed = once().settled(&[2], Verdict::Ack, Outcome::Unknown("timeout".into()));
+    catches(one(), failed.redelivered(1, 1, 2), "nothing justifies");
     catches(one(), once().settle(&[2], Verdict::Nack).redelivered(1, 1, 2), "nothing justifies");
 }
 
@@ -58,13 +65,56 @@ fn a_cause_may_be_noticed_later() {
 }
 
 #[test]
-fn a_fault_under_way_justifies_any_number() {
-    let again = |story: HistoryBuilder| story.redelivered(1, 1, 2).redelivered(1, 1, 3);
-    holds(one(), again(once().fault(Stage::Begin)));
-    holds(one(), again(once().fault(Stage::Begin).fault(Stage::Begin).fault(Stage::End)));
-    holds(one(), again(once().fault(Stage::Begin).fault(Stage::End).wait(14_000)));
+fn a_fault_justifies_only_one_move_away_from_each_client() {
+    let faulty = once().fault(Stage::Begin);
+    catches(one(), faulty.clone().redelivered(1, 1, 2), "repeat 1");
+    let moved = faulty.by("w/2").redelivered(1, 1, 2).by("w/1").redelivered(1, 1, 3);
+    holds(one(), moved.clone());
+    catches(one(), moved.by("w/2").redelivered(1, 1, 4), "repeat 3");
     let long_ago = story().fault(Stage::Begin).fault(Stage::End).wait(LONG).delivered(1, 1);
-    catches(one(), long_ago.redelivered(1, 1, 2), "nothing justifies");
+    catches(one(), long_ago.by("w/2").redelivered(1, 1, 2), "repeat 1");
+}
+
+#[test]
+fn causes_count_from_the_publish() {
+    let before = story().subscribed(0).wait(LONG).leads(1, 1).detached().attached();
+    let delivered = before.event(1, 1).delivered(1, 1);
+    catches(one(), delivered.clone().wait(26_000).redelivered(1, 1, 2), "repeat 1");
+    holds(one(), delivered.wait(30_000).redelivered(1, 1, 2));
+}
+
+#[test]
+fn causes_count_from_the_start_time_unless_a_clock_has_jumped() {
+    let repeated_after = |story: HistoryBuilder, ms| {
+        let delayed = EventQos { start_ms: 110_000, ..EventQos::default() };
+        let published = story.date(100_000).subscribed(0).asking(1, delayed);
+        published.wait(10_000).delivered(1, 1).wait(ms).redelivered(1, 1, 2)
+    };
+    catches(one(), repeated_after(story(), 25_000), "repeat 1");
+    holds(one(), repeated_after(story(), 29_000));
+    holds(one(), repeated_after(story().clock_jumps(), 20_000));
+}
+
+#[test]
+fn an_election_justifies_no_repeat_within_one_tenure() {
+    let repeated_in = |tenure| {
+        let mut repeat = in_tenure(delivery(2, 2), tenure, 0);
+        if let What::Delivered { marked, .. } = &mut repeat {
+            *marked = true;
+        }
+        once().delivered_in(10, 2, 2, 0).leads(2, 2).then(repeat)
+    };
+    holds(one(), repeated_in(20));
+    catches(one(), repeated_in(10), "repeat 1");
+}
+
+#[test]
+fn a_repeat_to_the_same_client_needs_its_own_earlier_reconnect() {
+    let of_another = once().by("w/2").then(reconnect()).by("w/1");
+    catches(one(), of_another.redelivered(1, 1, 2), "repeat 1");
+    let later = |to| once().by(to).redelivered(1, 1, 2).wait(1000).by("w/1").then(reconnect());
+    catches(one(), later("w/1"), "repeat 1");
+    holds(one(), later("w/2"));
 }
 
 #[test]
@@ -102,9 +152,8 @@ fn catches_more_deliveries_than_allowed() {
     catches(one(), again, "with at most 2 and 1 returns");
     let counted = confirmed(story.clone()).wait(10).leads(2, 2).redelivered(1, 1, 3);
     catches(one(), counted, "with at most 2 and 0 returns");
-    let back = || What::Reconnected { consumer: "w".into(), away_ms: 1 };
-    catches(one(), story.then(back()).redelivered(1, 1, 3), "with at most 2 and 0 returns");
-    let back = first.then(back());
+    catches(one(), story.then(reconnect()).redelivered(1, 1, 3), "with at most 2 and 0 returns");
+    let back = first.then(reconnect());
     holds(one(), back.clone().redelivered(1, 1, 3));
     catches(one(), back.redelivered(1, 1, 4), "delivery 4, with at most 2 and 1 returns");
 }
