@@ -8,6 +8,7 @@ use aqueduct::client::{Client, Delivery, PublishError, Publisher, Subscriber};
 use aqueduct::types::{ClusterId, Event, Seq, Value};
 use aqueduct::unstable::env::{Runtime, Watch};
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 
 /// The event type of rare events.
 pub const RARE: &str = "rare";
@@ -15,7 +16,7 @@ pub const RARE: &str = "rare";
 const RARE_EVERY: u64 = 4;
 
 /// The outcomes of one supplier's events, numbered from 0.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Published {
     pub acked: Vec<u64>,
     pub unknown: Vec<u64>,
@@ -23,7 +24,7 @@ pub struct Published {
 }
 
 /// The position of an event in a channel.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     pub seq: Seq,
     /// The clusters that it passed on its way.
@@ -31,7 +32,7 @@ pub struct Place {
 }
 
 /// The contents of a cluster's channel, as seen by its durable reader.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Read {
     pub home: ClusterId,
     /// By body.

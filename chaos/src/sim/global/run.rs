@@ -233,6 +233,11 @@ impl Traffic {
         let acked = |published: &Option<Published>| published.as_ref().map_or(0, |p| p.acked.len());
         count("accepted_answers", self.published.iter().map(|one| acked(&lock(one))).sum());
         count("deliveries", self.readers.iter().map(|reader| reader.lock().places.len()).sum());
+        // The trace gets what is judged here, so that it can be judged again.
+        for (cluster, (published, reader)) in self.published.iter().zip(&self.readers).enumerate() {
+            let text = serde_json::json!([*lock(published), *reader.lock()]).to_string();
+            scribe.record(&name(cluster), What::Note { key: "traffic".into(), count: 1, text });
+        }
         self.pairs(|from, published, to, read| {
             let wanted = |number| plan.reaches(from, to, number);
             let broken = judge::judge(&name(from), published, &name(to), read, &wanted);
