@@ -106,7 +106,7 @@ fn a_page_of_events_with_start_times_is_sealed_and_loaded() {
     });
     let findings = run(&plan, None).findings;
     assert_eq!(findings.violations, []);
-    for path in ["start_delays", "delayed_pages_loaded_in_faults", "records_judged"] {
+    for path in ["start_delays", "page_seals_proposed", "pages_loaded", "records_judged"] {
         assert!(findings.coverage.contains_key(path), "no {path} in {:?}", findings.coverage);
     }
 }
