@@ -9,9 +9,7 @@
 //! | `pause`, `resume` | stops the leader with SIGSTOP; lets it go on |
 //!
 //! The Python and TypeScript packages run only the share of their slow tests that `AQUEDUCT_SLOW_TESTS`
-//! names, such as `3/8`. `scripts/check` and `scripts/slow-tests` set it.
-//!
-//! Tests start in the order of their names. These take longest, so this module's name must come early.
+//! names, such as `3/8`. `scripts/slow-tests` sets it.
 
 use std::path::Path;
 use std::process::Stdio;
