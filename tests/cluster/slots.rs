@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Nodes and clients wait most of their time, so one core carries this many of them.
-const PROCESSES_PER_CORE: usize = 10;
+const PROCESSES_PER_CORE: usize = 6;
 /// How long a test may hold its [`Slot`].
 const TEST_TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
