@@ -295,3 +295,19 @@ async fn damaged_nodes_are_replaced() {
     survive(&mut testbed, &seen, Fault::Rollback(old(Old::Log, Copies::One))).await;
     survive(&mut testbed, &seen, Fault::Rollback(old(Old::Manifest, Copies::One))).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_loss_only_the_leader_finds_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut testbed = Testbed::start(options(3, dir.path())).await.unwrap();
+    let seen = Seen::default();
+    // The high-water mark goes back with the log, so the node's own checks find nothing.
+    let rollback = Rollback {
+        whom: Target::Follower,
+        what: Old::Everything,
+        copies: Copies::All,
+        age_ms: 5_000,
+    };
+    survive(&mut testbed, &seen, Fault::Rollback(rollback)).await;
+    assert!(seen.last_end().ends_with("was replaced by node 4"), "{}", seen.last_end());
+}

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use aqueduct::wire::admin::ClusterStatus;
 use serde::{Deserialize, Serialize};
 
 use super::target::Target;
 use super::{FaultContext, FaultState};
 use crate::history::What;
-use crate::testbed::State;
+use crate::testbed::{State, Testbed};
 
 /// Note key. The count is the milliseconds from starting a damaged node to its refusal to serve.
 pub const REFUSED: &str = "refused_after_ms";
@@ -149,13 +150,9 @@ pub(super) fn note(scene: &FaultContext<'_>, begun: &mut FaultState, node: u64, 
 pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState) -> Result<()> {
     for node in begun.targets.clone() {
         let start = Instant::now();
-        let mut state = scene.testbed.restart(node).await?;
+        let reported = scene.testbed.restart(node).await?;
         let after_ms = start.elapsed().as_millis() as u64;
-        // It may have gone on already.
-        let successor = scene.testbed.registry().successor(node)?;
-        if successor.cleared.last() == Some(&node) {
-            state = State::Quarantined("it has given its data up since".into());
-        }
+        let state = quarantine(node, scene.testbed).unwrap_or(reported);
         let key = match state {
             State::Quarantined(_) => "quarantined",
             State::Ready => "ready after damage",
@@ -177,6 +174,14 @@ pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState
 pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
     let mut done = Vec::new();
     for Observed { node, state, start, .. } in &begun.observed {
+        let may_be_found_later = |damage: &Damage| {
+            damage.node == *node && matches!(damage.expect, Expect::Either | Expect::Unnoticed)
+        };
+        let state = if *state == State::Ready && begun.damage.iter().any(may_be_found_later) {
+            state_after_replication(*node, scene.testbed).await?
+        } else {
+            state.clone()
+        };
         done.extend(match state {
             State::Ready => None,
             State::Quarantined(_) if scene.testbed.options().rejoins => {
@@ -186,6 +191,29 @@ pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) ->
         });
     }
     Ok(done.join(", "))
+}
+
+/// Waits until the node has applied what is committed now, or is quarantined. A node that has lost
+/// entries above its high-water mark starts normally, and learns of the loss from the leader.
+async fn state_after_replication(node: u64, testbed: &Testbed) -> Result<State> {
+    let status = testbed.until("there is a leader", |status| status.leader.is_some()).await?;
+    let committed = status.nodes.iter().map(|report| report.committed).max().unwrap_or(0);
+    let is_decided = |status: &ClusterStatus| {
+        let report = status.nodes.iter().find(|report| report.id.0 == node);
+        report.is_some_and(|report| report.applied >= committed)
+            || quarantine(node, testbed).is_some()
+    };
+    testbed.until(&format!("node {node} catches up or is quarantined"), is_decided).await?;
+    Ok(quarantine(node, testbed).unwrap_or(State::Ready))
+}
+
+/// The state of a node that is quarantined, or was so before it cleared its data.
+fn quarantine(node: u64, testbed: &Testbed) -> Option<State> {
+    let successor = testbed.registry().successor(node).ok()?;
+    if successor.cleared.last() == Some(&node) {
+        return Some(State::Quarantined("it has given its data up since".into()));
+    }
+    Some(successor.state).filter(|state| matches!(state, State::Quarantined(_)))
 }
 
 /// Removes the node from the cluster, wipes it, and joins it under a new id.
