@@ -1,9 +1,10 @@
 //! `drill`: it passes on a sound cluster, fails on a loss, and always heals and cleans up.
 
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::agent::process::until;
 use crate::support::{Cluster, binary, both, cluster, json_lines, tls_cluster};
@@ -89,10 +90,29 @@ async fn an_interrupted_drill_heals_the_node_and_removes_its_channel() {
     let fault = format!("{}; touch '{}'", signal(&cluster, "STOP"), stopped.display());
     let words = ["drill", "-o", "jsonl", "--fault", &fault, "--heal", &signal(&cluster, "CONT")];
     let mut command = cluster.command(&words);
-    let child = command.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     until("the leader is stopped", async || stopped.exists(), |exists| *exists).await;
     kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::INT).unwrap();
     let report = ended(&cluster, child.wait_with_output().await.unwrap(), 2).await;
     assert_eq!(report["problem"], "the drill was interrupted");
     cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_round_waits_for_a_follower_that_hangs_for_a_while() {
+    let cluster = cluster(3, &[]).await;
+    let status = cluster.lines(&["status"]).await.remove(0);
+    let leader = status["leader"].as_u64().unwrap();
+    let follower = cluster.local.nodes.iter().find(|node| node.ready.node_id != leader).unwrap();
+    let follower = Pid::from_raw(follower.ready.pid as i32).unwrap();
+    let mut command = cluster.command(&["drill", "-o", "jsonl", "--rounds", "1"]);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().unwrap();
+    let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
+    while !progress.next_line().await.unwrap().unwrap().starts_with("publishing") {}
+    kill_process(follower, Signal::STOP).unwrap();
+    let next = progress.next_line().await.unwrap();
+    kill_process(follower, Signal::CONT).unwrap();
+    let report = ended(&cluster, child.wait_with_output().await.unwrap(), 0).await;
+    assert_eq!(report["lost"], 0, "after {next:?}");
 }

@@ -117,8 +117,7 @@ impl Drill<'_> {
 
     async fn round(&mut self, number: u32) -> Result<(), Problem> {
         self.until_acknowledged().await?;
-        let before =
-            self.admin.status(false).await.map_err(|error| unknown(error.to_string()))?.value;
+        let before = self.status_before_fault().await?;
         let leader = spare_leader(&before).map_err(|why| (Exit::Refused, why))?;
         let node = leader.id;
         eprintln!("round {number}: taking the leader away, node {node}");
@@ -141,6 +140,25 @@ impl Drill<'_> {
         let gap_ms = self.tally.lock().take_gap().as_millis() as u64;
         self.report.rounds.push(Round { node, successor: successor.ok(), gap_ms });
         healed
+    }
+
+    /// The first status in which the leader can be spared, or the last one within `--wait`. A busy
+    /// follower can be missing from a single status.
+    async fn status_before_fault(&mut self) -> Result<ClusterStatus, Problem> {
+        let began = Instant::now();
+        let mut is_announced = false;
+        loop {
+            let answer =
+                self.admin.status(false).await.map_err(|error| unknown(error.to_string()))?;
+            if spare_leader(&answer.value).is_ok() || began.elapsed() >= self.wait {
+                return Ok(answer.value);
+            }
+            if !is_announced {
+                eprintln!("waiting until the cluster can spare a node");
+                is_announced = true;
+            }
+            self.pause().await?;
+        }
     }
 
     /// Makes the fault, and returns the next leader. With a supervisor that
