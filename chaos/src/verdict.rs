@@ -125,7 +125,7 @@ impl Verdict {
             let missed = self.required.iter().filter(|(key, least)| self.count(key) < **least);
             doubts.extend(missed.map(|(key, least)| {
                 format!(
-                    "it did not do its thing: {key} is {}, at least {least} is needed",
+                    "too little happened: the count {key} is {}, at least {least} is needed",
                     self.count(key)
                 )
             }));

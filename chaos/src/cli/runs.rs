@@ -237,6 +237,12 @@ pub fn print(verdict: &Verdict, dir: &Path, output: Output) -> Result<()> {
     if !verdict.nothing_to_judge.is_empty() {
         print::out(format_args!("    nothing to judge: {}", verdict.nothing_to_judge.join(", ")))?;
     }
+    if verdict.verdict == RunResult::Unknown
+        && verdict.error.is_none()
+        && verdict.left_out.is_empty()
+    {
+        print::out("    hint: use a release build on a quiet machine, or raise --seconds")?;
+    }
     if verdict.verdict != RunResult::Pass {
         print::out(format_args!("    again: {}", verdict.reproduce))?;
     }

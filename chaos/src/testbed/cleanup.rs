@@ -10,7 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
-use super::disk::unmount_patiently;
+use super::disk::{is_mounted, unmount_patiently};
 
 /// Below the system's directory for temporary files, followed by the number of the user.
 const DIR: &str = "aqueduct-beds";
@@ -145,11 +145,6 @@ impl ProcessId {
             let _ = poll(&mut [PollFd::new(&handle, PollFlags::IN)], Some(&within));
         }
     }
-}
-
-fn is_mounted(root: &Path) -> bool {
-    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    mounts.lines().any(|line| line.split(' ').nth(1).map(Path::new) == Some(root))
 }
 
 #[cfg(test)]

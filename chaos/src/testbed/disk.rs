@@ -202,6 +202,8 @@ pub fn unmount_patiently(root: &Path) -> Result<()> {
     loop {
         match unmount(root, UnmountFlags::empty()) {
             Ok(()) | Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOENT) => return Ok(()),
+            // Without root, the kernel refuses before it looks for a mount.
+            Err(rustix::io::Errno::PERM) if !is_mounted(root) => return Ok(()),
             Err(rustix::io::Errno::BUSY) if Instant::now() < deadline => {
                 std::thread::sleep(UNMOUNT_PAUSE);
             }
@@ -212,6 +214,11 @@ pub fn unmount_patiently(root: &Path) -> Result<()> {
     }
 }
 
+pub(super) fn is_mounted(root: &Path) -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    mounts.lines().any(|line| line.split(' ').nth(1).map(Path::new) == Some(root))
+}
+
 fn run(command: &mut Command) -> Result<()> {
     let program = command.get_program().to_owned();
     let output = command.output().with_context(|| format!("run {}", program.display()))?;
@@ -220,4 +227,12 @@ fn run(command: &mut Command) -> Result<()> {
         bail!("{} failed: {}", program.display(), said.trim());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn any_user_can_clean_up_a_directory_that_is_not_mounted() {
+        super::unmount_patiently(tempfile::tempdir().unwrap().path()).unwrap();
+    }
 }
