@@ -178,7 +178,8 @@ impl DemoContext<'_> {
         }
         self.state.leader = traffic::connected_to(client);
         let acked = self.tally.lock().acked();
-        let passed = (elapsed - self.state.elapsed_s).max(0.001);
+        // The first refresh comes at once, and a few events must not look like thousands a second.
+        let passed = (elapsed - self.state.elapsed_s).max(REFRESH_EVERY.as_secs_f64());
         self.state.rate = (acked - self.acked) as f64 / passed;
         (self.acked, self.state.elapsed_s) = (acked, elapsed);
         self.view.show(&self.state, &self.tally.lock());
@@ -272,7 +273,8 @@ fn priorities(alerts: &AlertReport) -> String {
             None => runs.push((*priority, 1)),
         }
     }
-    let runs: Vec<_> = runs.iter().map(|(priority, n)| format!("{n} of {priority}")).collect();
+    let runs: Vec<_> =
+        runs.iter().map(|(priority, n)| format!("{priority} ({n} alerts)")).collect();
     let order = if alerts.in_order { "" } else { " (NOT IN ORDER)" };
     format!("{}{order}", runs.join(", "))
 }
