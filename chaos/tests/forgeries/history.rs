@@ -57,11 +57,22 @@ impl History {
     /// What the invariant of this name objects to.
     pub fn violations(&self, name: &str) -> Vec<String> {
         let mut all = invariants::all(&self.rules).into_iter();
-        let mut invariant = all.find(|invariant| invariant.name() == name).expect(name);
+        let Some(mut invariant) = all.find(|invariant| invariant.name() == name) else {
+            return self.violations_in_verdict(name);
+        };
         let mut found: Vec<String> =
             self.records.iter().filter_map(|record| invariant.observe(record).err()).collect();
         found.extend(invariant.finish(true));
         found
+    }
+
+    /// The same for a check that only scenarios have, as `aqueduct-chaos report` makes it.
+    fn violations_in_verdict(&self, name: &str) -> Vec<String> {
+        let dir = tempfile::tempdir().unwrap();
+        let lines = self.records.iter().map(|record| serde_json::to_string(record).unwrap() + "\n");
+        std::fs::write(dir.path().join("history.jsonl"), lines.collect::<String>()).unwrap();
+        let violations = scenarios::judge_again(dir.path()).unwrap().violations.into_iter();
+        violations.filter(|found| found.invariant == name).map(|found| found.detail).collect()
     }
 
     /// A copy of the first matching record at or after a time.

@@ -1,5 +1,7 @@
 //! Forgeries of what nodes stored, used and did under faults.
 
+use aqueduct_chaos::faults::damage::{REFUSED, REJOINED};
+use aqueduct_chaos::faults::kill::RESTARTED;
 use aqueduct_chaos::history::What::*;
 use aqueduct_chaos::history::{NodeView, Outcome, Phase, Place, Record};
 
@@ -147,6 +149,24 @@ pub const FORGERIES: &[Forgery] = &[
         run: "certificate-rotation",
         says: "the term went from",
         forge: |run| last!(run, AfterReload { terms, .. } => terms[1] += 1),
+    },
+    Forgery {
+        invariant: "refuses-in-time",
+        run: "rejoin-after-damage",
+        says: "took 1001 ms",
+        forge: |run| last!(run, Note { key, count, .. } if key == REFUSED => *count = 1_001),
+    },
+    Forgery {
+        invariant: "rejoins-in-time",
+        run: "rejoin-after-damage",
+        says: "took 60001 ms",
+        forge: |run| last!(run, Note { key, count, .. } if key == REJOINED => *count = 60_001),
+    },
+    Forgery {
+        invariant: "restarts-in-time",
+        run: "backlog-beyond-memory",
+        says: "took 5001 ms",
+        forge: |run| last!(run, Note { key, count, .. } if key == RESTARTED => *count = 5_001),
     },
 ];
 
