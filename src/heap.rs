@@ -5,8 +5,8 @@
 //! delays the acknowledgement. A heap that coalesces free blocks serves all these buffers from the
 //! same pages (`docs/internals/benchmarks.md`).
 //!
-//! Free pages are returned every 10 s, and blocks of 2 MB or more are mappings of their own. Other
-//! systems use their allocator as it is.
+//! Free pages are returned every 10 s, and whenever a node nears its limit. Blocks of 2 MB or more are mappings
+//! of their own. Other systems use their allocator as it is.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_void};
@@ -20,8 +20,11 @@ const PAGE_BYTES_MIN: usize = 4096;
 /// Blocks of at least this size get their own mapping, so sled's nearly empty page tables use
 /// almost no memory.
 const MAPPED_BYTES_MIN: usize = 2_000_000;
-/// Free memory at the top of a heap that glibc keeps instead of returning it.
+/// Free memory at the top of a single arena that glibc keeps until the next trim.
 const FREE_BYTES_MAX: c_int = 128 << 20;
+/// The same for each of several arenas. A trim returns the top of only the first one.
+const FREE_BYTES_PER_ARENA: c_int = 4 << 20;
+const ARENAS_MAX: usize = 4;
 /// Interval at which all free memory is returned to the system.
 const TRIM_EVERY: Duration = Duration::from_secs(10);
 
@@ -95,26 +98,34 @@ unsafe impl GlobalAlloc for Heap {
     }
 }
 
-/// Configures the allocator; call it before any other thread starts. Uses one arena per worker thread unless
-/// `MALLOC_ARENA_MAX` is set, because arenas cannot share free memory.
+/// Configures the allocator; call it before any other thread starts. Uses one arena per worker thread, up to
+/// [`ARENAS_MAX`], unless `MALLOC_ARENA_MAX` is set, because arenas cannot share free memory.
 pub fn tune() {
     let heaps = thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);
+    let is_set = std::env::var_os("MALLOC_ARENA_MAX").is_some();
+    let free_bytes = if heaps > 1 || is_set { FREE_BYTES_PER_ARENA } else { FREE_BYTES_MAX };
     // SAFETY: stores numbers that the allocator reads; no other thread runs yet.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN as c_int);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, FREE_BYTES_MAX);
-        if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
-            libc::mallopt(libc::M_ARENA_MAX, heaps as c_int);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, free_bytes);
+        if !is_set {
+            libc::mallopt(libc::M_ARENA_MAX, heaps.min(ARENAS_MAX) as c_int);
         }
     }
     // If the thread cannot start, the process merely keeps its free memory.
     let _ = thread::Builder::new().name("heap-trim".into()).spawn(|| {
         loop {
             thread::sleep(TRIM_EVERY);
-            // SAFETY: takes the allocator's locks, and touches nothing that is in use.
-            unsafe { libc::malloc_trim(0) };
+            trim();
         }
     });
+    aqueduct::unstable::env::memory::set_trim(trim);
+}
+
+/// Returns the free pages to the system.
+fn trim() {
+    // SAFETY: takes the allocator's locks, and touches nothing that is in use.
+    unsafe { libc::malloc_trim(0) };
 }
 
 #[cfg(test)]

@@ -104,10 +104,7 @@ impl StateView for MachinePair<'_> {
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)> {
         let found = self.channel(channel)?;
         let seq = found.next_retained(from)?;
-        if found.sealed_at(seq).is_some() {
-            return Some((seq, None));
-        }
-        let mut slot = self.slot(channel, seq)?;
+        let Some(mut slot) = self.slot(channel, seq) else { return Some((seq, None)) };
         if found.is_cancelled(seq) {
             slot.stop = Timestamp(1);
         }

@@ -70,7 +70,8 @@ async fn workloads_reports_each_row_with_its_memory() {
     let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
     let expected = "kept kept_memory pipeline pipeline_memory channels channels_memory metrics \
                     metrics_max metrics_memory status status_max status_memory proxies \
-                    delayed delayed_memory keys keys_memory users users_memory webhooks webhooks_memory";
+                    delayed delayed_memory keys keys_memory users users_memory webhooks webhooks_memory \
+                    fair fair_many";
     assert_eq!(names.join(" "), expected);
     assert!(rows.iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
 }

@@ -215,27 +215,101 @@ async fn a_backup_and_then_recover_keep_a_sealed_backlog() {
     cluster.audit().await;
 }
 
-#[tokio::test]
-async fn recover_says_how_much_history_goes_with_a_damaged_event_of_a_page() {
+/// A stopped node with a proxy `away`, and the page file that has the only copy of event 1500.
+async fn stopped_with_one_copy() -> (Cluster, PathBuf) {
     let mut cluster = sealing_cluster("erase_within = \"10s\"\n").await;
     run(&cluster, "proxy create default away").await;
     fill(&mut cluster).await;
-    let (dir, text) = (cluster.local.nodes[0].data_dir.clone(), note(1500));
+    let dir = cluster.local.nodes[0].data_dir.clone();
+    let copies = || files_with(&dir, &note(1500));
     let is_only_copy =
         |files: &[PathBuf]| files.len() == 1 && page_files(&cluster).contains(&files[0]);
-    cluster.until("only a page file has it", |_| is_only_copy(&files_with(&dir, &text))).await;
+    cluster.until("only a page file has it", |_| is_only_copy(&copies())).await;
     cluster.local.nodes[0].terminate().await.unwrap();
-    let file = files_with(&dir, &text).remove(0);
-    let mut bytes = fs::read(&file).unwrap();
+    (cluster, copies().remove(0))
+}
+
+fn damage(file: &Path, seq: u64) {
+    let text = note(seq);
+    let mut bytes = fs::read(file).unwrap();
     let at = bytes.windows(text.len()).position(|part| part == text.as_bytes()).unwrap();
     bytes[at] ^= 1;
     fs::write(file, bytes).unwrap();
+}
 
+/// Asserts that the proxy `away`, and then the history, have all events but the lost ones.
+async fn assert_all_but(cluster: &Cluster, lost: RangeInclusive<u64>) {
+    let intact = Vec::from_iter((1..=COUNT).filter(|seq| !lost.contains(seq)));
+    for flags in ["--name away", "--name later --from all"] {
+        assert_events(&receive(cluster, flags, intact.len() as u64).await, intact.clone());
+    }
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn recover_gives_up_only_the_damaged_event_of_a_page() {
+    let (mut cluster, file) = stopped_with_one_copy().await;
+    damage(&file, 1500);
     let report = recover(&mut cluster).await;
     assert_eq!(report["lost"][0]["sequences"], json!([[1500, 1500]]), "{report:#}");
-    let intact = (1..=COUNT).filter(|seq| *seq != 1500);
-    assert_events(&receive(&cluster, "--name away", COUNT - 1).await, intact);
-    // The older events stay only while the proxy waits for them.
-    until(&cluster, "channel show default", json!({"first_retained": 1501})).await;
-    assert!(report["findings"].to_string().contains("1499 older events"), "{report:#}");
+    assert_all_but(&cluster, 1500..=1500).await;
+}
+
+/// Starts the damaged node. Readers and backups must fail until the lost events are given up.
+async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
+    cluster.local.nodes[0].restart().await.unwrap();
+    let advice = "events give-up-lost default";
+    fails(&cluster, "sub default --name report --from all --until now", 3, advice).await;
+    fails(&cluster, "sub default --from all --until now", 1, "the output lacks events").await;
+    fails(&cluster, "events ls default --max 3000", 3, advice).await;
+    fails(
+        &cluster,
+        &format!("backup {}", cluster.path("failed").display()),
+        3,
+        "events give-up-lost",
+    )
+    .await;
+    for flag in ["--dry-run", "--yes"] {
+        let report = run(&cluster, &format!("{advice} {flag}")).await.remove(0);
+        assert_eq!(report["sequences"], json!([[lost.start(), lost.end()]]), "{report:#}");
+    }
+    let backup = back_up(&cluster).await;
+    restore_into(&mut cluster, &backup, &[]).await;
+    assert_all_but(&cluster, lost).await;
+}
+
+#[tokio::test]
+async fn a_damaged_event_fails_readers_and_backups_until_it_is_given_up() {
+    let (cluster, file) = stopped_with_one_copy().await;
+    damage(&file, 1500);
+    give_up_and_restore(cluster, 1500..=1500).await;
+}
+
+#[tokio::test]
+async fn a_missing_page_file_fails_readers_and_backups_until_it_is_given_up() {
+    let (cluster, file) = stopped_with_one_copy().await;
+    fs::remove_file(file).unwrap();
+    give_up_and_restore(cluster, SEALED / 2 + 1..=SEALED).await;
+}
+
+#[tokio::test]
+async fn a_backup_right_after_a_purge_lacks_the_sealed_bodies() {
+    let mut cluster = secured_cluster(1, "event_records_max = 1000\n").await;
+    run(&cluster, "qos set default history_events=0").await;
+    run(&cluster, "proxy create default jobs").await;
+    fill(&mut cluster).await;
+    run(&cluster, "jobs cancel default jobs 500 1500").await;
+    let backup = back_up(&cluster).await;
+    assert_eq!([500, 501, 1500].map(|seq| has(backup.as_ref(), &note(seq))), [false, true, false]);
+}
+
+#[tokio::test]
+async fn jobs_are_given_up_in_more_pages_than_stay_loaded() {
+    let cluster = sealing_cluster("").await;
+    run(&cluster, "proxy create default jobs").await;
+    run(&cluster, "pub default --count 62000 --size 8 --quiet").await;
+    until_sealed(&cluster, 60 * 1024).await;
+    let jobs = Vec::from_iter((0..60).map(|page| (page * 1024 + 500).to_string())).join(" ");
+    run(&cluster, &format!("jobs give-up default jobs {jobs} --timeout 60")).await;
+    ledger(&cluster, "default", "jobs", json!({"dead_lettered": 60})).await;
 }

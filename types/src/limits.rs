@@ -142,7 +142,8 @@ pub const PROXIES_PER_CHANNEL_MAX: usize = 1_000;
 /// cluster has. One more is refused with `too_many_admins`.
 pub const ADMINS_PER_CHANNEL_MAX: usize = 100;
 /// Distinct types among a channel's retained events, not counting untyped events. History is
-/// dropped to admit another type. If all types have pending events, the publish is refused with the
+/// dropped to admit another type. With `retention` or `loss_protection`,
+/// or if all types have pending events, the publish is refused with the
 /// retryable `too_many_types`. Dead letters are never refused.
 pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
 /// The default history of a channel: events retained after all proxies have settled them.
@@ -396,8 +397,8 @@ pub const FILTER_JOB_BYTES: usize = 4 << 20;
 pub const FILTER_JOBS_MAX: usize = 4;
 /// How long a pull may outlast its own wait while a filter evaluates the events before it.
 pub const FILTER_PULL_WAIT_MS: u64 = 2_000;
-/// How long the delivery of a damaged event waits for its repair, holding up later deliveries to
-/// the same client. After that they overtake it.
+/// How long the delivery of a damaged event waits for a member to send it, holding up later deliveries
+/// to the same client.
 pub const REPAIR_WAIT_MS: u64 = 2_000;
 /// An event whose payload cannot be read is retried after this time.
 pub const UNREADABLE_RETRY_MS: u64 = 5_000;

@@ -36,6 +36,7 @@ pub mod newer_format;
 pub mod partition;
 pub mod pause;
 pub mod power_cut;
+pub mod pressure;
 pub mod redeploy;
 pub mod reset;
 pub mod restart_under_load;
@@ -173,6 +174,7 @@ faults! {
     Partition(partition),
     Pause(pause),
     PowerCut(power_cut),
+    Pressure(pressure),
     Redeploy(redeploy),
     Reset(reset),
     RestartUnderLoad(restart_under_load),

@@ -342,6 +342,19 @@ pub enum What {
         arrived_bytes: u64,
         stored_bytes: u64,
     },
+    /// What had filled the nodes has gone. Gives the refusal that a publish had got, and how much later
+    /// publishes began to succeed for good.
+    PressureEased {
+        refusal: Option<String>,
+        resumed_after_ms: Option<u64>,
+        has_restarts: bool,
+    },
+    /// What a node wrote in half a minute, after a minute without work.
+    Idled {
+        node: u64,
+        bytes: u64,
+        entries: u64,
+    },
     /// An event was corrupted on a node's disk. Says whether it was repaired in time.
     Rotted {
         node: u64,

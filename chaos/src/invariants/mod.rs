@@ -22,6 +22,7 @@ mod duplicates_justified;
 mod explicit_outcome;
 mod failed_sync_final;
 mod filter_exact;
+mod idle_is_cheap;
 mod judged_rightly;
 mod keeps_pace;
 mod key_rules_kept;
@@ -48,6 +49,7 @@ mod reload_in_force;
 mod replaced_in_time;
 mod resources_bounded;
 mod resources_flat;
+mod resumes_in_time;
 mod room_spared;
 mod rot_repaired;
 mod rules;
@@ -160,6 +162,8 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(sound_stays_in::SoundStaysIn::default()),
         Box::new(failed_sync_final::FailedSyncFinal::default()),
         Box::new(room_spared::RoomSpared::new(rules)),
+        Box::new(resumes_in_time::ResumesInTime),
+        Box::new(idle_is_cheap::IdleIsCheap),
         Box::new(transfer_resumed::TransferResumed),
         Box::new(newer_refused::NewerRefused),
         Box::new(reload_in_force::ReloadInForce),

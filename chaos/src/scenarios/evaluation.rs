@@ -36,7 +36,7 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 15] = [
+const ABOUT_TIME: [&str; 16] = [
     "due-on-time",
     "keeps-pace",
     "not-stuck",
@@ -45,6 +45,7 @@ const ABOUT_TIME: [&str; 15] = [
     "overload-relieved",
     "reload-harmless",
     "replaced-in-time",
+    "resumes-in-time",
     "room-spared",
     "rot-repaired",
     CATCHES_UP,

@@ -88,6 +88,7 @@ impl Cluster {
             match command {
                 // The machine refuses it if the page has changed meanwhile.
                 Command::SealPage { .. } => self.note("page_seals_proposed", ""),
+                Command::CopyRecords(_) => self.note("records_copied", ""),
                 Command::LoadPage { .. } => self.note("pages_loaded", ""),
                 _ => {}
             }

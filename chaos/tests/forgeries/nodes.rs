@@ -127,6 +127,30 @@ pub const FORGERIES: &[Forgery] = &[
         forge: accept_an_event_on_full_disks,
     },
     Forgery {
+        invariant: "resumes-in-time",
+        run: "pressure",
+        says: "resumed after 30001 ms",
+        forge: |run| last!(run, PressureEased { resumed_after_ms: ms, .. } => *ms = Some(30_001)),
+    },
+    Forgery {
+        invariant: "resumes-in-time",
+        run: "pressure",
+        says: "no publish was refused",
+        forge: |run| last!(run, PressureEased { refusal, .. } => *refusal = None),
+    },
+    Forgery {
+        invariant: "idle-is-cheap",
+        run: "pressure",
+        says: "wrote 1048576 bytes",
+        forge: |run| last!(run, Idled { bytes, .. } => *bytes = 1 << 20),
+    },
+    Forgery {
+        invariant: "idle-is-cheap",
+        run: "pressure",
+        says: "and 10 entries",
+        forge: |run| last!(run, Idled { entries, .. } => *entries = 10),
+    },
+    Forgery {
         invariant: "transfer-resumed",
         run: "streamed-catch-up",
         says: "for a snapshot of",

@@ -14,9 +14,9 @@ use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_toke
 
 /// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
 /// 11 acceptance times in routes, 12 further log commands, 13 filters, users and the release of
-/// deliveries, 14 leases that outlive a leader, 15 changes of bridges, 16 setting the time, and 17
-/// the nodes' reports of their memory.
-pub const PROTOCOL_VERSION: u16 = 17;
+/// deliveries, 14 leases that outlive a leader, 15 changes of bridges, 16 setting the time, 17
+/// the nodes' reports of their memory, and 18 copies of records and holes in a history.
+pub const PROTOCOL_VERSION: u16 = 18;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
 /// and cannot share a cluster with this one.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;

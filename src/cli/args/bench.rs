@@ -77,6 +77,8 @@ pub enum WorkloadRow {
     Users,
     /// Post 200 events to each of 256 webhooks, and to a tenth as many.
     Webhooks,
+    /// Consume 2,000,000 jobs of 100 keys with fair_by_key, from disk and from memory; then of 1,000 keys.
+    Fair,
 }
 
 /// How a benchmark's load connects, and as whom.

@@ -20,6 +20,27 @@ pub enum Events {
     #[command(after_help = "Example:
   aqueduct events show orders 4211 --raw > order.json")]
     Show(EventsShow),
+    /// Record the damaged events that no member can read as lost, so that backups work again
+    ///
+    /// It reads all retained events of the channel, and needs an answer from every member. Proxies count
+    /// the lost events as discarded, and plain subscribers get a gap. All other events stay.
+    #[command(after_help = "Examples:
+  aqueduct events give-up-lost orders --dry-run
+  aqueduct events give-up-lost orders")]
+    GiveUpLost(EventsGiveUpLost),
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct EventsGiveUpLost {
+    /// Name of the channel.
+    pub channel: Name,
+    /// List the lost events, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation. Without a terminal, nothing is asked.
+    #[arg(long, short = 'y')]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

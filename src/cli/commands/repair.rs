@@ -4,7 +4,7 @@ use super::events::pages::warn_unreadable;
 use super::filter::report::errors_text;
 use super::losses::{self, Review};
 use crate::args::{Common, ProxyName, ProxyPurge, ProxySeek};
-use crate::server::reports::forecast_one;
+use crate::server::reports::{forecast_one, unreadable_event};
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::{confirm, connect, expression, output};
@@ -35,7 +35,7 @@ pub async fn purge(common: &Common, flags: &ProxyPurge) -> Result<(), Failure> {
         let (purged, left) = (output::events(*purged), output::count(proxy.pending));
         format!("purged {purged} of proxy {name}, counted as skipped; {left} still pending")
     });
-    Ok(())
+    unreadable.first().map_or(Ok(()), |event| Err(unreadable_event(channel, event).into()))
 }
 
 /// Runs `proxy seek`.

@@ -11,6 +11,7 @@ use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
 use super::flow::rate::Rate;
+use super::flow::replays::Replays;
 use super::jobs::activity::RecentWork;
 use super::jobs::outputs::FullOutputs;
 use super::leases::LeaseActions;
@@ -49,9 +50,10 @@ pub struct Dispatcher {
     pub(super) failure_counts: FailureCounts,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
     pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
-    by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
+    pub(super) by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
     /// The owners that have work.
     pub(super) run_queue: RunQueue,
+    pub(super) replays: Replays,
     /// Proxies with more to settle or to read than one poll allows.
     unfinished: Vec<ProxyId>,
     /// Extra turns given to such proxies in this poll.
@@ -87,6 +89,7 @@ impl Dispatcher {
             cursors: BTreeMap::new(),
             by_channel: BTreeMap::new(),
             run_queue: RunQueue::default(),
+            replays: Replays::default(),
             unfinished: Vec::new(),
             extra_turns: 0,
             timers: ProxyTimers::default(),
@@ -126,12 +129,12 @@ impl Dispatcher {
             let message = format!("consumer {} is attached already", consumer.0);
             return Err(Rejection::new(Code::BadRequest, message).hint("detach it first"));
         }
-        let (owner, origin) = match to {
+        let (owner, origin, backlog) = match to {
             Attachment::Durable(proxy) => {
                 let queue = self.queue(view, proxy)?;
                 queue.join(consumer, identity);
                 let origin = Origin { proxy: Some(proxy), channel: queue.definition.channel };
-                (Owner::Proxy(proxy), origin)
+                (Owner::Proxy(proxy), origin, view.pending(proxy))
             }
             Attachment::Volatile { channel, next_seq, types, resumes } => {
                 let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
@@ -150,9 +153,12 @@ impl Dispatcher {
                 self.cursors.insert(consumer, cursor);
                 let owner = Owner::Volatile(consumer);
                 self.by_channel.entry(channel).or_default().insert(owner);
-                (owner, Origin { proxy: None, channel })
+                (owner, Origin { proxy: None, channel }, end.saturating_sub(next))
             }
         };
+        if matches!(mode, Mode::Push { .. }) {
+            self.replays.attached(owner, backlog);
+        }
         self.consumers.insert(consumer, origin, mode);
         self.run_queue.wake(owner);
         Ok(())
@@ -516,7 +522,7 @@ impl Dispatcher {
     }
 
     /// Wakes every owner in a channel.
-    pub(super) fn wake_all(&mut self, channel: ChannelId) {
+    pub(crate) fn wake_all(&mut self, channel: ChannelId) {
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
             self.run_queue.wake(*owner);
         }
@@ -530,12 +536,15 @@ impl Dispatcher {
         while let Some(proxy) = self.timers.pop(now) {
             self.run_queue.wake(Owner::Proxy(proxy));
         }
+        self.replays.resume(now).into_iter().for_each(|owner| self.run_queue.wake(owner));
         let mut budget = limits::DISPATCH_EVENTS_MAX;
         while budget > 0 {
             self.enqueue_woken(view, now);
             let Some((channel, owner, most)) = self.run_queue.front() else { break };
-            let turn = budget.min(most);
+            let allowance = self.replays.allowance(channel, owner, now);
+            let turn = budget.min(most).min(allowance.unwrap_or(most));
             let given = match owner {
+                _ if self.replays.is_paused(owner) => 0,
                 Owner::Proxy(proxy) => self.serve_proxy(view, now, proxy, turn, &mut out),
                 Owner::Volatile(consumer) => {
                     self.refresh_if_stale(view, channel, now);
@@ -543,6 +552,7 @@ impl Dispatcher {
                 }
             };
             budget -= given;
+            self.replays.served(owner, given, allowance, now);
             self.run_queue.ended(channel, owner, given, given == turn, now);
         }
         self.extra_turns = 0;
@@ -556,8 +566,9 @@ impl Dispatcher {
         self.release_pulls();
         // Pulls expire last, so that available events win over a deadline that has just passed. A
         // pull whose owner has not had its turn keeps waiting.
-        let run_queue = &self.run_queue;
-        self.consumers.expire(now, |channel, owner| run_queue.waits(channel, owner), &mut out);
+        let waits =
+            |channel, owner| self.run_queue.waits(channel, owner) || self.replays.is_paused(owner);
+        self.consumers.expire(now, waits, &mut out);
         out
     }
 
@@ -602,8 +613,12 @@ impl Dispatcher {
         if !self.run_queue.is_empty() || !self.stale.is_empty() || !self.initialized {
             return Some(Timestamp(0));
         }
-        let times =
-            [self.timers.next(), self.consumers.next_deadline(), self.channel_timers.next()];
+        let times = [
+            self.timers.next(),
+            self.consumers.next_deadline(),
+            self.channel_timers.next(),
+            self.replays.next_due(),
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -733,6 +748,7 @@ impl Dispatcher {
     }
 
     fn forget_owner(&mut self, channel: ChannelId, owner: Owner) {
+        self.replays.forget(owner);
         self.run_queue.forget(channel, owner);
         if let Some(owners) = self.by_channel.get_mut(&channel) {
             owners.remove(&owner);

@@ -2,14 +2,14 @@
 //!
 //! Each has a cursor over the channel's retained events. The cursor skips events that have expired
 //! or do not match its subscription. It also skips events whose start time has not come, and returns to
-//! them when it has. At a sealed page it waits until that is loaded, unless it wants none of its types.
+//! them when it has. At a sealed page it waits for the records, unless it wants none of its types.
 
 use super::channel::index::EventIndex;
 use super::content::subscriber::SubscriberFilter;
 use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
-use super::{Action, ConsumerKey, Delivery, PageRead, PageView, SlotView, StateView};
+use super::{Action, ConsumerKey, Delivery, Need, PageRead, PageView, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
 /// The position of one plain subscriber. It keeps no event retained: events that leave the channel
@@ -155,7 +155,17 @@ impl Cursor {
     /// Where its last turn has read, or what it waits for.
     pub fn page_read(&self) -> Option<PageRead> {
         let seq = self.awaited.or(self.has_read.then_some(self.next))?;
-        Some(PageRead { channel: self.channel, seq, waits: self.awaited.is_some() })
+        let need = match self.awaited {
+            Some(_) if self.resumes.is_some() => Need::Page,
+            Some(_) => Need::NextRecord,
+            None => Need::Following,
+        };
+        Some(PageRead { channel: self.channel, seq, need })
+    }
+
+    /// The sequence from which it reads on.
+    pub fn position(&self) -> Seq {
+        self.started.first().unwrap_or(self.next)
     }
 
     /// Corrects a position outside the channel's sequences, and handles a resumed attachment.
@@ -177,7 +187,7 @@ impl Cursor {
         let pages = std::iter::successors(sealed(near), |page| sealed(page.range.last + 1));
         let mut pages = pages.take_while(|page| from < self.next && page.range.first < self.next);
         let is_needed =
-            |page: &PageView| page.has_starts && !index.pages.unreadable.contains(page.range.first);
+            |page: &PageView| page.has_starts && !index.pages.lost.contains(page.range.first);
         self.awaited = pages.find(is_needed).map(|page| page.range.first);
         if self.awaited.is_none() && self.resumes.take().is_some_and(|from| from < self.next) {
             self.look_back(*view, index, from, *now);
@@ -238,7 +248,7 @@ impl Cursor {
         }
         let retained = view.next_retained(self.channel, run.first);
         let done = match retained.filter(|(seq, _)| *seq <= run.last) {
-            Some((seq, None)) if seq == run.first && !index.pages.unreadable.contains(seq) => {
+            Some((seq, None)) if seq == run.first && !index.pages.lost.contains(seq) => {
                 self.awaited = Some(seq);
                 return false;
             }
@@ -298,7 +308,7 @@ impl Cursor {
             return true;
         }
         let Some(slot) = slot else {
-            let Some(unreadable) = context.index.pages.unreadable.around(seq) else {
+            let Some(unreadable) = context.index.pages.lost.around(seq) else {
                 self.awaited = Some(seq);
                 return false;
             };
@@ -363,7 +373,9 @@ impl Cursor {
     fn after_stretch(&self, view: &impl StateView, seq: Seq, kind: TypeId) -> Seq {
         let rest = SeqRange { first: seq, last: view.next_seq(self.channel).unwrap_or(seq) };
         let stretch = view.types_in(self.channel, rest).next();
-        let stretch = stretch.filter(|(_, found)| *found == kind && kind != TypeId::default());
+        let stretch = stretch.filter(|(range, found)| {
+            range.first == seq && *found == kind && kind != TypeId::default()
+        });
         stretch.map_or(seq, |(range, _)| range.last).saturating_add(1)
     }
 

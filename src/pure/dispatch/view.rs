@@ -51,7 +51,7 @@ pub trait StateView {
     /// of a sealed page have none.
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
 
-    /// The first retained event at or after `from`, without a slot if its page is sealed. A cancelled one has
+    /// The first retained event at or after `from`, with its slot if that is in memory. A cancelled one has
     /// a stop time that is long past.
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)>;
 

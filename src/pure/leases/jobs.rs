@@ -58,6 +58,15 @@ pub struct FailedAttempts {
     pub succeeded_at: Timestamp,
 }
 
+impl FailedAttempts {
+    /// Takes the recorded text of the same failure, so that a deleted one does not come back.
+    pub(crate) fn adopt_text(&mut self, recorded: Option<&FailedAttempts>) {
+        if let Some(recorded) = recorded.filter(|recorded| recorded.count == self.count) {
+            self.latest = recorded.latest.clone();
+        }
+    }
+}
+
 /// Why an attempt has failed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Failure {

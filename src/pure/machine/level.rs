@@ -30,6 +30,9 @@ pub enum ProtocolLevel {
     /// Replayed history, repeated payloads of dead letters and empty dead-letter channels take no room in a
     /// quota. The state hash includes it.
     V17,
+    /// Pages keep copies of delayed events, a history can have holes, a new type trims no protected history,
+    /// all expired ids are swept, and a removal deletes the text of a failure. The state hash includes it.
+    V18,
 }
 
 impl ProtocolLevel {
@@ -42,6 +45,7 @@ impl ProtocolLevel {
             ProtocolLevel::V15 => 15,
             ProtocolLevel::V16 => 16,
             ProtocolLevel::V17 => 17,
+            ProtocolLevel::V18 => 18,
         }
     }
 }
@@ -53,6 +57,7 @@ impl Command {
         match self.since() {
             ..13 => ProtocolLevel::V12,
             13 => ProtocolLevel::V13,
+            18.. => ProtocolLevel::V18,
             // The offset of the time is state of its own, and changes no rule.
             17.. if !matches!(self, Command::SetTimeBack { .. }) => ProtocolLevel::V17,
             16.. if !matches!(self, Command::SetTime { .. }) => ProtocolLevel::V16,
@@ -143,10 +148,33 @@ impl Machine {
                 .values_mut()
                 .for_each(|channel| Arc::make_mut(channel).begin_subject_order());
         }
+        if self.level < ProtocolLevel::V18 && level >= ProtocolLevel::V18 {
+            self.begin_version_18();
+        }
         let earlier = self.level;
         self.level = earlier.max(level);
         if earlier < ProtocolLevel::V17 && level >= ProtocolLevel::V17 {
             self.recount_quotas();
+        }
+    }
+
+    pub(super) fn begin_version_18(&mut self) {
+        // `@system` may be created at any level, and needs none of the new rules.
+        for channel in self.channels.values_mut().filter(|channel| !channel.is_system()) {
+            Arc::make_mut(channel).slots.has_level_18 = true;
+        }
+    }
+
+    /// Whether `BeginProtocol18` should precede a command. Pages and protected histories came with version 17,
+    /// so at that level any command may depend on the new rules.
+    pub fn gains_from_version_18(&self, command: &Command) -> bool {
+        match self.level {
+            ProtocolLevel::V18 => false,
+            ProtocolLevel::V17 => command.level() < ProtocolLevel::V18,
+            _ => {
+                matches!(command, Command::SealPage { .. })
+                    || !self.failure_texts_at_stake(command).is_empty()
+            }
         }
     }
 

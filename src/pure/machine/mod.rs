@@ -103,7 +103,7 @@ pub use channel::Channel;
 pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
 pub use channel::live::LiveRun;
 pub use channel::loss::Loss;
-pub use channel::page::{Page, page_runs};
+pub use channel::page::{Page, PageRecords, RecordCopies, page_runs};
 pub use channel::sealed::SealedPage;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use channel::subjects::table::SubjectKey;

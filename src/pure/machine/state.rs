@@ -401,6 +401,7 @@ impl Machine {
         if self.level >= ProtocolLevel::V16 {
             channel.begin_subject_order();
         }
+        channel.slots.has_level_18 = self.level >= ProtocolLevel::V18;
         self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);
         self.resolve(id);

@@ -74,6 +74,7 @@ pub(super) enum HashKind {
     Page = 100,
     SealedPage = 101,
     PageCopy = 102,
+    Lost = 103,
 }
 
 /// The most words in a numeric term.

@@ -1,51 +1,84 @@
-//! The pages that have to be in memory for another reason than a reader.
+//! The pages whose records are needed for another reason than a reader.
 
-use super::PagePlace;
+use std::collections::BTreeMap;
+
+use super::{Budget, PagePlace};
 use crate::machine::{Channel, Machine, Proxy, SealedPage};
-use crate::types::{Discard, Order, SeqRange, Timestamp, limits};
+use crate::types::{Discard, Order, PayloadKey, SeqRange, Timestamp};
 
-/// The most expired pages that one search finds.
+/// The most pages with expired events that one search finds.
 const EXPIRED_MAX: usize = 16;
 
-/// The sealed pages whose records trimming, a move task, expiry or erasure needs.
-pub(super) fn pages_to_load(machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
+/// The sealed pages that trimming, a move task or a limit needs in memory.
+pub(super) fn pages_to_load(machine: &Machine, budget: Budget, now: Timestamp) -> Vec<PagePlace> {
     let first_of = |(id, seq)| Some((id, machine.channel(id)?.sealed_at(seq)?.page.range.first));
     let mut places: Vec<PagePlace> = machine.pages_to_move().filter_map(first_of).collect();
-    let mut expired = Vec::new();
-    // These may come up again and again, so a search takes one of each kind: the one that has waited longest
-    // for its expiry, and one with events that are gone, which stay in its file until it has ended.
-    let mut expiring: Option<(Timestamp, PagePlace)> = None;
+    // These may come up again and again, so a search takes the one that has lost the most events.
     let mut incomplete = None;
     for channel in machine.channels() {
         places.extend(machine.page_to_trim(channel, now).map(|first| (channel.id(), first)));
         for sealed in channel.sealed_from(0) {
-            let place = (channel.id(), sealed.page.range.first);
-            if let Some(stop) = due_stop(machine, channel, sealed, now) {
-                if sealed.page.last_stop.is_some_and(|last| last <= now) {
-                    expired.push(place);
-                } else {
-                    expiring = expiring.into_iter().chain([(stop, place)]).min();
-                }
-            } else if sealed.retained(channel.history_start()).events < sealed.page.events {
-                incomplete = incomplete.or(Some(place));
+            let gone = sealed.gone(channel.history_start());
+            // Members before protocol 18 cannot ask for the end of a page when they erase.
+            if gone > 0 && (!budget.may_copy || may_refuse_wrongly(machine, channel, sealed)) {
+                incomplete = incomplete.max(Some((gone, (channel.id(), sealed.page.range.first))));
             }
         }
     }
-    places.extend(expired.into_iter().take(EXPIRED_MAX));
-    places.extend(expiring.map(|(_, place)| place).into_iter().chain(incomplete));
+    places.extend(incomplete.map(|(_, place)| place));
     places
 }
 
-/// A stop time in the page that has passed, if a proxy that honours stop times waits for the page.
-fn due_stop(
-    machine: &Machine,
-    channel: &Channel,
-    sealed: &SealedPage,
-    now: Timestamp,
-) -> Option<Timestamp> {
-    let stop = sealed.next_stop.filter(|stop| *stop <= now && sealed.pending().events > 0)?;
-    let honours = |proxy: &Proxy| proxy.service().stop_time_supported;
-    is_awaited_by(machine, channel, sealed.page.range, &honours).then_some(stop)
+/// Whether the types or bytes of events that are gone from a page may keep its channel at a limit.
+fn may_refuse_wrongly(machine: &Machine, channel: &Channel, sealed: &SealedPage) -> bool {
+    let page = &sealed.page;
+    let is_near = |used: u64, max: u64| used.saturating_add(page.largest.into()) >= max - max / 8;
+    let is_short_of_bytes = || {
+        is_near(channel.queued().bytes, channel.admission().max_queue_bytes)
+            || machine
+                .quotas_of(channel.id())
+                .any(|quota| quota.spec.max_bytes.is_some_and(|max| is_near(quota.held, max)))
+    };
+    let is_exact = page.events.saturating_mul(page.largest.into()) == page.bytes;
+    // The end of a page rewrites its other events, which a single acknowledgement must not cause.
+    let is_worthwhile = sealed.gone(channel.history_start()) >= page.events / 8;
+    channel.is_short_of_types() || (!is_exact && is_worthwhile && is_short_of_bytes())
+}
+
+/// The next stop time of each page that was surveyed. It holds until a definition of the channel changes.
+#[derive(Debug, Default)]
+pub(super) struct Stops(BTreeMap<(PayloadKey, u64), Option<Timestamp>>);
+
+impl Stops {
+    pub fn surveyed(&mut self, channel: &Channel, page: PayloadKey, next: Option<Timestamp>) {
+        self.0.insert((page, channel.definitions()), next);
+    }
+
+    /// The pages that may have expired events, beginning with the one that has waited longest.
+    pub fn due(&mut self, machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
+        let known = std::mem::take(&mut self.0);
+        let honours = |proxy: &Proxy| proxy.service().stop_time_supported;
+        let mut due = Vec::new();
+        for channel in machine.channels() {
+            let pages = channel.sealed_from(0).filter(|sealed| sealed.page.first_stop.is_some());
+            for page in
+                pages.filter(|sealed| sealed.pending().events > 0).map(|sealed| &sealed.page)
+            {
+                let next = known
+                    .get(&(page.id, channel.definitions()))
+                    .copied()
+                    .unwrap_or(page.first_stop);
+                self.surveyed(channel, page.id, next);
+                if next.is_some_and(|stop| stop <= now)
+                    && is_awaited_by(machine, channel, page.range, &honours)
+                {
+                    due.push((next, (channel.id(), page.range.first)));
+                }
+            }
+        }
+        due.sort_unstable();
+        due.into_iter().take(EXPIRED_MAX).map(|(_, place)| place).collect()
+    }
 }
 
 /// Whether a proxy of some kind waits for an event of the range.
@@ -73,18 +106,8 @@ pub(super) fn must_stay(machine: &Machine, channel: &Channel, range: SeqRange) -
     is_awaited_by(machine, channel, range, &discards)
 }
 
-/// Whether a range may become a page. One that waits for priority or deadline order may not, because a
-/// backlog is sorted only as far as it is in memory. Nor may one with events that have only just started:
-/// a plain subscriber that resumes is still owed those.
-pub(super) fn may_seal_first(
-    machine: &Machine,
-    channel: &Channel,
-    range: SeqRange,
-    now: Timestamp,
-) -> bool {
-    let last_start = channel.last_start_in(range);
-    let has_started =
-        last_start == Timestamp(0) || last_start.plus_millis(limits::RESUME_STARTS_MS) <= now;
+/// Whether a proxy waits for events of the range in the order of their priorities or deadlines.
+pub(super) fn is_ranked(machine: &Machine, channel: &Channel, range: SeqRange) -> bool {
     let waits_for = |order: Order| {
         is_awaited_by(machine, channel, range, &|proxy| proxy.service().order == order)
     };
@@ -92,7 +115,6 @@ pub(super) fn may_seal_first(
         let slots = channel.slots_from(range.first).take_while(|(seq, _)| *seq <= range.last);
         slots.map(|(_, slot)| slot.mark)
     };
-    let is_ranked = (waits_for(Order::Priority) && marks().any(|mark| mark.priority != 0))
-        || (waits_for(Order::Deadline) && marks().any(|mark| mark.stop > Timestamp(0)));
-    has_started && !is_ranked && !must_stay(machine, channel, range)
+    (waits_for(Order::Priority) && marks().any(|mark| mark.priority != 0))
+        || (waits_for(Order::Deadline) && marks().any(|mark| mark.stop > Timestamp(0)))
 }

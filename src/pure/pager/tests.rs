@@ -1,10 +1,12 @@
 //! The pager and the dispatcher on the real machine, with tiny pages.
 
+mod twins;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::{PageTask, Pager, TaskEnd};
+use super::{Budget, PageTask, Pager, TaskEnd, sealed_at};
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, EventState, Mode, Wait};
 use crate::machine::tests::filters::{PROXY, World};
 use crate::machine::tests::pages::Records;
@@ -32,21 +34,43 @@ struct Leader {
     /// The first sequence of a page whose records cannot be read.
     unreadable: Option<Seq>,
     most_in_memory: u64,
+    budget: Budget,
+    /// How far the pager's clock is ahead of the log's.
+    pager_lead_ms: u64,
+    costs: Costs,
+}
+
+/// The tasks that a pager has had carried out.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct Costs {
+    new_pages: u64,
+    seals: u64,
+    loads: u64,
+    copies: u64,
 }
 
 impl Leader {
     /// A leader that has sealed what it can of `count` events with three types and five keys.
-    fn new(settings: &[(QosKey, i64)], count: u64) -> Leader {
+    fn new(settings: &[(QosKey, i64)], count: u64, may_copy: bool) -> Leader {
         let mut world = world_with(settings);
-        world.apply(Command::BeginProtocol16).unwrap();
+        world
+            .apply(if may_copy { Command::BeginProtocol18 } else { Command::BeginProtocol16 })
+            .unwrap();
         for seq in 1..=count {
             let mut event = event("", 0);
             event.header.kind = format!("k{}", seq / 10 % 3);
             event.header.variable.push(("key".into(), Value::Int((seq % 5) as i64)));
             publish(&mut world, &[event]);
         }
+        let mut leader = Leader::of(world, Budget { records_max: BUDGET, may_copy });
+        leader.run_for(15_000);
+        leader.most_in_memory = 0;
+        leader
+    }
+
+    fn of(world: World, budget: Budget) -> Leader {
         let now = Timestamp(1);
-        let mut leader = Leader {
+        Leader {
             world,
             dispatcher: Dispatcher::new(Tenure(0)),
             pager: Pager::new(now),
@@ -56,10 +80,10 @@ impl Leader {
             poison: Vec::new(),
             unreadable: None,
             most_in_memory: 0,
-        };
-        leader.run_for(15_000);
-        leader.most_in_memory = 0;
-        leader
+            budget,
+            pager_lead_ms: 0,
+            costs: Costs::default(),
+        }
     }
 
     fn apply(&mut self, command: Command) -> Reply {
@@ -122,32 +146,58 @@ impl Leader {
             Action::CountAttempts { proxy, proposal, sequences } => {
                 (proxy, proposal, Command::CountAttempts { proxy, sequences })
             }
+            Action::Hold { proxy, holder } => {
+                let is_applied =
+                    !matches!(self.apply(Command::Hold { proxy, holder }), Reply::Rejected(_));
+                return self.dispatcher.held(proxy, is_applied, self.now);
+            }
             Action::Gap { .. } | Action::Close { .. } => panic!("{action:?}"),
             _ => return,
         };
         let reply = self.apply(command);
-        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
-        self.dispatcher.applied(proxy, proposal, false, self.now);
+        assert!(
+            !matches!(reply, Reply::Rejected(_)) || self.world.machine.proxy(proxy).is_none(),
+            "{reply:?}"
+        );
+        let is_stale = matches!(reply, Reply::Settled(settled) if settled.stale > 0);
+        self.dispatcher.applied(proxy, proposal, is_stale, self.now);
     }
 
     fn carry_out(&mut self, task: PageTask) {
         let ended = match task {
-            PageTask::Load(place) if Some(place.1) == self.unreadable => {
+            PageTask::Load(place) | PageTask::Read(place) if Some(place.1) == self.unreadable => {
                 (place, TaskEnd::Unreadable)
             }
+            PageTask::Read(place) => match sealed_at(&self.world.machine, place) {
+                Some((_, sealed)) => {
+                    (place, TaskEnd::Read(sealed.page.id, self.records.of(place.0, &sealed.page)))
+                }
+                None => (place, TaskEnd::Done),
+            },
             PageTask::Load(place) => {
-                if channel(&self.world).sealed_at(place.1).is_some() {
+                self.costs.loads += 1;
+                if sealed_at(&self.world.machine, place).is_some() {
                     self.apply(self.records.load(&self.world.machine, place));
                 }
                 (place, TaskEnd::Done)
             }
-            PageTask::Seal(place, command) => {
+            PageTask::Propose(place, command) => {
+                match *command {
+                    Command::SealPage { records: Some(_), .. } => self.costs.new_pages += 1,
+                    Command::SealPage { .. } => self.costs.seals += 1,
+                    _ => self.costs.copies += 1,
+                }
                 self.records.store(&command);
                 let is_done = self.apply(*command) == Reply::Done;
                 (place, if is_done { TaskEnd::Done } else { TaskEnd::Refused })
             }
         };
-        self.pager.ended(&self.world.machine, &mut self.dispatcher, ended, self.now);
+        self.pager.ended(
+            &self.world.machine,
+            &mut self.dispatcher,
+            ended,
+            self.now.plus_millis(self.pager_lead_ms),
+        );
     }
 
     /// Polls only when a driver would, so that a missing wakeup shows.
@@ -157,19 +207,20 @@ impl Leader {
         while self.now < end {
             let view = MachinePair::new(&self.world.machine, None);
             let actions = self.dispatcher.poll(&view, self.now);
-            let tasks = self.pager.plan(&view, &mut self.dispatcher, Some(BUDGET), self.now);
+            let tasks = self.pager.plan(&view, &mut self.dispatcher, Some(self.budget), self.now);
             actions.into_iter().for_each(|action| self.act(action));
             tasks.into_iter().for_each(|task| self.carry_out(task));
             let in_memory = self.world.machine.channel(CHANNEL).unwrap().records_in_memory();
             self.most_in_memory = self.most_in_memory.max(in_memory);
             let due = self.dispatcher.next_wakeup().into_iter().chain(self.pager.next_due()).min();
+            let due = if self.pager.has_news { Some(self.now) } else { due };
             self.now = due.unwrap_or(end).clamp(self.now.plus_millis(1), end);
         }
     }
 
     fn fail_over(&mut self) {
         self.world.machine = Machine::decode(&self.world.machine.encode()).unwrap();
-        self.dispatcher = Dispatcher::new(Tenure(self.world.machine.applied()));
+        self.dispatcher = Dispatcher::new(Tenure(self.world.machine.applied() + 1));
         self.dispatcher.inherit(&MachinePair::new(&self.world.machine, None), self.now);
         self.pager = Pager::new(self.now);
     }
@@ -186,7 +237,7 @@ fn plain_from(next_seq: Seq) -> Attachment {
 
 #[test]
 fn readers_at_different_positions_get_everything_in_order_and_in_bounded_memory() {
-    let mut leader = Leader::new(&[HOUR], 600);
+    let mut leader = Leader::new(&[HOUR], 600, true);
     assert!(channel(&leader.world).records_in_memory() <= BUDGET);
     leader.attach(0, Attachment::Durable(PROXY), 10_000);
     (1..12).for_each(|key| leader.attach(key, plain_from(key * 50), 10_000));
@@ -202,7 +253,7 @@ fn readers_at_different_positions_get_everything_in_order_and_in_bounded_memory(
 
 #[test]
 fn later_events_pass_a_page_that_cannot_be_read_and_it_follows_after_its_repair() {
-    let mut leader = Leader::new(&[HOUR], 60);
+    let mut leader = Leader::new(&[HOUR], 60, true);
     leader.unreadable = Some(9);
     leader.attach(0, Attachment::Durable(PROXY), 10_000);
     leader.run_for(10_000);
@@ -217,7 +268,8 @@ fn later_events_pass_a_page_that_cannot_be_read_and_it_follows_after_its_repair(
 
 #[test]
 fn a_sealed_backlog_expires_and_its_history_ends_without_a_reader() {
-    let mut leader = Leader::new(&[(QosKey::RETENTION, 60_000), (QosKey::TIMEOUT, 30_000)], 100);
+    let mut leader =
+        Leader::new(&[(QosKey::RETENTION, 60_000), (QosKey::TIMEOUT, 30_000)], 100, true);
     assert!(channel(&leader.world).sealed_pages() > 8);
     leader.run_for(30_000);
     assert_eq!(leader.world.proxy().counts().get(Outcome::Expired), 100);
@@ -237,6 +289,7 @@ proptest! {
     fn each_event_of_a_sealed_backlog_ends_once_through_retries_and_a_failover(
         (has_history, by_key, order) in (any::<bool>(), any::<bool>(), 0..4i64),
         in_flight in 1..40i64,
+        may_copy in any::<bool>(),
         credit in 0..150u32,
         poison in prop::collection::btree_set(1..=120u64, 0..8),
     ) {
@@ -247,7 +300,7 @@ proptest! {
             (QosKey::MAX_DELIVERIES, 3),
         ];
         settings.extend((!by_key).then_some((QosKey::ORDER_POLICY, order)));
-        let mut leader = Leader::new(&settings, 120);
+        let mut leader = Leader::new(&settings, 120, may_copy);
         prop_assert!(channel(&leader.world).sealed_pages() > 8);
         leader.poison.extend(&poison);
         leader.attach(0, Attachment::Durable(PROXY), credit);

@@ -2,6 +2,7 @@
 //!
 //! Publishes stop at half of the limit. The other half is for a second copy of the state, which a node has
 //! while it starts or receives a snapshot.
+//! From three quarters of that threshold on, the node frees what it can, and refuses only for what is left.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use super::credentials::Credentials;
 use crate::core::consensus::Replica;
@@ -26,6 +28,8 @@ const REVIEW_EVERY: u32 = 10;
 const THRESHOLD_MIN: u64 = 96 << 20;
 /// A shortage ends when the use is this part of the threshold below it.
 const MARGIN_PARTS: u64 = 16;
+/// The longest wait for memory to be freed, which may need a disk that hangs.
+const RELEASE_WAIT: Duration = Duration::from_millis(200);
 /// Roughly what a record, an id or a subject takes. It only serves to compare channels.
 const ITEM_BYTES: u64 = 100;
 
@@ -73,13 +77,31 @@ pub async fn measure(
         if round == 0 {
             let set = credentials.settings().memory_bytes_max.map(|size| size.0);
             threshold = set.or_else(memory::limit).and_then(threshold_of);
+            replica.set_memory_threshold(threshold);
         }
-        let used = memory::used().unwrap_or(0);
+        let mut used = memory::used().unwrap_or(0);
         let was_short = state.is_some();
+        // Freeing takes the allocator's locks, so it is done at once only in place of a new shortage.
+        let is_due = |threshold: u64| {
+            if round == 0 {
+                used >= threshold - threshold / 4
+            } else {
+                used >= threshold && !was_short
+            }
+        };
+        if threshold.is_some_and(is_due) && releasing.as_ref().is_none_or(JoinHandle::is_finished) {
+            best_effort.release_memory();
+            let replica = replica.clone();
+            let release = tokio::task::spawn_blocking(move || {
+                replica.release_memory();
+                memory::trim();
+            });
+            let _may_go_on = timeout(RELEASE_WAIT, releasing.insert(release)).await;
+            used = memory::used().unwrap_or(0);
+        }
         match threshold.filter(|threshold| is_short(used, *threshold, was_short)) {
             Some(_) if was_short && round > 0 => {}
             Some(threshold) => {
-                best_effort.release_memory();
                 let payloads = best_effort.memory_by_channel();
                 let holdings = replica.read(|machine| Holdings::of(machine, payloads));
                 let why = holdings.refusal(replica.me(), used, threshold);
@@ -88,11 +110,6 @@ pub async fn measure(
                 }
                 replica.set_memory_shortage(Some(why));
                 state = Some(holdings.state());
-                // Without publishes the log is not purged, so nothing else would free this.
-                if releasing.as_ref().is_none_or(JoinHandle::is_finished) {
-                    let log = replica.log().clone();
-                    releasing = Some(tokio::task::spawn_blocking(move || log.release_memory()));
-                }
             }
             None if was_short => {
                 info!(used, "this node has enough memory again");

@@ -12,7 +12,7 @@ pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
-pub use self::until::Until;
+pub use self::until::{Until, unreadable_event};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{

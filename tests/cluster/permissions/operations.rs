@@ -105,6 +105,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("RetryJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("RetryWaitingJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("StartJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
+        ("GiveUpLost", orders(json!({"from": 1, "dry_run": true})), MANAGE),
         ("Identities", orders(json!({"seqs": [1]})), VIEW),
         ("GiveUpJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), PUBLISH_OR_MANAGE),

@@ -1,14 +1,16 @@
-//! Scenarios for the handover of an overloaded leader.
+//! Scenarios for the handover of an overloaded leader, and for nodes at their limits.
 
 use std::time::Duration;
 
 use super::{DEFAULT, PLAIN};
 use crate::faults::Fault;
+use crate::faults::pressure::Pressure;
 use crate::faults::slow_disk::SlowDisk;
 use crate::faults::starve::Starve;
 use crate::faults::target::Target;
 use crate::invariants::Rules;
 use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
+use crate::testbed::DiskKind;
 use crate::workloads::{Behaviour, ConsumerSpec, Load, Span, SupplierSpec};
 
 const SHIMMED: TestbedNeeds = TestbedNeeds { shim: true, ..PLAIN };
@@ -46,6 +48,32 @@ pub const ALL: &[Scenario] = &[
         plan: all_alike,
         rules: |rules| rules.leader_stays = true,
         required: &[("fault:starve(all, 40 of 100 ms)", 2), ("fault:slow_disk(all, 30 ms)", 2)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "pressure",
+        guards: "a backlog, a history, ids and large events each fill the nodes, and go: publishes \
+                 resume within 30 s although a few events survive, and idle nodes write next to nothing",
+        testbed: TestbedNeeds {
+            disks: DiskKind::Auto,
+            disk_bytes: 1 << 30,
+            config: "memory_bytes_max = \"256MiB\"\nfree_space_floor = \"256MiB\"\n",
+            ..PLAIN
+        },
+        seconds: 480,
+        load: |_| {
+            // The suppliers end early, so that the cluster can be idle.
+            let mut load = steady(100);
+            load.suppliers.iter_mut().for_each(|supplier| supplier.events_max = 1000);
+            load
+        },
+        plan: |_| {
+            let all = [Pressure::Ids, Pressure::LargeEvents, Pressure::History, Pressure::Backlog];
+            Plan::of(Span::ms(0, 0), all.map(|one| (Fault::Pressure(one), Span::ms(0, 0))))
+                .at_most(4)
+        },
+        rules: |rules| rules.rss_bytes_max = 256 << 20,
+        required: &[("fault:pressure(backlog)", 1)],
         ..DEFAULT
     },
 ];

@@ -68,6 +68,9 @@ pub struct EventPage {
     pub events: Vec<RetainedEvent>,
     /// Events that may match, but cannot be read.
     pub unreadable: Vec<UnreadableEvent>,
+    /// Where the channel's history begins, if the node says so. Before it, only some events are retained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_start: Option<Seq>,
     /// The events for which the query's filter failed. They are not in `events`.
     pub filter_errors: FilterErrors,
     /// The sequence of the oldest retained event.
@@ -88,6 +91,7 @@ impl EventPage {
             predecessors: Vec::new(),
             events: Vec::new(),
             unreadable: Vec::new(),
+            history_start: None,
             filter_errors: FilterErrors::default(),
             first_retained: 0,
             next: 0,

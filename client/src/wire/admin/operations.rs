@@ -714,4 +714,11 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
         -> Answer<JobsCancelled> = CancelJobById {
         kind: Idempotent, on: Leader, since: Some((17, "`jobs cancel`")), needs: of_cancellation(channel, proxy)
     }
+
+    /// Reads some retained events of `from..end`, and records those that no member has as lost. With `dry_run`,
+    /// it only reports them. Repeat it while the answer has `next`.
+    #[doc(hidden)]
+    pub fn give_up_lost(&channel: Name, from: Seq, end: Option<Seq>, dry_run: bool) -> Answer<EventsLost> = GiveUpLost {
+        kind: Change, on: Leader, since: Some((18, "`events give-up-lost`")), needs: manage(channel)
+    }
 }}}

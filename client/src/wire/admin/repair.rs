@@ -1,9 +1,9 @@
-//! Admin values for purging a proxy and for moving it to another position.
+//! Admin values for purging a proxy, moving it to another position, and giving up lost events.
 
 use serde::{Deserialize, Serialize};
 
 use super::{ProxyReport, UnreadableEvent};
-use crate::types::{FilterErrors, Name, ProxyId, Seq};
+use crate::types::{FilterErrors, Name, ProxyId, Seq, SeqRanges};
 
 /// The result of `purge`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -74,4 +74,19 @@ impl ProxyMoved {
     pub fn new(channel: Name, before: ProxyReport, proxy: ProxyReport, position: Seq) -> Self {
         ProxyMoved { channel, before: Box::new(before), proxy, position, warning: None }
     }
+}
+
+/// The result of `give_up_lost`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EventsLost {
+    /// The number of lost events, and ranges that have no other retained ones.
+    pub events: u64,
+    pub sequences: SeqRanges,
+    /// How many of them were recorded as lost.
+    pub given_up: u64,
+    /// The `from` and `end` of the next request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<(Seq, Seq)>,
 }

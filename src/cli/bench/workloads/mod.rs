@@ -1,7 +1,8 @@
 //! `bench workloads`: kept events, the pipeline, many channels and monitoring, as ratios to plain
-//! publishing, with the peak memory of the node that needed most. One row times new proxies, and
-//! four compare many items with a tenth as many.
+//! publishing, with the peak memory of the node that needed most. One row times new proxies, one a fair
+//! backlog on disk, and four compare many items with a tenth as many.
 
+mod fair;
 mod growth;
 mod monitoring;
 mod proxies;
@@ -57,6 +58,7 @@ pub async fn run(common: &Common, flags: &BenchWorkloads) -> Result<Exit, Failur
             }
             WorkloadRow::Metrics => monitoring::measure(&plan, Source::Metrics).boxed_local(),
             WorkloadRow::Status => monitoring::measure(&plan, Source::Status).boxed_local(),
+            WorkloadRow::Fair => fair::measure(&plan).boxed_local(),
             WorkloadRow::Proxies => proxies::measure(&plan).boxed_local(),
             WorkloadRow::Delayed => growth::measure(&plan, Item::Delayed).boxed_local(),
             WorkloadRow::Keys => growth::measure(&plan, Item::Key).boxed_local(),

@@ -2,6 +2,7 @@
 
 use crate::args::Common;
 use crate::commands::receive::say;
+use crate::server::reports::unreadable_event;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::{connect, output};
@@ -15,6 +16,8 @@ pub struct Pages {
     /// The query for the next page.
     query: Option<EventQuery>,
     is_of_subjects: bool,
+    /// The first event that could not be read.
+    unreadable: Option<UnreadableEvent>,
     /// The errors of the query's filter on all pages so far.
     pub filter_errors: FilterErrors,
 }
@@ -28,6 +31,7 @@ impl Pages {
             channel: channel.clone(),
             query: Some(query),
             is_of_subjects: false,
+            unreadable: None,
             filter_errors,
         })
     }
@@ -37,9 +41,14 @@ impl Pages {
         Pages { is_of_subjects: true, ..self }
     }
 
-    /// The next page, which may be empty; `None` after the last one.
+    /// The next page, which may be empty; `None` after the last one, or a failure if events could not be read.
     pub async fn next(&mut self) -> Result<Option<EventPage>, Failure> {
-        let Some(query) = self.query.take() else { return Ok(None) };
+        let Some(query) = self.query.take() else {
+            return self
+                .unreadable
+                .take()
+                .map_or(Ok(None), |event| Err(unreadable_event(&self.channel, &event).into()));
+        };
         let page = if self.is_of_subjects {
             self.admin.subjects(&self.channel, &query).await?.value
         } else {
@@ -54,6 +63,7 @@ impl Pages {
             say(format_args!("note: the events before sequence {first} are no longer retained"));
         }
         page.unreadable.iter().for_each(warn_unreadable);
+        self.unreadable = self.unreadable.take().or_else(|| page.unreadable.first().cloned());
         let errors = &mut self.filter_errors;
         errors.count = errors.count.saturating_add(page.filter_errors.count);
         errors.latest = page.filter_errors.latest.clone().or(errors.latest.take());

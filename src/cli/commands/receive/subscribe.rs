@@ -71,7 +71,8 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     );
     let mut shutdown = Shutdown::catch()?;
     let left = flags.max.unwrap_or(u64::MAX);
-    let mut run = Run { common, flags, client: &client, idle, options, left, until: None };
+    let mut run =
+        Run { common, flags, client: &client, idle, options, left, until: None, lacks: None };
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
     note.explain_empty_range(flags);
@@ -96,7 +97,12 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     if let Some(own) = settler.own_proxy() {
         let _ = tokio::time::timeout(DETACH_TIMEOUT, remove_private(common, channel, &own)).await;
     }
-    received.and(closed).map(|()| Exit::Ok)
+    received.and(closed)?;
+    let Some(SeqRange { first, last }) = run.lacks else { return Ok(Exit::Ok) };
+    Err(Failure::from(anyhow::anyhow!(
+        "the output lacks events {first} to {last} of channel {channel}"
+    ))
+    .hint("they were damaged, or have left the history meanwhile; see docs/operate/damage.md"))
 }
 
 /// Removes the private proxy of an unnamed consumer. If that cannot be done, it expires later.
@@ -117,6 +123,8 @@ struct Run<'a> {
     left: u64,
     /// That end, once the consumer has attached.
     until: Option<Until>,
+    /// The first events before that end that it should have got, and has missed.
+    lacks: Option<SeqRange>,
 }
 
 impl Run<'_> {
@@ -189,11 +197,7 @@ impl Run<'_> {
                 batch = timeout_at(idle_at, source.next(most)) => Some(batch),
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => None,
             };
-            for SeqRange { first, last } in source.missed() {
-                notes::say(format_args!(
-                    "warning: missed events {first} to {last}: they are no longer retained, or cannot be read"
-                ));
-            }
+            self.note_gaps(source).await?;
             let Some(batch) = batch else {
                 self.check_end(source, shutdown).await?;
                 continue;
@@ -245,6 +249,18 @@ impl Run<'_> {
         let reached = shutdown.allow(Duration::ZERO, until.is_reached(source.position())).await;
         if reached.transpose()? == Some(true) {
             self.left = 0;
+        }
+        self.note_gaps(source).await
+    }
+
+    async fn note_gaps(&mut self, source: &Source) -> Result<(), Failure> {
+        for gap @ SeqRange { first, last } in source.missed() {
+            notes::say(format_args!(
+                "warning: missed events {first} to {last}: they are no longer retained, or cannot be read"
+            ));
+            if let Some(until) = self.until.as_ref().filter(|_| self.lacks.is_none()) {
+                self.lacks = until.is_loss(gap).await?.then_some(gap);
+            }
         }
         Ok(())
     }

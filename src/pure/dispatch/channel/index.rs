@@ -8,7 +8,8 @@
 //! Nor does settled history: a new index omits it. A proxy that is created in that history, as by a
 //! seek, has it added. A plain subscriber needs only start times, and those to come are all indexed.
 //!
-//! A new index omits sealed pages too. Their events have all started, and are added when a page is loaded.
+//! A new index omits sealed pages too, except for the copies of delayed events. Their other events are added
+//! when a page is loaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,8 +125,12 @@ impl EventIndex {
     pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = view.next_seq(channel) else { return };
         self.move_early_starts(view, channel);
-        let is_due = self.known == 0 || self.entered > 2 * self.kept + SLACK;
-        if let Some(loaded) = self.pages.follow(view, channel).filter(|_| !is_due) {
+        let loaded = self.pages.follow(view, channel);
+        // Sealing frees the entries of its events only here.
+        let has_many_sealed =
+            (1..=2 * self.pages.newly_sealed).contains(&((self.kept + self.entered) as u64));
+        let is_due = self.known == 0 || self.entered > 2 * self.kept + SLACK || has_many_sealed;
+        if let Some(loaded) = loaded.filter(|_| !is_due) {
             for range in loaded {
                 self.entered += self.add_older(view, channel, range);
             }
@@ -251,6 +256,7 @@ impl EventIndex {
     fn clear(&mut self) {
         self.rebuilt = self.known > 0;
         self.entered = 0;
+        self.pages.newly_sealed = 0;
         self.omitted_lately = None;
         self.priorities.clear();
         self.stops.clear();

@@ -10,7 +10,7 @@ use crate::dispatch::proxy::pages::first_sealed;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::settle::discard;
 use crate::dispatch::settle::expiry::ChannelBacklog;
-use crate::dispatch::{PageRead, StateView};
+use crate::dispatch::{Need, PageRead, StateView};
 use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The next due time of each channel that has one.
@@ -83,6 +83,9 @@ impl Dispatcher {
         let index = self.indexes.entry(channel).or_default();
         let due = index.next_due();
         let known_pages = index.pages.revision;
+        if index.definitions.is_some() && !index.knows_until(next) {
+            self.replays.published(channel, now);
+        }
         index.extend(view, channel, now);
         let have_pages_changed = index.pages.exist && index.pages.revision != known_pages;
         let definitions = view.definitions(channel);
@@ -137,6 +140,9 @@ impl Dispatcher {
             }
         }
         self.define_filters(view, channel, proxies);
+        // A seek brings back events whose timers have fired already.
+        let ended = self.indexes.get(&channel).map(|index| index.ended().clone());
+        self.expire(view, channel, proxies, &ended.unwrap_or_default());
     }
 
     /// A policy settlement of this proxy was lost, so its channel must choose its discards again.
@@ -238,23 +244,15 @@ impl Dispatcher {
             self.filter_work.wake(channel);
             self.flush_filtered(channel);
         }
-        if !stopped.is_empty() {
-            self.apply_filters(view, channel);
-        }
         if started.is_empty() && stopped.is_empty() {
             return;
         }
+        let proxies = view.proxies(channel);
+        self.expire(view, channel, &proxies, &stopped);
         if !started.is_empty() {
             self.start_for_subscribers(channel, &started);
         }
-        for id in view.proxies(channel) {
-            if !stopped.is_empty()
-                && self.waits_for_any(view, id, &stopped)
-                && let Ok(queue) = self.queue(view, id)
-            {
-                queue.stopped(view, &stopped);
-                self.run_queue.wake(Owner::Proxy(id));
-            }
+        for id in proxies {
             if let Some(queue) = self.queues.get_mut(&id).filter(|_| !started.is_empty()) {
                 queue.started(&started);
                 self.run_queue.wake(Owner::Proxy(id));
@@ -262,9 +260,34 @@ impl Dispatcher {
         }
     }
 
-    /// Applies all type filters, so that unwanted events end as `filtered`, not expired or
-    /// discarded.
-    fn apply_filters(&mut self, view: &impl StateView, channel: ChannelId) {
+    /// Ends the events whose stop time has passed for these proxies. Returns whether any of them waits for one.
+    pub(crate) fn expire(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        proxies: &[ProxyId],
+        stopped: &SeqRanges,
+    ) -> bool {
+        let mut is_awaited = false;
+        for &id in proxies.iter().filter(|_| !stopped.is_empty()) {
+            let honours = view.proxy(id).is_some_and(|proxy| proxy.service.stop_time_supported);
+            if honours
+                && self.waits_for_any(view, id, stopped)
+                && self.queue(view, id).is_ok()
+                && let Some((queue, index)) =
+                    self.queues.get_mut(&id).zip(self.indexes.get(&channel))
+            {
+                is_awaited = true;
+                let wanted = queue.keep_wanted(view, index, stopped);
+                queue.stopped(view, &wanted);
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
+        is_awaited
+    }
+
+    /// Applies all type filters, so that unwanted events end as `filtered`, not discarded.
+    pub(crate) fn apply_filters(&mut self, view: &impl StateView, channel: ChannelId) {
         let Some(index) = self.indexes.get(&channel) else { return };
         for id in index.interests.proxies() {
             if let Some(queue) = self.queues.get_mut(&id) {
@@ -277,7 +300,7 @@ impl Dispatcher {
         let any = |range: SeqRange| {
             view.next_unsettled(id, range.first).is_some_and(|seq| seq <= range.last)
         };
-        events.iter().any(any)
+        view.pending(id) > 0 && events.iter().any(any)
     }
 
     /// Defers a channel's discards and skips at the start of a tenure, if its pending events may be in flight.
@@ -323,10 +346,9 @@ impl Dispatcher {
         }
         let proxies = view.proxies(channel);
         if index.pages.exist && discard::needs_records(policy) {
-            let sealed =
-                proxies.iter().filter_map(|id| first_sealed(view, (channel, *id), |_| true));
+            let sealed = proxies.iter().filter_map(|id| first_sealed(view, (channel, *id)));
             if let Some(seq) = sealed.min() {
-                self.page_reads.push(PageRead { channel, seq, waits: true });
+                self.page_reads.push(PageRead { channel, seq, need: Need::Page });
                 evaluated = evaluated.min(seq);
             }
         }
@@ -340,6 +362,10 @@ impl Dispatcher {
         let discarded = index.discarded.count();
         if has_patterns {
             self.apply_filters(view, channel);
+            let mut queues = proxies.iter().filter_map(|id| self.queues.get(id));
+            if queues.any(|queue| queue.is_scanning_pages(&self.indexes[&channel])) {
+                return;
+            }
         }
         let leaving = discarded.max(self.count_settling(view, &proxies));
         let count = excess.saturating_sub(leaving + self.count_in_flight_at_any(&proxies));

@@ -8,7 +8,7 @@ use super::job::{FilterAction, FilterJobResult, JobKind};
 use crate::dispatch::fanout::Cursor;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
-use crate::dispatch::{ConsumerKey, Dispatcher, PageRead, Pull, StateView};
+use crate::dispatch::{ConsumerKey, Dispatcher, Need, PageRead, Pull, StateView};
 use crate::fairness::RoundRobin;
 use crate::filter::Selector;
 use crate::types::{ChannelId, FilterErrors, ProxyId, Rejection, Seq, Timestamp, limits};
@@ -206,11 +206,11 @@ impl Dispatcher {
             let mut woken = Vec::new();
             let job = index.filters.plan(view, (channel, kind), now, &mut woken);
             let awaited =
-                std::mem::take(&mut index.filters.awaited).into_iter().map(|seq| (seq, true));
+                std::mem::take(&mut index.filters.awaited).into_iter().map(|seq| (seq, Need::Page));
             let first =
                 job.as_ref().and_then(|job| job.events.first()).filter(|_| index.pages.exist);
-            let reads = awaited.chain(first.map(|(seq, _)| (*seq, false)));
-            self.page_reads.extend(reads.map(|(seq, waits)| PageRead { channel, seq, waits }));
+            let reads = awaited.chain(first.map(|(seq, _)| (*seq, Need::Following)));
+            self.page_reads.extend(reads.map(|(seq, need)| PageRead { channel, seq, need }));
             if let Some(job) = job {
                 self.filter_work.running[kind as usize] += 1;
                 self.filter_work.actions.push(FilterAction::Evaluate(job));

@@ -4,3 +4,4 @@ pub mod consumers;
 pub mod demand;
 pub mod pacing;
 pub mod rate;
+pub mod replays;

@@ -92,6 +92,9 @@ impl FailureCounts {
             failures.kept = 0;
         }
         let Some((more, latest, was_last)) = failures.uncounted.take() else {
+            if let Some(totals) = self.proxies.get_mut(&queue.id) {
+                totals.adopt_text(view.job_records(queue.id).and_then(|jobs| jobs.totals.as_ref()));
+            }
             // Only the first success after a failure changes the proxy's condition.
             if let Some(totals) = self.proxies.get_mut(&queue.id)
                 && totals.succeeded_at < totals.latest_at

@@ -150,7 +150,22 @@ impl KeyOrder {
         self.waiting_count
     }
 
-    /// How many of those wait for other events of their keys.
+    /// How many keys have waiting events.
+    pub(super) fn waiting_keys(&self) -> usize {
+        self.sets
+    }
+
+    /// The events in a key's set, in their order.
+    pub(super) fn events_of(&self, key: OrderKey) -> impl Iterator<Item = Seq> {
+        self.states.get(&key).into_iter().flat_map(|state| state.waiting.seqs())
+    }
+
+    /// The first event of each open key, in the order of the keys.
+    pub(super) fn heads(&self) -> impl Iterator<Item = Seq> {
+        self.open.iter().map(|entry| entry.seq)
+    }
+
+    /// How many waiting events wait for other events of their keys.
     pub fn blocked(&self) -> usize {
         self.waiting_count.saturating_sub(self.deliverable)
     }

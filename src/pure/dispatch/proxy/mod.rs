@@ -14,6 +14,7 @@ pub mod pages;
 pub mod place_set;
 pub mod progress;
 pub mod queue;
+mod ranked_pages;
 pub mod records;
 pub mod repeats;
 pub mod retries;

@@ -32,9 +32,13 @@ pub(super) struct Next {
 
 /// Where an event outside the window was found.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+pub(super) enum Source {
     Passed,
     Cursor,
+    /// The cursor of a sealed page with ranks.
+    Page,
+    /// Such a page that has to be read. None of its events comes before this place.
+    UnreadPage,
     Key(OrderKey),
 }
 
@@ -53,19 +57,26 @@ impl Queue {
         let chosen = if is_ready { ready } else { new.map(|(place, _)| place) };
         // After a change of the filter, even an event that was delivered must pass again.
         let first = first.filter(|_| chosen.is_some_and(|(_, seq)| seq < scope.end));
+        let new = first.and(new).filter(|_| !is_ready);
+        if let Some((place, Source::UnreadPage)) = new {
+            self.stall_at_unread_page(place);
+            return None;
+        }
+        let had_turn = self.retries.had_turn;
         let retry = self.retries.take(first, scope.end);
         if let Some((_, seq)) = retry.or(first.filter(|_| is_ready)) {
             return self.take_ready(seq);
         }
-        let Some((place, source)) = first.and(new) else {
-            if self.may_grow() || ready.is_some() {
-                self.pages.stall_at_horizon();
-            }
+        let (place, source) = new?;
+        if self.reads_left == 0 && !matches!(source, Source::Key(_)) {
             return None;
-        };
-        let may_take = (self.reads_left > 0 || matches!(source, Source::Key(_)))
-            && !self.awaits_page(context.view, context.index, place.1);
-        may_take.then(|| self.take_new(place, source))
+        }
+        if self.awaits_page(context.view, context.index, place.1, source) {
+            // The event keeps its turn.
+            self.retries.had_turn = had_turn;
+            return None;
+        }
+        Some(self.take_new(place, source))
     }
 
     /// Takes the event that follows those of an ordered key which a pull has just got.
@@ -93,8 +104,10 @@ impl Queue {
         let place =
             self.key_order.first_of(key, |seq| context.view.is_pending(scope.proxy, seq))?;
         let is_next = unread.is_none_or(|(other, _)| place < other);
-        (is_next && self.may_grow() && !self.awaits_page(context.view, context.index, place.1))
-            .then(|| self.take_new(place, Source::Key(key)))
+        (is_next
+            && self.may_grow()
+            && !self.awaits_page(context.view, context.index, place.1, Source::Key(key)))
+        .then(|| self.take_new(place, Source::Key(key)))
     }
 
     /// Lets a fair proxy read ahead also while its consumers are busy.
@@ -105,22 +118,22 @@ impl Queue {
         self.read_ahead(context.view, scope);
     }
 
+    /// Whether an unread event may move into its key's set.
+    pub(super) fn may_read_ahead(&self, seq: Seq) -> bool {
+        seq < self.watermark()
+            && self.key_order.may_read_ahead()
+            && !self.key_order.outstanding.contains_key(&seq)
+    }
+
     /// Moves unread events into their keys' sets, within the limits. Returns the first that is left.
     fn read_ahead(&mut self, view: &impl StateView, scope: Scope) -> Option<(Place, Source)> {
         loop {
             let (place @ (_, seq), source) = self.first_unread(view, scope)?;
-            let may_wait = self.reads_left > 0
-                && seq < scope.end
-                && self.key_order.may_read_ahead()
-                && !self.key_order.outstanding.contains_key(&seq);
-            let Some(slot) = may_wait.then(|| view.slot(scope.channel, seq)).flatten() else {
-                if may_wait && view.is_sealed(scope.channel, seq) {
-                    self.pages.ask_for(seq);
-                }
-                return Some((place, source));
-            };
+            let may_wait = self.reads_left > 0 && self.may_read_ahead(seq);
+            let key = may_wait.then(|| self.key_or_ask(view, seq, source)).flatten();
+            let Some(key) = key else { return Some((place, source)) };
             let next = self.take_new(place, source);
-            self.wait_for_key(place, slot.order_key, next.delivered > 0);
+            self.wait_for_key(place, key, next.delivered > 0);
         }
     }
 
@@ -149,7 +162,7 @@ impl Queue {
             return passed;
         }
         let fresh = self.next_new(view, scope).map(|place| (place, Source::Cursor));
-        passed.into_iter().chain(fresh).min()
+        passed.into_iter().chain(fresh).chain(self.first_in_pages(view, scope)).min()
     }
 
     fn take_ready(&mut self, seq: Seq) -> Option<Next> {
@@ -169,6 +182,7 @@ impl Queue {
                 self.key_order.forget(SeqRange::one(seq));
             }
             Source::Cursor => self.progress.pass(seq),
+            Source::Page | Source::UnreadPage => self.pages.ranked.pass(seq),
             Source::Key(key) => self.key_order.pop(key),
         }
         let is_admitted = matches!(source, Source::Key(_));
@@ -180,8 +194,15 @@ impl Queue {
         loop {
             let first = self.passed.first(view, scope);
             let settled = self.passed.take_settled();
-            if settled.is_empty() {
+            if settled.is_empty() && self.passed.of_unknown_rank.is_empty() {
                 return first;
+            }
+            for seq in std::mem::take(&mut self.passed.of_unknown_rank) {
+                if self.passed.was_delivered(seq) {
+                    self.had.insert(seq);
+                }
+                self.passed.remove(SeqRange::one(seq));
+                self.pages.ranked.rewind(seq);
             }
             settled.iter().for_each(|range| self.release_keys(range));
         }
@@ -195,6 +216,7 @@ impl Queue {
         }
         let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
         let key_order = &self.key_order;
+        let ranked = &self.pages.ranked;
         let excluded = self.filter.as_ref().map(|filter| &filter.excluded);
         // Ordered keys cannot pass events whose keys are unknown.
         let unreadable = Some(&scope.index.pages.unreadable);
@@ -212,6 +234,9 @@ impl Queue {
                 return Some(range.last + 1);
             }
             if let Some(range) = unreadable.and_then(|pages| pages.around(seq)) {
+                return Some(range.last + 1);
+            }
+            if let Some(range) = ranked.around(seq) {
                 return Some(range.last + 1);
             }
             if planted(Bug::InFlightSkipped)

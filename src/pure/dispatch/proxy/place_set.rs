@@ -26,6 +26,17 @@ impl PlaceSet {
         self.first
     }
 
+    /// The sequences, in the order of their places.
+    pub fn seqs(&self) -> impl Iterator<Item = Seq> {
+        let rest = self.rest.iter().flat_map(|((_, block), mask)| {
+            let masks = std::iter::successors(Some(*mask), |mask| {
+                Some(mask & (mask - 1)).filter(|rest| *rest > 0)
+            });
+            masks.map(move |mask| block * BLOCK + Seq::from(mask.trailing_zeros()))
+        });
+        self.first.map(|(_, seq)| seq).into_iter().chain(rest)
+    }
+
     pub fn len(&self) -> usize {
         self.len
     }

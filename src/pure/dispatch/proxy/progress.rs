@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringTreemap;
 
+use super::ranked_pages::has_ranks;
 use crate::dispatch::StateView;
 use crate::dispatch::channel::index::{EventIndex, Rank, class_rank, ordinary, rank};
 use crate::planted::{Bug, planted};
@@ -57,8 +58,7 @@ pub(crate) struct Scope<'a> {
     pub channel: ChannelId,
     pub service: &'a ProxyQos,
     pub index: &'a EventIndex,
-    /// Events from this sequence on are treated as not yet arrived: a filter has to evaluate them, or
-    /// their page has to be loaded.
+    /// Events from this sequence on are treated as not yet arrived: a filter has to evaluate them.
     pub end: Seq,
     pub now: Timestamp,
 }
@@ -147,7 +147,6 @@ impl Progress {
                 let found = by_class.into_iter().chain(oldest.map(|seq| (BY_AGE, seq)));
                 let ranked = found.map(|(cursor, seq)| {
                     let slot = view.slot(scope.channel, seq);
-                    // A sealed event may be the most urgent one, so it comes first and is waited for.
                     (slot.map_or(Rank::MIN, |slot| rank(scope.service, &slot)), seq, cursor)
                 });
                 ranked.min()
@@ -310,6 +309,8 @@ pub(crate) struct PassedEvents {
     unranked: bool,
     /// Events dropped because they turned out to be settled.
     settled: SeqRanges,
+    /// Events whose ranks only the records of their sealed pages tell.
+    pub(super) of_unknown_rank: Vec<Seq>,
 }
 
 impl PassedEvents {
@@ -319,6 +320,11 @@ impl PassedEvents {
 
     pub fn contains(&self, seq: Seq) -> bool {
         self.returned.contains(seq) || self.released.contains(seq)
+    }
+
+    /// The events that have been ranked, in their order.
+    pub(super) fn by_rank(&self) -> impl Iterator<Item = Seq> {
+        self.ranked.iter().map(|(_, seq)| *seq)
     }
 
     /// Whether it may have been delivered.
@@ -399,12 +405,16 @@ impl PassedEvents {
             let returned = self.returned.iter().flat_map(|range| range.first..=range.last);
             let mut gone = SeqRanges::new();
             for seq in returned.chain(&self.released) {
-                match view.slot(scope.channel, seq) {
-                    Some(slot) => drop(self.ranked.insert((rank(scope.service, &slot), seq))),
-                    None if view.is_sealed(scope.channel, seq) => {
-                        self.ranked.insert((ordinary(scope.service.order), seq));
+                match (view.slot(scope.channel, seq), view.sealed_at(scope.channel, seq)) {
+                    (Some(slot), _) => drop(self.ranked.insert((rank(scope.service, &slot), seq))),
+                    (None, Some(page)) if view.is_pending(scope.proxy, seq) => {
+                        if has_ranks(scope.service, &page) {
+                            self.of_unknown_rank.push(seq);
+                        } else {
+                            self.ranked.insert((ordinary(scope.service.order), seq));
+                        }
                     }
-                    None => gone.insert(seq),
+                    (None, _) => gone.insert(seq),
                 }
             }
             gone.iter().for_each(|range| self.drop_settled(range));

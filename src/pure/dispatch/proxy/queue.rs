@@ -34,7 +34,7 @@ const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 /// The soft state of a durable proxy.
 ///
 /// An unsettled event is in exactly one of these places:
-/// - ahead of `progress`: not delivered in this tenure;
+/// - ahead of `progress`, or of the cursor of its page in `pages`: not delivered in this tenure;
 /// - in `window`: delivered, and now in flight, ready for redelivery or delayed;
 /// - in `settling`: its settlement waits to be proposed or applied;
 /// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
@@ -162,7 +162,9 @@ impl Queue {
     /// The proxy's precedence in its channel's scheduler.
     pub fn precedence(&self) -> Precedence {
         let service = &self.definition.service;
-        let deadline = self.progress.next_end(self.key_order.first_rank());
+        let deadline = self.progress.next_end(
+            self.key_order.first_rank().into_iter().chain(self.pages.ranked.first_rank()).min(),
+        );
         Precedence { weight: service.weight, priority: service.urgency, deadline }
     }
 
@@ -195,6 +197,7 @@ impl Queue {
             && self.settling.is_empty()
             && self.passed.is_empty()
             && self.key_order.is_empty()
+            && self.pages.ranked.len() == 0
             && self.holder_state.is_idle()
             && self.rate.next_due().is_none()
             && !self.definition.acts_alone()

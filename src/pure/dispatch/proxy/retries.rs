@@ -18,7 +18,7 @@ pub(crate) struct Retries {
     /// The one that was taken last.
     latest: Place,
     /// Whether the proxy's previous event was one of these.
-    had_turn: bool,
+    pub(super) had_turn: bool,
 }
 
 impl Retries {

@@ -14,11 +14,13 @@ use crate::dispatch::flow::consumers::Consumers;
 use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::jobs::records::has_unused_attempt;
-use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey, WorkerKey};
+use crate::dispatch::{
+    Action, ConsumerKey, Delivery, Need, SlotView, StateView, UserKey, WorkerKey,
+};
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
-/// How long a redelivery waits before it looks again whether its page has been loaded.
+/// How long a redelivery waits before it looks again whether its record is in memory.
 const PAGE_WAIT_MS: u64 = 100;
 
 /// A deliverable event.
@@ -126,7 +128,7 @@ impl Queue {
         service: &'a ProxyQos,
     ) -> Scope<'a> {
         let DispatchContext { index, now, .. } = *context;
-        let (channel, end) = (self.definition.channel, self.watermark().min(self.pages.end()));
+        let (channel, end) = (self.definition.channel, self.watermark());
         Scope { proxy: self.id, channel, service, index, end, now }
     }
 
@@ -292,7 +294,7 @@ impl Queue {
         let Some(slot) = slot else {
             if !gone && self.window.holds(seq) && view.is_sealed(self.definition.channel, seq) {
                 // It was delivered while its page was being sealed.
-                self.pages.stall_at(seq);
+                self.pages.stall_at(seq, Need::Record);
                 self.requeue(seq, Some(context.now.plus_millis(PAGE_WAIT_MS)));
                 return None;
             }

@@ -9,7 +9,7 @@ use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::retries::Retries;
 use crate::dispatch::proxy::window::{State, WindowEntry};
-use crate::dispatch::{SlotView, StateView};
+use crate::dispatch::{Need, SlotView, StateView};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -30,7 +30,7 @@ impl Queue {
         let unfiltered = self.apply_filter(view, index);
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
-        let timeouts = self.expire_old(view, now);
+        let timeouts = self.expire_old(view, index, now);
         let excess = self.discard_excess(view, index);
         unfiltered || unscanned || timeouts || excess
     }
@@ -58,12 +58,18 @@ impl Queue {
 
     /// Has all events considered again that are not delivered, being settled or waiting for their keys.
     pub fn restart_cursors(&mut self) {
+        self.restart_progress();
+        self.passed.forget_ranks();
+        self.pages.restart();
+    }
+
+    /// Does that for the events in memory.
+    pub fn restart_progress(&mut self) {
         // If such a settlement fails, the new cursor cannot tell that the event was delivered.
         for range in self.settling.iter() {
             self.had.insert_range(self.progress.passed(range));
         }
         self.progress = Progress::new(&self.definition.service, self.definition.start_seq);
-        self.passed.forget_ranks();
     }
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
@@ -126,7 +132,7 @@ impl Queue {
                     continue;
                 }
                 let Some(slot) = view.slot(self.definition.channel, seq) else {
-                    // A sealed event is checked when its page is loaded, or by that page's times.
+                    // A sealed event is checked when its page is read, or by that page's times.
                     self.timed_out = self.timed_out.min(seq);
                     continue;
                 };
@@ -166,7 +172,7 @@ impl Queue {
 
     /// Expires events older than the proxy's timeout. Acceptance times rise with the sequence, so
     /// the search stops at the first event that is young enough.
-    fn expire_old(&mut self, view: &impl StateView, now: Timestamp) -> bool {
+    fn expire_old(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) -> bool {
         let timeout_ms = self.definition.service.timeout_ms;
         self.timeout_due = None;
         if timeout_ms == 0 {
@@ -191,11 +197,12 @@ impl Queue {
                 self.timeout_due = Some(due);
                 return false;
             }
-            // Only the records tell which of a page's events are old, and which are unwanted instead.
-            let is_unscanned =
-                self.definition.selects_by_type && !self.type_filter.has_scanned(last);
-            if newest.plus_millis(timeout_ms) > now || (last > seq && is_unscanned) {
-                self.pages.ask_for(seq);
+            if self.is_scanning_pages(index) && !self.type_filter.has_scanned(last) {
+                return false;
+            }
+            // Only the records tell which of a page's events are old.
+            if newest.plus_millis(timeout_ms) > now {
+                self.pages.ask_for(seq, Need::Page);
                 return false;
             }
             let last = last.min(self.watermark() - 1);
@@ -209,7 +216,8 @@ impl Queue {
     /// chosen, so every new event would go in their place.
     fn discard_excess(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
         let service = self.definition.service;
-        if service.max_events == 0 || index.claims_until.is_some() {
+        if service.max_events == 0 || index.claims_until.is_some() || self.is_scanning_pages(index)
+        {
             return false;
         }
         let leaving = self.settling.count() + self.unwanted_at_most(view);
@@ -219,9 +227,9 @@ impl Queue {
         let channel = self.definition.channel;
         if excess > 0
             && discard::needs_records(service.discard)
-            && let Some(sealed) = first_sealed(view, (channel, self.id), |_| true)
+            && let Some(sealed) = first_sealed(view, (channel, self.id))
         {
-            self.pages.ask_for(sealed);
+            self.pages.ask_for(sealed, Need::Page);
             end = end.min(sealed);
             excess = excess.saturating_sub(view.next_seq(channel).unwrap_or(sealed) - sealed);
         }

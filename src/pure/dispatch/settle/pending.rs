@@ -68,6 +68,10 @@ impl PendingSettlements {
         self.acked.iter().chain(others.flat_map(SeqRanges::iter))
     }
 
+    pub fn dead_letters(&self) -> impl Iterator<Item = &SeqRanges> {
+        self.dead.values()
+    }
+
     /// How many ranges wait to be settled.
     pub fn range_count(&self) -> usize {
         let others = self.by_policy.values().chain(self.dead.values());

@@ -28,16 +28,20 @@ enum Proposal {
 }
 
 impl Proposal {
+    fn parts(&self) -> &[Settlement] {
+        if let Proposal::Settle { parts, .. } = self { parts } else { &[] }
+    }
+
     /// Whether it contains a policy settlement.
     fn has_policy_outcome(&self) -> bool {
-        let parts = if let Proposal::Settle { parts, .. } = self { parts.as_slice() } else { &[] };
-        parts.iter().any(|part| is_policy_outcome(part.outcome) || part.outcome == Outcome::Skipped)
+        self.parts()
+            .iter()
+            .any(|part| is_policy_outcome(part.outcome) || part.outcome == Outcome::Skipped)
     }
 
     /// What it settles.
     fn ranges(&self) -> impl Iterator<Item = SeqRange> + '_ {
-        let parts = if let Proposal::Settle { parts, .. } = self { parts.as_slice() } else { &[] };
-        parts.iter().flat_map(|part| part.sequences.iter())
+        self.parts().iter().flat_map(|part| part.sequences.iter())
     }
 }
 
@@ -66,6 +70,11 @@ impl Proposals {
     /// What they settle.
     pub fn ranges(&self) -> impl Iterator<Item = SeqRange> + '_ {
         self.under_way.values().flat_map(Proposal::ranges)
+    }
+
+    pub fn dead_letters(&self) -> impl Iterator<Item = &SeqRanges> {
+        let parts = self.under_way.values().flat_map(Proposal::parts);
+        parts.filter(|part| part.outcome == Outcome::DeadLettered).map(|part| &part.sequences)
     }
 
     /// Whether one of them contains a policy settlement.

@@ -11,7 +11,7 @@ use super::pending::PendingSettlements;
 use crate::dispatch::channel::index::EventIndex;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
-use crate::dispatch::{PageView, StateView};
+use crate::dispatch::{Need, PageView, StateView};
 use crate::types::{Outcome, Seq, SeqRange, SeqRanges, limits};
 
 /// The progress of a proxy's filter through the channel.
@@ -115,6 +115,39 @@ impl Queue {
         false
     }
 
+    /// Whether unwanted events may still be pending in pages. They must not cause discards, or expire.
+    pub fn is_scanning_pages(&self, index: &EventIndex) -> bool {
+        index.pages.exist
+            && index.interests.has_patterns(Owner::Proxy(self.id))
+            && self.type_filter.scanned < index.notified()
+    }
+
+    /// Settles those of some events that do not match, and returns those that are known to match.
+    pub fn keep_wanted(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        events: &SeqRanges,
+    ) -> SeqRanges {
+        if !self.definition.selects_by_type {
+            return events.clone();
+        }
+        self.apply_filter(view, index);
+        let mut wanted = SeqRanges::new();
+        // The scan may be behind, and it has left out what was in flight.
+        for seq in view.unsettled_among(self.id, events).iter().flat_map(|run| run.first..=run.last)
+        {
+            match view.slot(self.definition.channel, seq) {
+                Some(slot) if !self.wants(index, &slot) => {
+                    self.end_pending(view, SeqRange::one(seq), Outcome::Filtered)
+                }
+                None if !self.type_filter.has_scanned(seq) => {}
+                _ => wanted.insert(seq),
+            }
+        }
+        wanted
+    }
+
     /// Scans the unsettled events before `end`. Returns true if there are more and the scan can
     /// continue at once.
     fn scan(&mut self, view: &impl StateView, index: &EventIndex, end: Seq) -> bool {
@@ -174,7 +207,7 @@ impl Queue {
         if wanted == 0 {
             self.end_pending(view, rest, Outcome::Filtered);
         } else if wanted < page.types.len() && !index.pages.unreadable.contains(rest.first) {
-            self.pages.ask_for(rest.first);
+            self.pages.ask_for(rest.first, Need::Page);
             return false;
         }
         true

@@ -10,6 +10,7 @@ mod dead_letter_channel;
 mod dead_letters;
 mod define;
 mod exclusive;
+mod failure_texts;
 mod filter;
 mod hosts;
 mod inactivity;
@@ -76,7 +77,9 @@ impl Machine {
     fn run(&mut self, place: LogPosition, command: &Command) -> Answer {
         system::check(command)?;
         self.check_protection(command)?;
+        let with_texts = self.failure_texts_at_stake(command);
         let reply = self.step_under_quotas(place, command)?;
+        self.delete_failure_texts(with_texts);
         self.raise_level(command.level());
         Ok(reply)
     }
@@ -220,7 +223,10 @@ impl Machine {
             Command::BeginProtocol14
             | Command::BeginProtocol15
             | Command::BeginProtocol16
-            | Command::BeginProtocol17 => Ok(Reply::Done),
+            | Command::BeginProtocol17
+            | Command::BeginProtocol18 => Ok(Reply::Done),
+            Command::CopyRecords(copies) => self.copy_records(copies),
+            Command::GiveUpLost { channel, sequences } => self.give_up_lost(*channel, sequences),
             Command::SealPage { channel, range, keep, records } => {
                 self.seal_page(place.payload_key(), (*channel, *range), keep, records.as_deref())
             }

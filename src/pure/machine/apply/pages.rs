@@ -1,4 +1,4 @@
-//! The commands that seal and load pages, and the rule for which other commands need a page.
+//! The commands that seal, load and copy from pages, and the rule for which other commands need a page.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes};
 
 use super::step::Answer;
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Channel, Command, Machine, Page, Publish, Reply, events};
+use crate::machine::{Channel, Command, Machine, Page, Publish, RecordCopies, Reply, events};
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, Event, EventBytes, LaneId, Outcome, PayloadKey, ProxyId, Rejection, Seq,
@@ -40,7 +40,11 @@ impl Channel {
 impl Command {
     /// Whether [`Machine::page_needed_by`] can have an answer. It spares other commands a read of the state.
     pub fn may_need_page(&self) -> bool {
-        self.changes_with_version_15() || matches!(self, Command::Redefine(_))
+        self.changes_with_version_15()
+            || matches!(
+                self,
+                Command::Redefine(_) | Command::StartEvents { .. } | Command::GiveUpLost { .. }
+            )
     }
 }
 
@@ -65,7 +69,9 @@ impl Machine {
                 .filter(|_| channel.can_seal())
                 .and_then(|records| channel.slots.new_page(key, range, &records)),
         };
-        let Some(page) = page.filter(|_| channel.last_start_in(range) <= self.stamp) else {
+        let may_seal =
+            |_: &Page| channel.slots.has_level_18 || channel.last_start_in(range) <= self.stamp;
+        let Some(page) = page.filter(may_seal) else {
             let message = format!(
                 "events {} to {} of channel '{}' have changed, or cannot be sealed",
                 range.first,
@@ -98,6 +104,12 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    pub(super) fn copy_records(&mut self, copies: &RecordCopies) -> Answer {
+        let channel = self.channels.get_mut(&copies.channel).ok_or_else(unknown_channel)?;
+        Arc::make_mut(channel).slots.copy(copies, self.stamp);
+        Ok(Reply::Done)
+    }
+
     /// A channel and a sequence in a sealed page whose records the command needs, if there is one. The
     /// machine refuses such a command, so the leader loads the page first.
     pub fn page_needed_by(&self, command: &Command) -> Option<(ChannelId, Seq)> {
@@ -121,6 +133,24 @@ impl Machine {
             }
             Command::SettleFiltered(results) => (results.dead_letters.iter())
                 .find_map(|(seq, _)| self.first_sealed(results.proxy, SeqRange::one(*seq))),
+            Command::StartEvents { channel, sequences } => {
+                let channel = self.channel(*channel)?;
+                let is_delayed =
+                    |seq| channel.slot(seq).is_some_and(|slot| slot.mark.start > self.stamp);
+                let mut seqs = sequences.iter().copied();
+                Some((
+                    channel.id(),
+                    seqs.find(|seq| channel.sealed_at(*seq).is_some() && is_delayed(*seq))?,
+                ))
+            }
+            Command::GiveUpLost { channel, sequences } => {
+                let sequences: SeqRanges = sequences.iter().collect();
+                let mut pages =
+                    self.channel(*channel)?.sealed_from(0).map(|sealed| sealed.page.range);
+                let is_partly_lost =
+                    |page: &SeqRange| (1..page.len()).contains(&sequences.within(*page).count());
+                Some((*channel, pages.find(is_partly_lost)?.first))
+            }
             _ => None,
         }
     }

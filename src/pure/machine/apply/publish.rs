@@ -232,7 +232,7 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
             let message =
                 format!("the events of channel '{name}' have {types} types, which is the limit");
             Rejection::new(Code::TooManyTypes, message).hint(
-                "resend when events of some types were consumed; put values that vary per event in the name or the fields, not in domain or type",
+                "resend when events of some types were consumed and have left the history; put values that vary per event in the name or the fields, not in domain or type",
             )
         }
     }

@@ -176,8 +176,9 @@ impl Machine {
         let (proxy, channel) = self.proxy_and_channel(id)?;
         set_pending(proxy, channel, &jobs.attempts, |proxy| &mut proxy.jobs.attempts);
         set_pending(proxy, channel, &jobs.failures, |proxy| &mut proxy.jobs.failures);
-        if jobs.totals.is_some() {
-            proxy.jobs.totals.clone_from(&jobs.totals);
+        if let Some(mut totals) = jobs.totals.clone() {
+            totals.adopt_text(proxy.jobs.totals.as_ref().filter(|_| channel.slots.has_level_18));
+            proxy.jobs.totals = Some(totals);
         }
         Ok(Reply::Done)
     }

@@ -187,6 +187,12 @@ impl Chunk {
         self.runs.last().map(|run| run.accepted)
     }
 
+    /// The keys of its slots, some of them repeatedly.
+    pub fn order_keys(&self) -> impl Iterator<Item = OrderKey> + '_ {
+        let runs = self.order_keys.each.chunk_by(|a, b| a == b).map(|run| run[0]);
+        runs.chain(self.order_keys.each.is_empty().then_some(self.order_keys.same))
+    }
+
     /// Whether any slot has a delivery attribute.
     pub fn has_marks(&self) -> bool {
         !self.marks.each.is_empty() || self.marks.same != DeliveryAttributes::default()

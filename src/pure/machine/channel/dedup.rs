@@ -33,6 +33,8 @@ struct Seen {
 pub(in crate::machine) struct Retention {
     pub window_ms: u64,
     pub keys_max: usize,
+    /// A sweep ignores a channel with no more keys than this.
+    pub unswept: usize,
 }
 
 impl Retention {
@@ -95,10 +97,10 @@ impl Dedup {
     /// Whether a sweep would forget keys. Nodes before protocol version 13 sweep none, and never
     /// have more than the default number.
     pub(super) fn needs_sweep(&self, retention: Retention, now: Timestamp) -> bool {
-        self.seen.len() > limits::DEDUP_KEYS_MAX && self.has_excess(retention, now)
+        self.seen.len() > retention.unswept && self.has_excess(retention, now)
     }
 
-    /// Forgets some of the expired and excess keys, if there are many.
+    /// Forgets some of the expired and excess keys.
     pub(super) fn sweep(&mut self, channel: ChannelId, retention: Retention, now: Timestamp) {
         if self.needs_sweep(retention, now) {
             self.forget(channel, (retention, now), FORGOTTEN_PER_SWEEP);

@@ -1,6 +1,6 @@
 //! Lists the payloads that retained events still need.
 
-use crate::machine::Machine;
+use crate::machine::{Channel, Machine};
 use crate::types::PayloadKey;
 
 /// Payloads that are still needed: `count` positions of one log entry, from `first` on.
@@ -25,6 +25,14 @@ impl Machine {
     /// Every snapshot calls this, so a wholly unsettled backlog costs time per log entry, not per
     /// event.
     pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
-        self.channels().flat_map(|channel| channel.slots.live_runs())
+        self.channels().flat_map(Channel::live_runs)
+    }
+}
+
+impl Channel {
+    /// Its part of [`Machine::live_runs`].
+    #[doc(hidden)]
+    pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
+        self.slots.live_runs()
     }
 }

@@ -1,13 +1,14 @@
 //! Writes off events whose payloads are lost for good.
 //!
-//! This change does not come from the log. It is made offline, when a new incarnation of a cluster
-//! is built from the remains of the old one.
+//! That happens by the command `GiveUpLost`, or offline, when a new incarnation of a cluster is built from
+//! the remains of the old one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::machine::{Machine, Settle, SettlePart};
-use crate::types::{ChannelId, Name, Outcome, PayloadKey, ProxyId, Seq, SeqRanges};
+use crate::machine::rejections::unknown_channel;
+use crate::machine::{Machine, ProtocolLevel, Reply, Settle, SettlePart, Settled};
+use crate::types::{ChannelId, Name, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRanges};
 
 /// The events that one channel lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub struct Loss {
 impl Machine {
     /// Writes off the events whose payloads are `lost`. They are settled as `discarded` for the
     /// proxies that wait for them, so every ledger still adds up, and their channel's history
-    /// restarts after the last of them. A sealed page whose records are lost goes whole; others must have
+    /// goes on around them. A sealed page whose records are lost goes whole; others must have
     /// been ended by [`Machine::end_page`] if they have lost an event.
     pub fn give_up(&mut self, lost: &BTreeSet<PayloadKey>) -> Vec<Loss> {
         let channels: Vec<ChannelId> = self.channels.keys().copied().collect();
@@ -49,7 +50,32 @@ impl Machine {
             let runs = sealed.retained_runs(0, channel.history_start());
             runs.for_each(|run| sequences.insert_range(run));
         }
-        let last = sequences.iter().last()?.last;
+        self.lose(id, sequences)
+    }
+
+    /// Writes off the retained events among `named`. Each sealed page is named whole or not at all.
+    pub(in crate::machine) fn give_up_lost(
+        &mut self,
+        id: ChannelId,
+        named: &SeqRanges,
+    ) -> Result<Reply, Rejection> {
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
+        let mut sequences = SeqRanges::new();
+        for range in named.iter() {
+            let seqs = channel.slots_from(range.first).map(|(seq, _)| seq);
+            seqs.take_while(|seq| *seq <= range.last).for_each(|seq| sequences.insert(seq));
+            let pages = channel.sealed_from(range.first);
+            let pages = pages.take_while(|sealed| sealed.page.range.last <= range.last);
+            let runs = pages.flat_map(|sealed| sealed.retained_runs(0, channel.history_start()));
+            runs.for_each(|run| sequences.insert_range(run));
+        }
+        let settled = self.lose(id, sequences).map_or(0, |loss| loss.sequences.count());
+        self.touched.insert(id);
+        Ok(Reply::Settled(Settled { settled, ..Settled::default() }))
+    }
+
+    fn lose(&mut self, id: ChannelId, sequences: SeqRanges) -> Option<Loss> {
+        let channel = self.channel(id).filter(|_| !sequences.is_empty())?;
         let name = channel.name().clone();
         let proxies: Vec<(Name, ProxyId)> =
             channel.proxies().map(|(name, id)| (name.clone(), id)).collect();
@@ -58,11 +84,15 @@ impl Machine {
             let pending = self.discard(id, &sequences);
             waited.extend((pending > 0).then_some((proxy, pending)));
         }
-        match self.channel(id)?.is_dead_letters() {
-            true => self.lose_dead_letters(id, &sequences),
-            false => self.lose_events(id, &sequences, last),
+        if self.channel(id)?.is_dead_letters() {
+            self.lose_dead_letters(id, &sequences);
+        } else {
+            self.lose_events(id, &sequences);
         }
         self.count_bytes(id);
+        if !self.channel(id)?.lost().is_empty() {
+            self.raise_level(ProtocolLevel::V18);
+        }
         Some(Loss { channel: id, name, sequences, waited })
     }
 
@@ -89,12 +119,12 @@ impl Machine {
         channel.letters.counts.lost += sequences.count();
     }
 
-    fn lose_events(&mut self, id: ChannelId, sequences: &SeqRanges, last: Seq) {
+    fn lose_events(&mut self, id: ChannelId, sequences: &SeqRanges) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let channel = Arc::make_mut(channel);
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             channel.forget_last(seq);
         }
-        channel.slots.begin_history_after(last);
+        channel.slots.lose(sequences);
     }
 }

@@ -30,7 +30,7 @@ use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetters};
 use self::dedup::{Dedup, DedupUsage, Retention};
 use self::extras::Extras;
 use self::redefined::Redefined;
-use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally, TypeLimit};
 use self::slots::Slots;
 use self::subjects::{EXPIRED_PER_SWEEP, SubjectCounts};
 use super::admin::Admins;
@@ -193,10 +193,16 @@ impl Channel {
         self.slots.first_retained()
     }
 
-    /// From this sequence on everything is retained. Dead letters have no history: those that are
-    /// left are retained.
+    /// From this sequence on everything is retained, unless it is lost. Dead letters have no history: those
+    /// that are left are retained.
     pub fn history_start(&self) -> Seq {
         self.slots.history_start()
+    }
+
+    /// The events within its history that were given up as lost.
+    #[doc(hidden)]
+    pub fn lost(&self) -> &SeqRanges {
+        &self.slots.lost
     }
 
     /// Events in history or waited for, and the dead letters and last events that are kept.
@@ -292,7 +298,8 @@ impl Channel {
         self.slots.marked_from(from)
     }
 
-    /// Those of [`Channel::marked_from`] that a proxy waits for, or that start after `time`.
+    /// Those of [`Channel::marked_from`] that a proxy waits for, or that start after `time`. It includes
+    /// the copies of delayed events.
     pub(crate) fn active_from(
         &self,
         from: Seq,
@@ -431,7 +438,12 @@ impl Channel {
     }
 
     fn dedup_retention(&self) -> Retention {
-        Retention { window_ms: self.admission.dedup_ms, keys_max: self.dedup_ids() as usize }
+        let unswept = if self.slots.has_level_18 { 0 } else { limits::DEDUP_KEYS_MAX };
+        Retention {
+            window_ms: self.admission.dedup_ms,
+            keys_max: self.dedup_ids() as usize,
+            unswept,
+        }
     }
 
     /// Whether the event that came on this route is a repeat.
@@ -475,7 +487,7 @@ impl Channel {
     fn room(&self, extra_limits: usize) -> QueueLimit {
         if self.is_system() {
             // It makes room afterwards.
-            return QueueLimit { bytes: u64::MAX, events: 0, types: true };
+            return QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Ignored };
         }
         let times = 1 + extra_limits as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);
@@ -484,7 +496,10 @@ impl Channel {
             0 => 0,
             max => max.saturating_mul(times).saturating_add(allowance.events),
         };
-        QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types: false }
+        let is_protected = self.slots.has_level_18
+            && (self.has_loss_protection() || QosKey::RETENTION.resolve(&[&self.qos]) > 0);
+        let types = if is_protected { TypeLimit::Refuses } else { TypeLimit::Trims };
+        QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types }
     }
 
     /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
@@ -505,7 +520,7 @@ impl Channel {
             ..DeliveryAttributes::default()
         };
         let arrival = std::iter::once(slot.arrival(mark, kind));
-        let room = QueueLimit { bytes: u64::MAX, events: 0, types: true };
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Ignored };
         self.slots.append((slot.key(), now), waiting, room, arrival);
         self.slots.keep(seq);
         self.accepted += 1;
@@ -576,7 +591,7 @@ impl Channel {
         self.expire_last(now, EXPIRED_PER_SWEEP);
     }
 
-    /// Whether some of its history or a last event is too old, or many of its dedup keys are to be forgotten.
+    /// Whether some of its history or a last event is too old, or dedup keys are to be forgotten.
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
             || self.dedup.needs_sweep(self.dedup_retention(), now)

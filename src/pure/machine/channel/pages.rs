@@ -121,6 +121,15 @@ impl Pages {
         }
     }
 
+    /// Notes that the records of the decoded page that ends at `last` have provenances.
+    pub fn restore_provenances(&mut self, last: Seq) {
+        let sealed = Arc::make_mut(&mut self.sealed).get_mut(&last);
+        let sealed = sealed.map(|sealed| &mut Arc::make_mut(sealed).page);
+        if let Some(page) = sealed.or(self.loaded.get_mut(&last).map(Arc::make_mut)) {
+            page.has_provenances = true;
+        }
+    }
+
     /// Decoded pages, without their derived fields.
     pub fn restored(stored: StoredPages) -> Pages {
         let sealed =

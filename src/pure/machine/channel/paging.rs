@@ -1,10 +1,12 @@
 //! What a channel tells about its pages.
 
+use std::collections::BTreeSet;
+
 use super::Channel;
 use super::page::Page;
 use super::sealed::SealedPage;
 use super::slot::Slot;
-use crate::types::{Seq, SeqRange, Start, Timestamp};
+use crate::types::{OrderKey, Seq, SeqRange, Start, Timestamp};
 
 impl Channel {
     /// The sealed pages that end at or after `from`, ascending.
@@ -20,6 +22,11 @@ impl Channel {
     /// The pages whose records are in memory too, from the one that ends at or after `from` on.
     pub fn loaded_from(&self, from: Seq) -> impl Iterator<Item = &Page> {
         self.slots.pages.loaded_from(from)
+    }
+
+    /// The sealed or loaded page whose range has this sequence.
+    pub(crate) fn page_at(&self, seq: Seq) -> Option<&Page> {
+        self.sealed_at(seq).map(|sealed| &sealed.page).or_else(|| self.slots.pages.loaded_at(seq))
     }
 
     /// Whether the event is retained, and its page must be loaded before [`Channel::slot`] has it.
@@ -45,7 +52,7 @@ impl Channel {
 
     /// The retained replays of dead letters at or after `from`, ascending.
     pub fn replays_from(&self, from: Seq) -> Vec<Seq> {
-        let copies = self.sealed_from(from).flat_map(|sealed| sealed.copies.iter().copied());
+        let copies = self.sealed_from(from).flat_map(SealedPage::copies);
         let is_replay =
             |(seq, slot): &(Seq, Slot)| slot.mark.again && *seq >= from && self.retains(*seq);
         let replays = self.marked_from(from).chain(copies).filter(is_replay);
@@ -77,9 +84,19 @@ impl Channel {
         self.slots.page_ranges(events)
     }
 
+    /// Whether it has reached the limit on types.
+    pub(crate) fn is_short_of_types(&self) -> bool {
+        !self.slots.offered.has_room_for(1)
+    }
+
     /// Whether a loaded page can be sealed again.
     pub(crate) fn can_seal_again(&self, range: SeqRange) -> bool {
         self.slots.loaded_page(range).is_some()
+    }
+
+    /// The keys of the events in a range that is not sealed.
+    pub(crate) fn order_keys_in(&self, range: SeqRange) -> BTreeSet<OrderKey> {
+        self.slots.chunks_in(range).flat_map(|(_, chunk)| chunk.order_keys()).collect()
     }
 
     /// The latest start time in a range that is not sealed.

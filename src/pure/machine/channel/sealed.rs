@@ -3,6 +3,7 @@
 //! Its counts of events are exact. Its pending bytes are exact when it is sealed. Once a proxy settles or
 //! replays a part of it, they are an upper bound until it is loaded.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -19,14 +20,15 @@ use crate::types::{Seq, SeqRange, Timestamp};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SealedPage {
     pub page: Page,
-    /// The earliest stop time that has not been applied to its pending events.
+    /// The earliest stop time that has not been applied to its pending events. Only leaders before protocol 18
+    /// use it.
     pub next_stop: Option<Timestamp>,
     /// The bytes of its pending events outside the allowance, and of those inside.
     pub(super) queued_bytes: u64,
     pub(super) replayed_bytes: u64,
-    /// Copies of the records that are needed at any moment, ascending: those of delivered events, and of
-    /// replayed dead letters. Their waiting counts are zero.
-    pub(super) copies: Vec<(Seq, Slot)>,
+    /// Copies of the records that are needed at any moment, or that readers need next. Their waiting counts
+    /// are zero.
+    pub(super) copies: BTreeMap<Seq, Slot>,
     /// Derived from the proxies.
     #[serde(skip)]
     pub(super) waits: Waits,
@@ -81,8 +83,29 @@ impl SealedPage {
 
     /// The record of one of its events, if it has a copy.
     pub(super) fn copy(&self, seq: Seq) -> Option<Slot> {
-        let at = self.copies.binary_search_by_key(&seq, |(seq, _)| *seq).ok()?;
-        Some(Slot { waiting: self.waits.get(self.place(seq)), ..self.copies[at].1 })
+        let copy = *self.copies.get(&seq)?;
+        Some(Slot { waiting: self.waits.get(self.place(seq)), ..copy })
+    }
+
+    /// Its copies, some of which may be of events that are no longer retained.
+    pub fn copies(&self) -> impl ExactSizeIterator<Item = (Seq, Slot)> {
+        self.copies.iter().map(|(seq, slot)| (*seq, *slot))
+    }
+
+    /// Whether a record always has a copy: that of a replay, by which its original finds it, or of an event
+    /// whose provenance the page lacks.
+    pub(super) fn always_copies(&self, slot: &Slot) -> bool {
+        slot.mark.again && (slot.since_first() > 0 || !self.page.has_provenances)
+    }
+
+    /// Whether a copy may go when no reader needs it.
+    pub(crate) fn may_drop(&self, slot: &Slot, now: Timestamp) -> bool {
+        !self.always_copies(slot) && !slot.starts_lately(now)
+    }
+
+    /// How many events in its files are no longer retained, if the history begins at `history_start`.
+    pub fn gone(&self, history_start: Seq) -> u64 {
+        self.page.events.saturating_sub(self.retained(history_start).events)
     }
 
     /// The number of sequences in its range.
@@ -109,15 +132,19 @@ impl SealedPage {
         new
     }
 
-    /// Lowers the bounds and drops copies, after proxies have settled events.
-    pub(super) fn shrink(&mut self) {
+    /// Lowers the bounds and drops copies, after the last proxy has settled the `unawaited` events.
+    pub(super) fn shrink(&mut self, unawaited: &Places, keeps_delayed: bool) {
         let queued = self.waits.awaited.count().saturating_sub(self.replayed);
         self.queued_bytes = self.queued_bytes.min(self.page.bytes_of(queued));
         self.replayed_bytes = self.replayed_bytes.min(self.page.bytes_of(self.replayed));
-        let first = self.page.range.first;
-        let awaited = &self.waits.awaited;
-        self.copies
-            .retain(|(seq, slot)| slot.mark.again || awaited.contains((seq - first) as usize));
+        let mut copies = std::mem::take(&mut self.copies);
+        let goes = |_: &Seq, slot: &mut Slot| {
+            !(self.always_copies(slot) || (keeps_delayed && slot.is_delayed()))
+        };
+        for run in unawaited.runs(0).map(|run| self.sequences(run)) {
+            copies.extract_if(run.first..=run.last, goes).for_each(drop);
+        }
+        self.copies = copies;
     }
 
     /// Its part of the state hash, apart from that of its chunks.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, TypeRef};
+use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, TypeRef, limits};
 
 /// What the machine knows of one retained event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,8 +76,16 @@ pub struct Arrival<'a> {
 pub struct QueueLimit {
     pub bytes: u64,
     pub events: u64,
-    /// Whether the limit on types may be exceeded.
-    pub types: bool,
+    pub types: TypeLimit,
+}
+
+/// What a new type does at the limit on types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TypeLimit {
+    Ignored,
+    /// It trims the history, if that frees a type.
+    Trims,
+    Refuses,
 }
 
 /// The limit that an event exceeded.
@@ -109,6 +117,16 @@ impl Slot {
     /// is unknown. A dead letter has the value of the event that it was made of.
     pub(super) fn since_first(&self) -> u64 {
         self.mark.start.0
+    }
+
+    /// Whether it has or had to wait for its start time.
+    pub(crate) fn is_delayed(&self) -> bool {
+        self.mark.start > self.accepted
+    }
+
+    /// Whether it has yet to start, or has only just started. A plain subscriber that resumes is owed it then.
+    pub(crate) fn starts_lately(&self, now: Timestamp) -> bool {
+        self.is_delayed() && self.mark.start.plus_millis(limits::RESUME_STARTS_MS) > now
     }
 
     /// Where the event's bytes are found.

@@ -11,6 +11,7 @@
 //! whatever counts, trims or names retained events includes them.
 
 mod history;
+mod holes;
 mod sealed_pages;
 mod sealing;
 
@@ -20,27 +21,25 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use self::sealed_pages::Part;
 use super::allowance::Allowance;
 use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
 use super::pages::{PageParts, Pages};
 use super::provenance::ProvenanceTable;
-use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally, TypeLimit};
 use super::subjects::table::SubjectTable;
 use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
-use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, Timestamp, TypeId};
+use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
 
 /// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
 #[cfg(not(test))]
-const CHUNK_SLOTS: u64 = 1024;
+pub(super) const CHUNK_SLOTS: u64 = 1024;
 /// Small, so that tests cross many borders.
 #[cfg(test)]
-const CHUNK_SLOTS: u64 = 8;
+pub(super) const CHUNK_SLOTS: u64 = 8;
 
 /// A chunk is thinned when at most one of this many of its slots is retained. A smaller number would copy
 /// more of a backlog that is being consumed in order.
@@ -69,6 +68,9 @@ pub(crate) struct Slots {
     /// Serialized in a separate snapshot section.
     #[serde(skip)]
     pub pages: Pages,
+    /// The events within the history whose payloads are lost. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub lost: SeqRanges,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
@@ -89,6 +91,9 @@ pub(crate) struct Slots {
     /// Whether chunks are thinned. Builds before protocol version 14 cannot read a snapshot of those.
     #[serde(skip)]
     may_thin: bool,
+    /// Whether the channel follows the rules of protocol version 18.
+    #[serde(skip)]
+    pub has_level_18: bool,
     /// How many start times were moved since this node loaded its state.
     #[serde(skip)]
     pub early_starts: u64,
@@ -99,7 +104,7 @@ pub(super) fn place(seq: Seq) -> (u64, usize) {
     (zero_based / CHUNK_SLOTS, (zero_based % CHUNK_SLOTS) as usize)
 }
 
-fn first_of(chunk: u64) -> Seq {
+pub(super) fn first_of(chunk: u64) -> Seq {
     chunk.saturating_mul(CHUNK_SLOTS).saturating_add(1)
 }
 
@@ -155,6 +160,7 @@ impl Slots {
             allowance: Allowance::default(),
             subjects: SubjectTable::default(),
             pages: Pages::default(),
+            lost: SeqRanges::new(),
             kept: SeqSet::default(),
             only_kept_bytes: 0,
             first_retained: 1,
@@ -163,6 +169,7 @@ impl Slots {
             retained: Tally::default(),
             sum: HashSum::default(),
             may_thin: false,
+            has_level_18: false,
             early_starts: 0,
         }
     }
@@ -215,9 +222,9 @@ impl Slots {
         self.get(seq).filter(|slot| slot.waiting == 0).map_or(0, |slot| u64::from(slot.size))
     }
 
-    /// Sum of the hash terms of all slots and pages.
+    /// Sum of the hash terms of all slots, pages and holes.
     pub fn hash(&self) -> u64 {
-        self.sum.value().wrapping_add(self.pages.hash())
+        self.sum.value().wrapping_add(self.pages.hash()).wrapping_add(self.hash_of_lost())
     }
 
     /// The slot of a retained event, if it is in memory.
@@ -232,7 +239,7 @@ impl Slots {
 
     /// Whether the event is retained even if no proxy waits for it.
     fn stays(&self, seq: Seq) -> bool {
-        seq >= self.history_start || self.kept.contains(seq)
+        self.is_history(seq) || self.kept.contains(seq)
     }
 
     /// The retained events at or after `from` outside the sealed pages, ascending.
@@ -254,7 +261,7 @@ impl Slots {
             |(number, _): &(&u64, _)| self.pages.loaded_at(first_of(**number)).is_none();
         self.chunks.iter().filter(is_outside).flat_map(move |(number, chunk)| {
             let first = first_of(*number);
-            let is_whole = chunk.is_all_awaited() || first >= self.history_start;
+            let is_whole = self.is_whole(*number, chunk);
             let slots = chunk.iter(if is_whole { chunk.len() } else { 0 });
             let singles = slots
                 .filter(move |(place, slot)| slot.waiting > 0 || self.stays(first + *place as u64))
@@ -282,11 +289,18 @@ impl Slots {
         self.marked_in(from, |_| true)
     }
 
-    /// Those of [`Slots::marked_from`] that a proxy waits for, or that start after `time`. Chunks
-    /// without any are skipped.
+    /// Those of [`Slots::marked_from`] and of the copies of delayed events that a proxy waits for, or that
+    /// start after `time`. Chunks without any are skipped.
     pub fn active_from(&self, from: Seq, time: Timestamp) -> impl Iterator<Item = (Seq, Slot)> {
-        self.marked_in(from, move |chunk| chunk.is_awaited() || chunk.last_start > time)
-            .filter(move |(_, slot)| slot.waiting > 0 || slot.mark.start > time)
+        let mut marked = self
+            .marked_in(from, move |chunk| chunk.is_awaited() || chunk.last_start > time)
+            .peekable();
+        let mut copies = self.delayed_copies(from).peekable();
+        let merged = std::iter::from_fn(move || {
+            let next = marked.peek().map_or(Seq::MAX, |(seq, _)| *seq);
+            copies.next_if(|(seq, _)| *seq < next).or_else(|| marked.next())
+        });
+        merged.filter(move |(_, slot)| slot.waiting > 0 || slot.mark.start > time)
     }
 
     fn marked_in(
@@ -329,7 +343,7 @@ impl Slots {
 
     /// Appends events accepted `now`, with consecutive payload positions from `key` on and
     /// `waiting` proxies each, until one exceeds a limit. Returns the count and that limit. History
-    /// is trimmed to free an id for a new type; all other trimming is the caller's job.
+    /// may be trimmed to free an id for a new type; all other trimming is the caller's job.
     pub fn append<'a>(
         &mut self,
         (mut key, now): (PayloadKey, Timestamp),
@@ -349,7 +363,7 @@ impl Slots {
                     exceeded = Some(ExceededLimit::Room);
                     break;
                 }
-                let Some(kind) = self.offered.number(kind, room.types) else {
+                let Some(kind) = self.offered.number(kind, room.types == TypeLimit::Ignored) else {
                     exceeded = Some(ExceededLimit::Types);
                     break;
                 };
@@ -370,7 +384,10 @@ impl Slots {
                 key.position = key.position.saturating_add(1);
                 arrivals.next();
             }
-            if exceeded == Some(ExceededLimit::Types) && self.free_a_type() {
+            if exceeded == Some(ExceededLimit::Types)
+                && room.types == TypeLimit::Trims
+                && self.free_a_type()
+            {
                 exceeded = None;
             }
         }
@@ -388,6 +405,8 @@ impl Slots {
             sum.remove(slot_term(self.channel, seq, &old));
             sum.add(slot_term(self.channel, seq, &Slot { mark, ..old }));
         }
+        // The records on disk have the old time.
+        self.pages.end_loaded(seq);
         self.early_starts += 1;
     }
 
@@ -535,48 +554,6 @@ impl Slots {
         Arc::make_mut(chunk).wait(offset..offset + count);
     }
 
-    /// The events accepted at or after `from` that are no longer retained.
-    pub fn holes(&self, from: Seq) -> Vec<SeqRange> {
-        let mut holes = Vec::new();
-        let mut expected = from;
-        let mut retained = |first: Seq, last: Seq| {
-            if first > expected {
-                holes.push(SeqRange { first: expected, last: first - 1 });
-            }
-            expected = last + 1;
-        };
-        let (start, offset) = place(from);
-        for part in self.parts_from(from) {
-            let (number, chunk) = match part {
-                Part::Chunk(number, chunk) => (number, chunk),
-                Part::Sealed(sealed) => {
-                    if planted(Bug::SealedIsGone) {
-                        continue;
-                    }
-                    let runs = sealed.retained_runs(from, self.history_start);
-                    runs.for_each(|run| retained(run.first, run.last));
-                    continue;
-                }
-            };
-            let (first, offset) = (first_of(number), if number == start { offset } else { 0 });
-            let whole = chunk.is_all_awaited() || first >= self.history_start;
-            if whole && offset < chunk.len() {
-                retained(first + offset as u64, first + chunk.len() as u64 - 1);
-                continue;
-            }
-            for (place, slot) in chunk.iter(offset) {
-                let seq = first + place as u64;
-                if slot.waiting > 0 || self.stays(seq) {
-                    retained(seq, seq);
-                }
-            }
-        }
-        if expected < self.next_seq {
-            holes.push(SeqRange { first: expected, last: self.next_seq - 1 });
-        }
-        holes
-    }
-
     /// Drops a chunk that has no retained event, or thins one that has few.
     fn shrink(&mut self, number: u64) {
         let is_past = last_of(number) < self.history_start;
@@ -675,6 +652,7 @@ impl Slots {
             && numbered
             && self.chunks.iter().all(chunk_fits)
             && self.are_pages_sound()
+            && self.are_holes_sound()
     }
 
     /// Recomputes the derived fields, as after decoding. Waiting counts are zero until `wait` is
@@ -697,14 +675,15 @@ impl Slots {
             self.sum.add(chunk.sum.value());
             for (place, slot) in chunk.iter(0) {
                 let seq = first_of(*number) + place as u64;
-                if seq >= history_start {
+                let is_history = seq >= history_start && !self.lost.contains(seq);
+                if is_history {
                     self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));
                 }
                 let is_kept = self.kept.contains(seq);
                 if is_kept {
                     self.only_kept_bytes += u64::from(slot.size);
                 }
-                if seq >= history_start || is_kept {
+                if is_history || is_kept {
                     self.retained.add(slot.size);
                     self.offered.retain(slot.kind);
                 }
@@ -727,7 +706,7 @@ mod tests {
     /// Event `n` starts at time `n`.
     fn settled_history() -> Slots {
         let mut slots = Slots::new(ChannelId(1));
-        let room = QueueLimit { bytes: u64::MAX, events: 0, types: false };
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Trims };
         let arrivals = (1..=80).map(|start| Arrival {
             size: 1,
             mark: DeliveryAttributes { start: Timestamp(start), ..DeliveryAttributes::default() },

@@ -584,6 +584,15 @@ pub enum Command {
         first: Seq,
         records: bytes::Bytes,
     },
+    /// From here on, older commands have the effects of protocol version 18.
+    BeginProtocol18,
+    /// Changes which records of a sealed page have copies in memory.
+    CopyRecords(Box<super::RecordCopies>),
+    /// Records retained events as lost, because no member can read them.
+    GiveUpLost {
+        channel: ChannelId,
+        sequences: SeqRanges,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -95,6 +95,7 @@ impl Command {
             | Command::SealPage { .. }
             | Command::LoadPage { .. }
             | Command::ChangeUserWithRead { .. } => 17,
+            Command::BeginProtocol18 | Command::CopyRecords(_) | Command::GiveUpLost { .. } => 18,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -144,7 +144,7 @@ impl Comparison<'_> {
 }
 
 fn history_length(channel: &Channel) -> u64 {
-    channel.next_seq() - channel.history_start()
+    channel.next_seq() - channel.history_start() - channel.lost().count()
 }
 
 /// The last values that have not expired.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::allowances::AllowanceSection;
 use super::extension::Extension;
 use super::moves::MoveSection;
-use super::pages::PageSection;
+use super::pages::{LossSection, PageSection};
 use super::sections::{
     BridgeSection, DatedSection, JobSection, LabelSection, LearnedSection, LeaseSection,
     PredecessorSection, RetrySection, ThinSection, UpdateSection, WebhookSection,
@@ -246,5 +246,12 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: |machine| machine.pages().next().is_some(),
         write: |machine, out| put(out, &PageSection::of(machine)),
         read: |machine, rest| take::<PageSection>(rest)?.restore(machine),
+    },
+    // Protocol 18: whether the level is 18, lost events, and which pages store provenances.
+    Section {
+        version: 35,
+        is_needed: |machine| machine.level >= ProtocolLevel::V18,
+        write: |machine, out| put(out, &LossSection::of(machine)),
+        read: |machine, rest| take::<LossSection>(rest)?.restore(machine),
     },
 ];

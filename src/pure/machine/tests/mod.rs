@@ -10,6 +10,7 @@ pub mod filters;
 mod hosts;
 mod labels_and_keys;
 mod lanes;
+mod limits;
 mod model;
 mod moves;
 mod outcomes;

@@ -11,7 +11,7 @@ use crate::types::{
 };
 
 const WORK: ChannelId = ChannelId(2);
-const FAILED: ChannelId = ChannelId(4);
+pub const FAILED: ChannelId = ChannelId(4);
 const LETTERS: ProxyId = ProxyId(5);
 const ADVANCE: Command = Command::AdvanceMove { channel: FAILED, id: 1 };
 const CANCEL: Command = Command::CancelMove { channel: FAILED, id: 1 };
@@ -30,7 +30,7 @@ fn create_proxy(channel: ChannelId, proxy: &str) -> Command {
     Command::CreateProxy { channel, name: name(proxy), start: Start::New, admin: None, qos, types }
 }
 
-fn give_up(world: &mut World, first: Seq, last: Seq) {
+pub fn give_up(world: &mut World, first: Seq, last: Seq) {
     let sequences = || (first..=last).collect();
     world.apply(Command::CountAttempts { proxy: PROXY, sequences: sequences() }).unwrap();
     let part = SettlePart {
@@ -43,7 +43,7 @@ fn give_up(world: &mut World, first: Seq, last: Seq) {
 }
 
 /// `c/p` has given up eight events to `failed/p`, after the command `first`.
-fn with_letters(first: Command) -> World {
+pub fn with_letters(first: Command) -> World {
     let mut world = World::new(None);
     let qos = Qos::from_iter([(QosKey::HISTORY_EVENTS, Some(0))]);
     for command in [

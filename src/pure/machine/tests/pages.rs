@@ -11,7 +11,9 @@ use super::model::Model;
 use super::properties::{Entry, compare, entry, form, job_entries, plain};
 use super::stored::sample;
 use super::subjects::{CHANNEL, add_proxy, channel, world_with};
-use crate::machine::{Batch, Command, Machine, Reply, Settle, SettlePart, events};
+use crate::machine::{
+    Batch, Command, Machine, Page, PageRecords, Reply, Settle, SettlePart, events,
+};
 use crate::types::{
     ChannelId, Code, EventBytes, Outcome, QosKey, Seq, SeqRange, SeqRanges, Start, Subscription,
     Tenure, Timestamp, limits,
@@ -36,6 +38,11 @@ impl Records {
         let first = machine.channel(channel).unwrap().sealed_at(seq).unwrap().page.range.first;
         Command::LoadPage { channel, first, records: self.0[&(channel, first)].clone() }
     }
+
+    /// The records of a page.
+    pub fn of(&self, channel: ChannelId, page: &Page) -> PageRecords {
+        page.decode(&self.0[&(channel, page.range.first)]).unwrap()
+    }
 }
 
 /// Applies a command of the pager, and lets no time pass.
@@ -51,7 +58,7 @@ fn sealed(machine: &Machine) -> Vec<(ChannelId, Seq)> {
 }
 
 /// Seals up to `count` new or loaded pages of about `events` events.
-fn seal(machine: &mut Machine, records: &mut Records, count: usize, events: u64) {
+pub fn seal(machine: &mut Machine, records: &mut Records, count: usize, events: u64) {
     for _ in 0..count {
         let next = machine.channels().filter(|channel| channel.can_seal()).find_map(|channel| {
             let loaded = channel.loaded_from(0).map(|page| page.range);
@@ -181,7 +188,7 @@ proptest! {
 }
 
 /// Events 1 to 32 are in four sealed pages, and 33 to 36 in memory.
-fn sealed_world() -> (World, Records) {
+pub fn sealed_world() -> (World, Records) {
     let mut world = world_with(&[(QosKey::RETENTION, 3_600_000)]);
     let mut records = Records::default();
     world.publish(36);

@@ -29,7 +29,7 @@ fn set(target: Target, settings: &[(QosKey, i64)]) -> Command {
     Command::ChangeQos { target, settings }
 }
 
-fn configure(world: &mut World, settings: &[(QosKey, i64)]) {
+pub fn configure(world: &mut World, settings: &[(QosKey, i64)]) {
     world.apply(set(Target::Channel(CHANNEL), settings)).unwrap();
 }
 
@@ -53,7 +53,7 @@ pub fn event(subject: &str, start_ms: u64) -> Event {
     Event { header, start_ms, ..Event::of_body("body") }
 }
 
-fn next_publish(world: &World, events: &[Event]) -> Publish {
+pub fn next_publish(world: &World, events: &[Event]) -> Publish {
     let mut block = Vec::new();
     for event in events {
         let bytes = event.encode().unwrap();
@@ -81,13 +81,13 @@ fn cancel(subject: &str) -> Command {
     Command::CancelSubject { channel: CHANNEL, subject: SubjectKey::of(subject) }
 }
 
-fn settle_upto(world: &mut World, last: Seq) {
+pub fn settle_upto(world: &mut World, last: Seq) {
     let sequences = [SeqRange { first: 1, last }].into_iter().collect();
     let proxy = world.proxy().id();
     world.apply(Command::Purge { proxy, sequences }).unwrap();
 }
 
-fn sweep_at(world: &mut World, ms: u64) {
+pub fn sweep_at(world: &mut World, ms: u64) {
     let commands = vec![Command::TrimHistory { channels: vec![CHANNEL] }];
     let entry = batch(Tenure(0), Timestamp(0).plus_millis(ms), commands);
     world.machine.apply_batch(world.machine.applied() + 1, &entry);

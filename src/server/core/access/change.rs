@@ -209,6 +209,9 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
         | Request::RetryWaitingJobs { channel, proxy, .. } => {
             (Other("jobs"), "retried", Some(channel), proxy)
         }
+        Request::GiveUpLost { channel, .. } => {
+            (Other("lost_events"), "given_up", Some(channel), channel)
+        }
         Request::ReplayLetters { channel, .. } => {
             (Other("dead_letters"), "replayed", Some(channel), channel)
         }

@@ -72,6 +72,7 @@ impl Record {
             }
             Response::Purge(Ok(answer)) => self.set_dropped(answer.value.purged),
             Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
+            Response::GiveUpLost(Ok(answer)) => self.set_dropped(answer.value.given_up),
             Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
             Response::CancelJobs(Ok(answer)) | Response::CancelJobById(Ok(answer)) => {
                 let cancelled = answer.value.jobs.iter().filter(|job| job.was != JobStage::Ended);

@@ -1,4 +1,4 @@
-//! Refuses publishes while any voter is short of memory.
+//! Refuses publishes while any voter is short of memory, and frees what it can without them.
 //!
 //! All nodes hold the same state, so a majority with room would not help: the node that is short would be
 //! killed, and again at each start. For the same reason, a leader that is short does not hand over. A voter
@@ -14,25 +14,50 @@ use super::peer::links::LinkKind;
 use super::peer::rpc::{Request, Response};
 use super::raft::config::RaftRuntime;
 use super::replica::Replica;
-use crate::core::machine::Command;
-use crate::types::{Code, Rejection};
+use crate::core::intake::SourceId;
+use crate::core::machine::{Channel, Command, Machine, ProtocolLevel};
+use crate::types::{Code, Rejection, limits};
 
 /// The pause between the leader's questions to the voters.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 /// The most characters of a voter's answer that are passed on to clients.
 const ANSWER_CHARS_MAX: usize = 500;
+/// The memory that a record may take, with its entries in the leader's index and in the lists of stored keys.
+const BYTES_PER_RECORD: u64 = 1024;
 
 /// Why memory is short, each as a sentence that names the node.
 #[derive(Default)]
 pub(super) struct Shortages {
     own: Mutex<Option<String>>,
     of_voters: Mutex<Option<String>>,
+    /// The use at which this node is short.
+    threshold: Mutex<Option<u64>>,
 }
 
 impl<E: RaftRuntime> Replica<E> {
     /// Records whether this node is short of memory, and what holds it.
     pub(crate) fn set_memory_shortage(&self, why: Option<String>) {
         *self.shortages().own.lock() = why;
+    }
+
+    /// Records the use of memory at which this node is short.
+    pub(crate) fn set_memory_threshold(&self, bytes: Option<u64>) {
+        *self.shortages().threshold.lock() = bytes;
+    }
+
+    pub(super) fn records_that_fit(&self) -> u64 {
+        self.shortages().threshold.lock().map_or(u64::MAX, |bytes| bytes / BYTES_PER_RECORD)
+    }
+
+    /// Frees what only further publishes would free otherwise. Blocks.
+    pub(crate) fn release_memory(&self) {
+        // The keys of sealed events stay in memory until both snapshots have their pages.
+        if let Some(index) =
+            self.read(|machine| machine.pages().map(|(_, page)| page.id.index).max())
+        {
+            self.shared().want_snapshots_from(index);
+        }
+        self.log().release_memory();
     }
 
     pub(super) fn memory_shortage(&self) -> Option<String> {
@@ -64,10 +89,30 @@ impl<E: RaftRuntime> Replica<E> {
             voters.retain(|info| info.voter && info.member.id != self.me());
             let answers = join_all(voters.into_iter().map(|voter| self.ask_shortage(voter))).await;
             *self.shortages().of_voters.lock() = answers.into_iter().flatten().next();
+            if self.lacks_memory().is_some() {
+                self.sweep_now();
+            }
             self.env().sleep(ASK_EVERY).await;
             if leadership.peek().tenure.is_none() {
                 *self.shortages().of_voters.lock() = None;
             }
+        }
+    }
+
+    /// Forgets expired ids, last values and history faster than the leader's regular sweep does.
+    fn sweep_now(&self) {
+        let propose =
+            |command| self.enqueue(SourceId::Housekeeping.into(), command, Box::new(|_| ()));
+        if self.read(Machine::level) < ProtocolLevel::V18 && self.may_log(ProtocolLevel::V18) {
+            propose(Command::BeginProtocol18);
+        }
+        let now = self.now();
+        let channels: Vec<_> = self.read(|machine| {
+            let old = machine.channels().filter(|channel| channel.has_old_history(now));
+            old.take(limits::CHANNEL_SWEEP_MAX).map(Channel::id).collect()
+        });
+        if !channels.is_empty() {
+            propose(Command::TrimHistory { channels });
         }
     }
 

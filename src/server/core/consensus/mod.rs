@@ -68,6 +68,7 @@ pub use peer::serve::{PeerError, serve_peer};
 pub(crate) use peer::versions::needs_version;
 pub use raft::config::{RaftRuntime, Timing};
 pub(crate) use replica::PageCounts;
+pub(crate) use replica::PageError;
 pub(crate) use replica::RoundTrip;
 pub use replica::{Options, Replica, start};
 pub use route::{ClientRoute, LEADER_WAIT, route};

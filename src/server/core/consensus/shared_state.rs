@@ -55,6 +55,12 @@ pub(super) struct SharedState {
     audits: Mutex<BTreeMap<u64, Audit>>,
     /// Checkpoints applied since the last snapshot was begun.
     checkpoints: AtomicU64,
+    /// The applied entries that had nothing but a checkpoint.
+    pub idle_entries: AtomicU64,
+    /// Both snapshots should cover this index soon.
+    pub wanted_index: AtomicU64,
+    /// Whether the last snapshot lacked the room to copy all survivors out of page files.
+    pub has_survivors_left: AtomicBool,
     /// Greatest node id that was ever a member.
     last_node: AtomicU64,
     /// Bytes of entries applied since the replica started.
@@ -66,8 +72,6 @@ pub(super) struct SharedState {
     growth_max: u64,
     /// The [`snapshot_interval`] for the state of the newest snapshot.
     interval: AtomicU64,
-    /// The disk is short, so snapshots are built early to free space.
-    disk_short: AtomicBool,
     /// The last snapshot failed for lack of disk space.
     snapshot_lacks_space: AtomicBool,
     /// Snapshots are postponed until that one is retried.
@@ -90,7 +94,7 @@ pub(super) struct SharedState {
     pub snapshot_due: Notify,
     /// A snapshot was built or installed.
     pub snapshot_done: Notify,
-    /// The disk has become short.
+    /// The disk has become short, or `wanted_index` has risen.
     pub space_wanted: Notify,
 }
 
@@ -115,13 +119,15 @@ impl SharedState {
             committed: Mutex::default(),
             audits: Mutex::default(),
             checkpoints: AtomicU64::new(0),
+            idle_entries: AtomicU64::new(0),
+            wanted_index: AtomicU64::new(0),
+            has_survivors_left: AtomicBool::new(false),
             last_node: AtomicU64::new(0),
             applied_bytes: AtomicU64::new(0),
             covered_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             growth_max,
             interval: AtomicU64::new(growth_max),
-            disk_short: AtomicBool::new(false),
             snapshot_lacks_space: AtomicBool::new(false),
             postponed: AtomicBool::new(false),
             failure: Mutex::default(),
@@ -154,6 +160,7 @@ impl SharedState {
             _ => None,
         });
         let Some((index, hash)) = found else { return };
+        self.idle_entries.fetch_add(u64::from(replies.len() == 1), Ordering::Relaxed);
         if self.checkpoints.fetch_add(1, Ordering::Relaxed) + 1 == CHECKPOINTS_PER_SNAPSHOT {
             self.snapshot_due.notify_one();
         }
@@ -255,7 +262,7 @@ impl SharedState {
     }
 
     /// Bytes of the events that the machine needs.
-    fn needed_bytes(&self) -> u64 {
+    pub fn needed_bytes(&self) -> u64 {
         self.read().channels().map(|channel| channel.retained().bytes).sum()
     }
 
@@ -343,13 +350,20 @@ impl SharedState {
 
     /// Whether the disk is short.
     pub fn is_disk_short(&self) -> bool {
-        self.disk_short.load(Ordering::Relaxed)
+        self.payloads.store.is_short()
     }
 
     /// Records whether the disk is short.
     pub fn set_disk_short(&self, disk_short: bool) {
-        self.disk_short.store(disk_short, Ordering::Relaxed);
+        self.payloads.store.set_short(disk_short);
         if disk_short {
+            self.space_wanted.notify_one();
+        }
+    }
+
+    /// Asks for both snapshots to cover an index, even if the node is busy.
+    pub fn want_snapshots_from(&self, index: u64) {
+        if self.wanted_index.fetch_max(index, Ordering::Relaxed) < index {
             self.space_wanted.notify_one();
         }
     }

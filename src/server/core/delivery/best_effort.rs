@@ -12,6 +12,7 @@ use super::transient::Transient;
 use crate::core::consensus::Prepare;
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply};
+use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
     ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Seq, Tenure, Timestamp,
 };
@@ -171,12 +172,20 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.may_record_jobs()
     }
 
-    fn records_max(&self) -> Option<u64> {
-        self.cluster.records_max()
+    fn page_budget(&self) -> Option<Budget> {
+        self.cluster.page_budget()
     }
 
-    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
+    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, TaskEnd> {
         self.cluster.load_page(channel, seq)
+    }
+
+    fn read_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, TaskEnd> {
+        self.cluster.read_page(channel, seq)
+    }
+
+    fn are_lost(&self, keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {
+        self.cluster.are_lost(keys)
     }
 
     fn before_handover(&self, prepare: Prepare) {

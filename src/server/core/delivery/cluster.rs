@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use super::MachinePair;
 use crate::core::consensus::{Prepare, needs_version};
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
+use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp};
 use crate::wire::RECORDED_LEASES_SINCE;
 
@@ -58,8 +59,8 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         self.common_version() >= ProtocolLevel::V16.version()
     }
 
-    /// The records of events that may stay in memory; `None` while no page may be sealed.
-    fn records_max(&self) -> Option<u64> {
+    /// What may stay in memory; `None` while no page may be sealed.
+    fn page_budget(&self) -> Option<Budget> {
         None
     }
 
@@ -68,10 +69,19 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Loads the page that has this event, if it is sealed. The code `storage_failed` says that its records
-    /// cannot be read.
-    fn load_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
-        Box::pin(std::future::ready(Ok(())))
+    /// Loads the page that has this event, if it is sealed.
+    fn load_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, TaskEnd> {
+        Box::pin(std::future::ready(TaskEnd::Done))
+    }
+
+    /// Reads the records of the page that has this event, if it is sealed.
+    fn read_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, TaskEnd> {
+        Box::pin(std::future::ready(TaskEnd::Done))
+    }
+
+    /// Whether every member lacks these payloads, which could not be read.
+    fn are_lost(&self, _keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(true))
     }
 
     /// Registers the step that precedes every planned change of leader.

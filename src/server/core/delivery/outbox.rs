@@ -67,6 +67,11 @@ struct Queue {
 }
 
 impl Outbox {
+    /// Notes that the server has closed a consumer with a message that was not queued here.
+    pub(crate) fn note_closed(&self, consumer: u32) {
+        self.lock().closed.push(consumer);
+    }
+
     /// Queues a message.
     pub fn send(&self, message: impl Into<ServerMessage>) {
         let message = message.into();

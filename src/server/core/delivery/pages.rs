@@ -5,7 +5,6 @@ use crate::core::intake::SourceId;
 use crate::core::machine::Reply;
 use crate::core::pager::{PagePlace, PageTask, TaskEnd};
 use crate::support::env::Runtime;
-use crate::types::Code;
 
 /// Begins a task, and calls `ended` when it is over.
 pub(super) fn begin(
@@ -15,7 +14,7 @@ pub(super) fn begin(
     ended: impl FnOnce(PagePlace, TaskEnd) + Send + 'static,
 ) {
     match task {
-        PageTask::Seal(place, command) => {
+        PageTask::Propose(place, command) => {
             let done = move |outcome| {
                 ended(
                     place,
@@ -26,14 +25,11 @@ pub(super) fn begin(
         }
         PageTask::Load(place) => {
             let cluster = cluster.clone();
-            env.spawn(async move {
-                let end = match cluster.load_page(place.0, place.1).await {
-                    Ok(()) => TaskEnd::Done,
-                    Err(why) if why.code == Code::StorageFailed => TaskEnd::Unreadable,
-                    Err(_) => TaskEnd::Refused,
-                };
-                ended(place, end);
-            });
+            env.spawn(async move { ended(place, cluster.load_page(place.0, place.1).await) });
+        }
+        PageTask::Read(place) => {
+            let cluster = cluster.clone();
+            env.spawn(async move { ended(place, cluster.read_page(place.0, place.1).await) });
         }
     }
 }

@@ -6,8 +6,9 @@ use std::future::Future;
 use futures::future::BoxFuture;
 
 use super::cluster::{Changes, Cluster, Done};
-use crate::core::consensus::{self, Prepare, ProposeError, RaftRuntime, Replica};
+use crate::core::consensus::{self, PageError, Prepare, ProposeError, RaftRuntime, Replica};
 use crate::core::machine::{Command, Machine, ProtocolLevel};
+use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
     ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
@@ -40,16 +41,39 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         self.may_log(ProtocolLevel::V16)
     }
 
-    fn records_max(&self) -> Option<u64> {
-        Replica::records_max(self)
+    fn page_budget(&self) -> Option<Budget> {
+        let budget = || Budget {
+            records_max: self.records_max(),
+            may_copy: self.may_log(ProtocolLevel::V18),
+        };
+        self.may_log(ProtocolLevel::V17).then(budget)
     }
 
     fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {
         Replica::refuse_for_memory(self, command)
     }
 
-    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, Result<(), Rejection>> {
-        Replica::load_page(self, channel, seq)
+    fn load_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, TaskEnd> {
+        Box::pin(async move {
+            Replica::load_page(self, channel, seq).await.map_or_else(failed, |()| TaskEnd::Done)
+        })
+    }
+
+    fn read_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, TaskEnd> {
+        let found = |page: Option<_>| {
+            page.map_or(TaskEnd::Done, |(id, records)| TaskEnd::Read(id, records))
+        };
+        Box::pin(
+            async move { Replica::read_page(self, channel, seq).await.map_or_else(failed, found) },
+        )
+    }
+
+    fn are_lost(&self, keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.lost_payloads(keys.clone())
+                .await
+                .is_some_and(|lost| keys.iter().all(|key| lost.contains(key)))
+        })
     }
 
     fn before_handover(&self, prepare: Prepare) {
@@ -126,5 +150,13 @@ impl Changes for consensus::Changes {
     async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
         let channels = consensus::Changes::next(self).await;
         (!channels.is_empty()).then_some(channels)
+    }
+}
+
+fn failed(error: PageError) -> TaskEnd {
+    match error {
+        PageError::Unreadable(_) => TaskEnd::Unreadable,
+        PageError::Unavailable(_) => TaskEnd::Unavailable,
+        PageError::Refused(_) => TaskEnd::Refused,
     }
 }

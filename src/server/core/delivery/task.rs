@@ -581,10 +581,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         if !self.pager.is_due(dispatcher, now) {
             return;
         }
-        let records_max = self.cluster.records_max();
-        let tasks = self
-            .cluster
-            .read_pair(|machines| self.pager.plan(&machines, dispatcher, records_max, now));
+        let budget = self.cluster.page_budget();
+        let tasks =
+            self.cluster.read_pair(|machines| self.pager.plan(&machines, dispatcher, budget, now));
         for task in tasks {
             let completions = self.completions_in.clone();
             // The task may have ended meanwhile.

@@ -118,6 +118,7 @@ where
         caller: caller.clone(),
         proxies: proxies.clone(),
         unreadable: BTreeSet::new(),
+        interrupted: BTreeSet::new(),
     };
     let mut write = pin!(writer.run());
     let mut is_client_gone = hello.service != Service::RelayData;

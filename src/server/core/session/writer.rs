@@ -20,7 +20,9 @@ use crate::support::env::Runtime;
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
-use crate::types::{ChannelId, Code, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
+use crate::types::{
+    ChannelId, Code, Payload, PayloadKey, Rejection, Seq, SeqRange, Timestamp, limits,
+};
 use crate::wire::{
     Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved,
     NOTICES_SINCE, Pong, Predecessors, ROUTES_SINCE, ServerMessage, Suspect,
@@ -47,6 +49,9 @@ pub(super) struct Writer<W, C, E> {
     pub proxies: AttachedProxies,
     /// Unreadable payloads that were logged: each is logged once, not at every retry.
     pub unreadable: BTreeSet<PayloadKey>,
+    /// The plain subscribers that are being detached before an event which cannot be read for now. They get
+    /// nothing more, and resume there.
+    pub interrupted: BTreeSet<u32>,
 }
 
 impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
@@ -62,6 +67,11 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
             for item in items {
                 let written = match item {
+                    Outgoing::Deliver(Heads { consumer, .. })
+                    | Outgoing::Message(
+                        ServerMessage::Gap(Gap { consumer, .. })
+                        | ServerMessage::Backlog(Backlog { consumer, .. }),
+                    ) if self.interrupted.contains(&consumer) => Ok(()),
                     Outgoing::Message(ServerMessage::Closed(closed)) => self.close(closed).await,
                     Outgoing::Message(message) => self.feed(&message).await,
                     Outgoing::Deliver(heads) => self.deliver(heads).await,
@@ -79,6 +89,13 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     /// Passes on the end of a consumer, and says if a move of its proxy is the cause.
     async fn close(&mut self, mut closed: Closed) -> Result<(), End> {
         let consumer = closed.consumer;
+        if self.interrupted.remove(&consumer) && closed.reason.is_none() {
+            let message =
+                "the next event cannot be read, and a member that does not answer may have it";
+            closed.reason =
+                Some(Rejection::new(Code::StorageFailed, message).hint("bring that member back"));
+            self.outbox.note_closed(consumer);
+        }
         if let Some(reason) = &mut closed.reason
             && let Some(proxy) = self.proxies.remove(consumer)
             && reason.code == Code::UnknownProxy
@@ -150,41 +167,83 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         let loading = frames.map(|frame| load(cluster.clone(), frame));
         let mut loaded = pin!(loading.buffered(FRAMES_LOADING));
         while let Some((frame, payloads)) = self.next_loaded(&mut loaded).await? {
-            let origins = match heads.dead_letters {
-                true => {
-                    self.cluster.read(|machine| dead_letter_origins(machine, heads.channel, &frame))
-                }
-                false => BTreeMap::new(),
+            if heads.proxy.is_some() || payloads.iter().all(Result::is_ok) {
+                self.write_frame(&heads, &frame, payloads).await?;
+            } else if !self.write_with_gaps(&heads, &frame, &payloads).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a plain subscriber's events and gaps in their order. Returns false if it was interrupted.
+    async fn write_with_gaps(
+        &mut self,
+        heads: &Heads,
+        mut frame: &[dispatch::Delivery],
+        payloads: &[Result<Payload, String>],
+    ) -> Result<bool, End> {
+        for run in payloads.chunk_by(|a, b| a.is_ok() == b.is_ok()) {
+            let Some(part) = frame.split_off(..run.len()) else { break };
+            let damaged: Vec<PayloadKey> = self.cluster.read(|machine| {
+                let channel = machine.channel(heads.channel).filter(|_| run[0].is_err());
+                let retained =
+                    part.iter().filter(|event| channel.is_some_and(|of| of.retains(event.seq)));
+                retained.map(|event| event.key).collect()
+            });
+            let cluster = self.cluster.clone();
+            if !damaged.is_empty()
+                && self.next_loaded(&mut cluster.are_lost(damaged).into_stream()).await?
+                    != Some(true)
+            {
+                self.interrupted.insert(heads.consumer);
+                let consumer = ConsumerId { session: self.session, handle: heads.consumer };
+                self.delivery.ask(Request::Detach { consumer }).await;
+                return Ok(false);
+            }
+            self.write_frame(heads, part, run.to_vec()).await?;
+        }
+        Ok(true)
+    }
+
+    async fn write_frame(
+        &mut self,
+        heads: &Heads,
+        frame: &[dispatch::Delivery],
+        payloads: Vec<Result<Payload, String>>,
+    ) -> Result<(), End> {
+        let origins = match heads.dead_letters {
+            true => self.cluster.read(|machine| dead_letter_origins(machine, heads.channel, frame)),
+            false => BTreeMap::new(),
+        };
+        let (mut message, missing) = assemble(heads, frame, payloads, origins);
+        if frame.iter().any(|delivery| delivery.again) {
+            identify_replays(&self.cluster, heads.channel, &mut message.events);
+        }
+        if self.version < DATED_SINCE {
+            let undated = |delivery: Delivery| {
+                let event = delivery.event.undated();
+                Delivery { event, ..delivery }
             };
-            let (mut message, missing) = assemble(&heads, &frame, payloads, origins);
-            if frame.iter().any(|delivery| delivery.again) {
-                identify_replays(&self.cluster, heads.channel, &mut message.events);
-            }
-            if self.version < DATED_SINCE {
-                let undated = |delivery: Delivery| {
-                    let event = delivery.event.undated();
-                    Delivery { event, ..delivery }
-                };
-                message.events = message.events.into_iter().map(undated).collect();
-            }
-            if !message.events.is_empty() {
-                let (earlier, calendar) = self.cluster.read(|machine| {
-                    (predecessors(machine, &heads, &frame), calendar(machine, &heads))
-                });
-                if calendar != Calendar::default() {
-                    for delivery in &mut message.events {
-                        delivery.accepted = calendar.date(delivery.accepted);
-                    }
+            message.events = message.events.into_iter().map(undated).collect();
+        }
+        if !message.events.is_empty() {
+            let (earlier, calendar) = self
+                .cluster
+                .read(|machine| (predecessors(machine, heads, frame), calendar(machine, heads)));
+            if calendar != Calendar::default() {
+                for delivery in &mut message.events {
+                    delivery.accepted = calendar.date(delivery.accepted);
                 }
-                if let Some(earlier) = earlier {
-                    self.feed(&earlier.into()).await?;
-                }
-                self.send_backlog(&heads, &calendar).await?;
-                self.feed(&ServerMessage::Deliver(message)).await?;
             }
-            if !missing.is_empty() {
-                self.report_unreadable(&heads, missing).await?;
+            if let Some(earlier) = earlier {
+                self.feed(&earlier.into()).await?;
             }
+            self.send_backlog(heads, &calendar).await?;
+            self.feed(&ServerMessage::Deliver(message)).await?;
+        }
+        if !missing.is_empty() {
+            self.report_unreadable(heads, missing).await?;
         }
         Ok(())
     }

@@ -115,9 +115,16 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<T, Rejection> {
         match self.env().blocking(read).await {
             Some(Ok(value)) => Ok(value),
-            Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
-                "try again after the repair, or from another node, and check this node's disk",
-            )),
+            Some(Err(error)) => {
+                let channel = self
+                    .replica()
+                    .damaged_channel(&error)
+                    .map_or("CHANNEL".into(), |name| name.to_string());
+                Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(format!(
+                    "try again after the repair, or from another node, and check this node's disk; if no \
+                     member has the damaged events, run `aqueduct events give-up-lost {channel}`"
+                )))
+            }
             None => Err(Rejection::new(Code::ShuttingDown, "the node is stopping")),
         }
     }

@@ -162,6 +162,8 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.jobs(call.principal, &channel, &proxy, query)).await,
             Identities { channel, seqs } =>
                 call.read(admin.identities(call.principal, &channel, seqs)).await,
+            GiveUpLost { channel, from, end, dry_run } =>
+                call.changed(admin.give_up_lost(&channel, (from, end), dry_run).await),
             StartJobs { channel, proxy, seqs } =>
                 call.changed(admin.start_jobs(&channel, &proxy, seqs).await),
             RetryWaitingJobs { channel, proxy, seqs } =>

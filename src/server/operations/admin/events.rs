@@ -66,6 +66,7 @@ impl<N: Net> AdminContext<N> {
         let mut page = EventPage::new(self.cluster(), channel.name().clone(), channel.id());
         page.predecessors = channel.predecessors().to_vec();
         page.first_retained = channel.first_retained();
+        page.history_start = Some(channel.history_start());
         page.end = channel.next_seq();
         page.next = page.end;
         page

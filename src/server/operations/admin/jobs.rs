@@ -114,8 +114,15 @@ impl<N: Net> AdminContext<N> {
             changed
         });
         let changed = checked.await.ok_or_else(no_longer_leader)?;
-        if !changed.done.is_empty() {
-            self.submit(Command::StartEvents { channel, sequences: changed.done.clone() }).await?;
+        // Only so many pages can be loaded at once, so each has a command of its own.
+        let groups = self.replica().read(|machine| {
+            let page_of = |seq: &Seq| Some(machine.channel(channel)?.sealed_at(*seq)?.page.id);
+            Vec::from_iter(
+                changed.done.chunk_by(|a, b| page_of(a) == page_of(b)).map(<[Seq]>::to_vec),
+            )
+        });
+        for sequences in groups {
+            self.submit(Command::StartEvents { channel, sequences }).await?;
         }
         Ok(changed)
     }

@@ -48,6 +48,7 @@ mod identities;
 mod imports;
 mod jobs;
 mod labels;
+mod lost;
 mod membership;
 mod moves;
 mod occupant;

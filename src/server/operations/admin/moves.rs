@@ -12,8 +12,8 @@ use crate::core::access::{Need, Principal};
 use crate::core::machine::{Command, Machine};
 use crate::transport::Net;
 use crate::types::{
-    ChannelId, Code, MoveSpec, MoveTask, Name, Provenances, QueueName, Rejection, Right, Seq,
-    limits,
+    ChannelId, Code, MoveSpec, MoveTask, Name, Provenance, Provenances, ProxyId, QueueName,
+    Rejection, Right, Seq, limits,
 };
 
 /// The pause between the steps of a task.
@@ -33,7 +33,11 @@ impl<N: Net> AdminContext<N> {
                 past.sent = machine.calendar().date(past.sent);
                 Some((*seq, past))
             });
-            Provenances::new(machine.date(), events.collect())
+            // A follower may not have their records yet.
+            let lacks = |seq: &Seq| channel.is_some_and(|channel| channel.is_sealed(*seq));
+            let known_before =
+                if seqs.iter().any(lacks) { Default::default() } else { machine.date() };
+            Provenances::new(known_before, events.collect())
         }))
     }
 
@@ -46,8 +50,16 @@ impl<N: Net> AdminContext<N> {
         caller.decide(Need::of_proxy(&spec.source.channel, &spec.source.proxy, None))?;
         self.linearize().await?;
         let asked = spec.clone();
-        let (channel, end, destinations) =
+        let Scope { channel, proxy, end, mut destinations, pages } =
             self.read_copy(move |machines| scope(machines.replicated(), &asked)).await?;
+        for first in pages {
+            let Some((_, records)) = self.replica().read_page(channel, first).await? else {
+                return Err(Rejection::new(Code::Overloaded, "the queue has changed meanwhile")
+                    .hint("try again"));
+            };
+            let pasts = &mut records.provenances.iter().map(|(seq, past)| (*seq, past));
+            destinations.extend(self.replica().read(|machine| origins(machine, proxy, pasts)));
+        }
         for destination in &destinations {
             caller.decide(Need::Data(Right::Publish, destination))?;
         }
@@ -103,20 +115,39 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// The source channel of a new task, its next sequence, and the channels that would get events.
-fn scope(
-    machine: &Machine,
-    spec: &MoveSpec,
-) -> Result<(ChannelId, Seq, BTreeSet<Name>), Rejection> {
+/// What a new task would move.
+struct Scope {
+    channel: ChannelId,
+    proxy: ProxyId,
+    /// The channel's next sequence.
+    end: Seq,
+    /// The channels that would get events, and the sealed pages whose records may name others.
+    destinations: BTreeSet<Name>,
+    pages: Vec<Seq>,
+}
+
+fn scope(machine: &Machine, spec: &MoveSpec) -> Result<Scope, Rejection> {
     let channel = find_channel(machine, &spec.source.channel)?;
     let proxy = find_proxy(machine, channel, &spec.source.proxy)?.id();
-    let destinations: BTreeSet<&QueueName> = match &spec.destination {
-        Some(destination) => [destination].into(),
-        None => {
-            let pending = channel.provenances().filter(|(seq, _)| machine.is_pending(proxy, *seq));
-            pending.filter_map(|(_, past)| past.failed_in.as_ref()).collect()
-        }
+    let destinations = match &spec.destination {
+        Some(destination) => [destination.channel.clone()].into(),
+        None => origins(machine, proxy, &mut channel.provenances()),
     };
-    let names = destinations.into_iter().map(|queue| queue.channel.clone());
-    Ok((channel.id(), channel.next_seq(), names.collect()))
+    let pages = channel.sealed_from(0).filter(|sealed| {
+        spec.destination.is_none() && sealed.page.has_provenances && sealed.pending().events > 0
+    });
+    let pages = pages.map(|sealed| sealed.page.range.first).collect();
+    Ok(Scope { channel: channel.id(), proxy, end: channel.next_seq(), destinations, pages })
+}
+
+/// The channels in which the pending ones of these events have failed.
+fn origins(
+    machine: &Machine,
+    proxy: ProxyId,
+    pasts: &mut dyn Iterator<Item = (Seq, &Provenance)>,
+) -> BTreeSet<Name> {
+    let pending = pasts.filter(|(seq, _)| machine.is_pending(proxy, *seq));
+    let names: BTreeSet<&Name> =
+        pending.filter_map(|(_, past)| Some(&past.failed_in.as_ref()?.channel)).collect();
+    names.into_iter().cloned().collect()
 }

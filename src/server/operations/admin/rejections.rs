@@ -2,8 +2,8 @@
 
 pub(crate) use crate::core::machine::no_such_channel as unknown_channel;
 use crate::core::machine::{Channel, Machine, Proxy, Reply};
+pub(super) use crate::support::reports::unreadable_event;
 use crate::types::{Code, Name, Rejection};
-use crate::wire::admin::UnreadableEvent;
 
 /// The rejection for a proxy that does not exist.
 pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
@@ -20,14 +20,6 @@ pub(super) fn find_proxy<'a>(
 ) -> Result<&'a Proxy, Rejection> {
     let found = channel.proxy(name).and_then(|id| machine.proxy(id));
     found.ok_or_else(|| unknown_proxy(channel.name(), name))
-}
-
-/// The rejection for a retained event whose payload cannot be read.
-pub(super) fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejection {
-    let message =
-        format!("event {} of channel '{channel}' cannot be read: {}", event.seq, event.reason);
-    Rejection::new(Code::StorageFailed, message)
-        .hint("try again: damaged events are fetched from another member")
 }
 
 /// The error for a state machine reply that does not belong to its command.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::context::AdminContext;
+use crate::core::consensus::PageError;
 use crate::core::delivery::Cluster;
 use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
 use crate::core::machine::{Channel, Machine, Proxy, Slot};
@@ -207,7 +208,7 @@ impl<N: Net> AdminContext<N> {
             Some((channel.id(), seq?))
         });
         let Some((channel, seq)) = page else { return Ok(()) };
-        self.replica().load_page(channel, seq).await
+        Ok(self.replica().load_page(channel, seq).await?)
     }
 
     /// Reads the candidates, and selects those that match.
@@ -220,7 +221,7 @@ impl<N: Net> AdminContext<N> {
             let Candidates { channel, next, .. } = candidates;
             return match self.replica().load_page(channel, next).await {
                 Ok(()) => Ok(Selected { next, ..Selected::default() }),
-                Err(why) if why.code == Code::StorageFailed => {
+                Err(PageError::Unreadable(why) | PageError::Unavailable(why)) => {
                     // One entry stands for the whole page.
                     let mut reason = why.message;
                     if sealed.last > next {
@@ -230,7 +231,7 @@ impl<N: Net> AdminContext<N> {
                     let unreadable = vec![UnreadableEvent::new(next, reason)];
                     Ok(Selected { unreadable, next: sealed.last + 1, ..Selected::default() })
                 }
-                Err(why) => Err(why),
+                Err(PageError::Refused(why)) => Err(why),
             };
         }
         let (candidates, criteria) = off_runtime(move || {

@@ -4,7 +4,7 @@
 mod busy_poll;
 pub mod disk;
 pub mod load;
-pub(crate) mod memory;
+pub mod memory;
 mod one_at_a_time;
 pub mod private;
 pub mod secret_files;

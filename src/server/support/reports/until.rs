@@ -9,8 +9,8 @@ use crate::client::{AdminClient, AdminError, Delivery, SubscribeOptions};
 use crate::support::event_times::now_ms;
 use crate::transport::Network;
 use crate::types::parse::End;
-use crate::types::{Name, QosKey, Rejection, Seq, SeqRanges, Side, Start};
-use crate::wire::admin::{EventPage, EventQuery, RetainedEvent, Target};
+use crate::types::{Code, Name, QosKey, Rejection, Seq, SeqRange, SeqRanges, Side, Start};
+use crate::wire::admin::{EventPage, EventQuery, RetainedEvent, Target, UnreadableEvent};
 
 /// The silence after which a reader asks. It doubles up to [`PAUSE_MAX`] while nothing arrives.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -40,6 +40,10 @@ pub struct Until {
     has_met_end: bool,
     /// The timeout of events without their own, or 0.
     timeout_ms: u64,
+    /// Where the history began when the reader did.
+    history_start: Seq,
+    /// The event that the reader waits for, if it cannot be read.
+    unreadable: Option<UnreadableEvent>,
     pause: Duration,
 }
 
@@ -71,14 +75,18 @@ impl Until {
             received: SeqRanges::new(),
             has_met_end: false,
             timeout_ms,
+            history_start: 0,
+            unreadable: None,
             pause: PAUSE_MIN,
         };
+        let present = until.locate(Start::New).await?;
+        until.history_start = present.history_start.unwrap_or(present.end);
         until.bound = match end {
             End::Seq(seq) => Bound::Seq(seq),
             End::Time(ms) => until.bound_of_time(ms).await?,
-            End::Now => Bound::Seq(until.locate(Start::New).await?.end.saturating_sub(1)),
+            End::Now => Bound::Seq(present.end.saturating_sub(1)),
             End::Last(count) => {
-                let next = until.locate(Start::New).await?.end;
+                let next = present.end;
                 let seq = Start::last(count).seq_of_last(next).unwrap_or(next);
                 Bound::Seq(seq.min(next.saturating_sub(1)))
             }
@@ -122,13 +130,25 @@ impl Until {
         self.has_met_end
     }
 
+    /// Whether a gap has events that the reader should have got. Those that had left the history before it
+    /// began do not count.
+    pub async fn is_loss(&self, gap: SeqRange) -> Result<bool, AdminError> {
+        let last = gap.last.min(self.last_seq());
+        if gap.first > last || last >= self.history_start {
+            return Ok(gap.first <= last);
+        }
+        let page = self.locate(Start::Seq(gap.first)).await?;
+        Ok(page.unreadable.first().map_or(page.next, |event| event.seq) <= last)
+    }
+
     /// The silence after which to call [`Until::is_reached`].
     pub fn pause(&self) -> Duration {
         self.pause
     }
 
     /// Whether no event before the end is still to come. `position` is that of a plain subscriber.
-    /// While the cluster does not answer, the end is not reached.
+    /// While the cluster does not answer, the end is not reached. It fails if a proxy has nothing
+    /// more to deliver, and still has an event that cannot be read.
     pub async fn is_reached(&mut self, position: Option<Seq>) -> Result<bool, Rejection> {
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         if self.rest.proxy.is_none() {
@@ -146,7 +166,15 @@ impl Until {
                 (None, _) => {}
             }
         }
-        match self.is_rest_empty().await {
+        let is_empty = self.is_rest_empty().await;
+        // A plain subscriber gets a gap instead.
+        if let Some(event) = self.unreadable.take()
+            && self.rest.proxy.is_some()
+            && self.pause == PAUSE_MAX
+        {
+            return Err(unreadable_event(&self.channel, &event));
+        }
+        match is_empty {
             Err(AdminError::Refused(rejection)) if !rejection.code.retryable() => Err(rejection),
             answer => Ok(answer.unwrap_or(false)),
         }
@@ -162,8 +190,13 @@ impl Until {
         self.rest.end = Some(last.saturating_add(1));
         loop {
             let page = self.admin.events(&self.channel, &self.rest).await?.value;
-            if let Some(awaited) = page.events.iter().find(|event| self.awaits(event)) {
-                self.rest.from = Start::Seq(awaited.seq);
+            let awaited =
+                page.events.iter().find(|event| self.awaits(event)).map(|event| event.seq);
+            let unreadable = page.unreadable.first();
+            if let Some(first) = awaited.into_iter().chain(unreadable.map(|event| event.seq)).min()
+            {
+                self.unreadable = unreadable.filter(|event| event.seq == first).cloned();
+                self.rest.from = Start::Seq(first);
                 return Ok(false);
             }
             let next = self.received.around(page.next).map_or(page.next, |run| run.last + 1);
@@ -208,4 +241,14 @@ async fn shortest_timeout(admin: &AdminClient<Network>, channel: &Name) -> Resul
     let levels = admins.iter().filter(|admin| admin.side == Side::Supplier).map(|admin| &admin.qos);
     let timeouts = levels.chain([&own]).map(|qos| QosKey::TIMEOUT.resolve(&[qos]).unsigned_abs());
     Ok(timeouts.filter(|ms| *ms > 0).min().unwrap_or(0))
+}
+
+/// The error for a retained event that cannot be read.
+pub fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejection {
+    let UnreadableEvent { seq, reason, .. } = event;
+    let message = format!("event {seq} of channel '{channel}' cannot be read: {reason}");
+    Rejection::new(Code::StorageFailed, message).hint(format!(
+        "bring back any member that is down; if none has it, run `aqueduct events give-up-lost {channel}` \
+         (docs/operate/damage.md)"
+    ))
 }

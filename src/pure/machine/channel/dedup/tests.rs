@@ -10,7 +10,7 @@ fn key(number: u64) -> DedupKey {
 }
 
 fn at_most(keys_max: usize) -> Retention {
-    Retention { window_ms: WINDOW_MS, keys_max }
+    Retention { window_ms: WINDOW_MS, keys_max, unswept: limits::DEDUP_KEYS_MAX }
 }
 
 /// Keys 1 to `count`, each at the sequence of its number.

@@ -93,7 +93,7 @@ impl Slots {
 
     /// Whether an event would go if it left the history.
     fn is_only_history(&self, seq: Seq, waiting: u32) -> bool {
-        seq >= self.history_start && waiting == 0 && !self.kept.contains(seq)
+        self.is_history(seq) && waiting == 0 && !self.kept.contains(seq)
     }
 
     /// Trims the history until `bytes` are freed, or up to the sealed page that would free the rest. Returns
@@ -129,6 +129,7 @@ impl Slots {
             let (number, offset) = place(self.history_start);
             let Some(chunk) = self.chunks.get(&number) else {
                 if self.trim_page(&more) {
+                    self.pass_lost();
                     continue;
                 }
                 break;
@@ -136,7 +137,9 @@ impl Slots {
             let retained = self.retained.events;
             let mut gone = Vec::new();
             for (place, slot) in chunk.iter(offset) {
-                if !more(self.history_start, self.history_bytes) {
+                if !more(self.history_start, self.history_bytes)
+                    || self.lost.contains(self.history_start)
+                {
                     break;
                 }
                 self.history_start += 1;
@@ -152,6 +155,7 @@ impl Slots {
             }
             self.forget_kinds(number, &gone);
             self.shrink(number);
+            self.pass_lost();
         }
         self.advance_first();
     }

@@ -7,7 +7,7 @@ use super::{Slots, first_of, place};
 use crate::machine::channel::chunk::Chunk;
 use crate::machine::channel::pages::PageParts;
 use crate::machine::channel::sealed::SealedPage;
-use crate::machine::channel::slot::Tally;
+use crate::machine::channel::slot::{Slot, Tally};
 use crate::machine::channel::waits::{Places, Waits};
 use crate::types::{Seq, SeqRange, SeqRanges, Timestamp};
 
@@ -49,6 +49,15 @@ impl Slots {
         in_memory.into_iter().chain(sealed.map(|run| run.first)).min()
     }
 
+    /// The copies of retained, delayed events at or after `from`, ascending.
+    pub(super) fn delayed_copies(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        let pages = self.pages.sealed_from(from).filter(|sealed| sealed.page.has_starts);
+        let copies = pages.flat_map(move |sealed| sealed.copies.range(from..));
+        copies
+            .filter(|(_, slot)| slot.is_delayed())
+            .filter_map(|(seq, _)| Some((*seq, self.get(*seq)?)))
+    }
+
     /// The first sealed page with an event that was accepted then or later.
     pub fn sealed_since(&self, accepted: Timestamp) -> Option<&SealedPage> {
         self.pages.sealed_from(0).find(|sealed| sealed.page.last_accepted >= accepted)
@@ -67,15 +76,18 @@ impl Slots {
         if sealed.retained(self.history_start).events > 0 {
             self.count_page(&sealed, Tally::plus);
             Arc::make_mut(&mut self.pages.sealed).insert(range.last, Arc::new(sealed));
-            return;
+        } else {
+            self.forget_page(sealed);
         }
+    }
+
+    /// Ends a page that was taken.
+    pub(super) fn forget_page(&mut self, sealed: SealedPage) {
         self.sum.remove(sealed.page.sum);
         for (kind, count) in sealed.page.types {
             self.offered.release_many(kind, count.into());
         }
-        for number in place(range.first).0..=place(range.last).0 {
-            self.provenances.drop_chunk(self.channel, number);
-        }
+        self.provenances.retain(self.channel, sealed.page.range, &|_| false);
     }
 
     fn count_page(&mut self, sealed: &SealedPage, change: fn(Tally, Tally) -> Tally) {
@@ -121,7 +133,7 @@ impl Slots {
                 }
                 self.flush_allowance(&mut released, false);
             }
-            sealed.shrink();
+            sealed.shrink(&unawaited, self.has_level_18 && sealed.is_history(self.history_start));
             self.put_page(sealed);
         }
         released.iter().for_each(|run| self.allowance.sequences.remove(run));
@@ -169,11 +181,9 @@ impl Slots {
         ranges.sort();
         let is_sound = |sealed: &SealedPage| {
             let range = sealed.page.range;
-            let mut copies = sealed.copies.iter().map(|(seq, _)| *seq);
             !self.crosses_history_start(range)
                 && self.chunks.range(place(range.first).0..=place(range.last).0).next().is_none()
-                && copies.clone().is_sorted()
-                && copies.all(|seq| (range.first..=range.last).contains(&seq))
+                && sealed.copies.keys().all(|seq| (range.first..=range.last).contains(seq))
         };
         ranges.iter().all(|range| self.is_page_range(*range))
             && ranges.is_sorted_by(|a, b| a.last < b.first)

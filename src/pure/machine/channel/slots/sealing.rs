@@ -4,15 +4,18 @@
 //! step changes what is retained or pending.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{CHUNK_SLOTS, Slots, chunk_sum, first_of, last_of, place, slot_term, type_term};
 use crate::machine::channel::chunk::Chunk;
-use crate::machine::channel::page::{Page, decode_records, encode_records};
+use crate::machine::channel::page::{
+    Page, PageRecords, RecordCopies, decode_records, encode_records,
+};
 use crate::machine::channel::sealed::SealedPage;
 use crate::machine::channel::slot::{Slot, Tally};
 use crate::machine::channel::waits::Waits;
-use crate::types::{PayloadKey, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
+use crate::types::{PayloadKey, Provenance, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
 
 /// The most chunks in a page's range. Only a page of scattered events spans so many.
 const PAGE_CHUNKS_MAX: u64 = 1024;
@@ -35,7 +38,17 @@ impl Slots {
         range.first < self.history_start && self.history_start <= range.last
     }
 
-    fn chunks_in(&self, range: SeqRange) -> impl Iterator<Item = (u64, &Chunk)> {
+    /// Whether a range lies on one side of the history's start, and has no lost event.
+    fn is_unbroken(&self, range: SeqRange) -> bool {
+        !self.crosses_history_start(range) && !self.has_lost_in(range)
+    }
+
+    /// The provenances that belong in the records of a new page.
+    fn provenances_in(&self, range: SeqRange) -> BTreeMap<Seq, Provenance> {
+        self.provenances.select(range, &|seq| self.has_level_18 && self.retains(seq))
+    }
+
+    pub fn chunks_in(&self, range: SeqRange) -> impl Iterator<Item = (u64, &Chunk)> {
         let numbers = place(range.first).0..=place(range.last).0;
         self.chunks.range(numbers).map(|(number, chunk)| (*number, &**chunk))
     }
@@ -50,7 +63,7 @@ impl Slots {
         let is_free = move |number: u64| {
             let range = SeqRange { first: first_of(number), last: last_of(number) };
             range.last < self.next_seq
-                && !self.crosses_history_start(range)
+                && self.is_unbroken(range)
                 && self.pages.loaded_at(range.first).is_none()
         };
         std::iter::from_fn(move || {
@@ -64,7 +77,7 @@ impl Slots {
                 let end = ends.fold(first_of(start + PAGE_CHUNKS_MAX), Seq::min);
                 let fits = |number: u64| {
                     let longer = SeqRange { first: first_of(start), last: last_of(number) };
-                    longer.last < end && is_free(number) && !self.crosses_history_start(longer)
+                    longer.last < end && is_free(number) && self.is_unbroken(longer)
                 };
                 while tally.events < events && tally.bytes < PAGE_BYTES_TARGET {
                     let Some((&number, chunk)) = chunks.next_if(|(next, _)| fits(**next)) else {
@@ -104,12 +117,13 @@ impl Slots {
             (number, Cow::Owned(chunk.thinned(|_| false, term)))
         });
         let retained: Vec<_> = retained.collect();
-        encode_records(&Vec::from_iter(retained.iter().map(|(number, chunk)| (*number, &**chunk))))
+        let chunks = Vec::from_iter(retained.iter().map(|(number, chunk)| (*number, &**chunk)));
+        encode_records(&chunks, &self.provenances_in(range))
     }
 
-    /// The chunks in the records of a page of this range, with their hash sums.
-    fn decode(&self, range: SeqRange, records: &[u8]) -> Option<Vec<(u64, Chunk)>> {
-        let mut chunks = decode_records(records)?;
+    /// The records of a page of this range, with the hash sums of their chunks.
+    fn decode(&self, range: SeqRange, records: &[u8]) -> Option<PageRecords> {
+        let PageRecords { mut chunks, provenances } = decode_records(records)?;
         let numbers = place(range.first).0..=place(range.last).0;
         let fits = |(number, chunk): &(u64, Chunk)| {
             numbers.contains(number) && chunk.len() as u64 == CHUNK_SLOTS
@@ -120,12 +134,12 @@ impl Slots {
         for (number, chunk) in &mut chunks {
             chunk_sum(self.channel, &self.offered, *number, chunk);
         }
-        Some(chunks)
+        Some(PageRecords { chunks, provenances })
     }
 
     /// The new page that these records describe, if they are exactly those of the range's retained events.
     pub fn new_page(&self, id: PayloadKey, range: SeqRange, records: &[u8]) -> Option<Page> {
-        if !self.is_page_range(range) || self.crosses_history_start(range) {
+        if !self.is_page_range(range) || !self.is_unbroken(range) {
             return None;
         }
         let sealed = self.pages.sealed_from(range.first).map(|sealed| &sealed.page);
@@ -133,7 +147,7 @@ impl Slots {
         if others.any(|page| page.range.first <= range.last) || self.kept.count_in(range) > 0 {
             return None;
         }
-        let decoded = self.decode(range, records)?;
+        let PageRecords { chunks: decoded, provenances } = self.decode(range, records)?;
         // Replicas thin at different times, so only sums and the retained events may be compared.
         let is_same = |((number, own), (other, theirs)): ((u64, &Chunk), &(u64, Chunk))| {
             let is_history = first_of(number) >= self.history_start;
@@ -144,7 +158,8 @@ impl Slots {
         };
         let are_same = self.chunks_in(range).count() == decoded.len()
             && self.chunks_in(range).zip(&decoded).all(is_same);
-        Page::new(id, range, records, &decoded).filter(|_| are_same)
+        let page = Page::new(id, range, records, &decoded).filter(|_| are_same)?;
+        (!page.has_provenances || provenances == self.provenances_in(range)).then_some(page)
     }
 
     /// The loaded page of exactly this range, if it can be sealed again.
@@ -153,8 +168,8 @@ impl Slots {
         (page.range == range && !self.crosses_history_start(range)).then_some(page)
     }
 
-    /// Drops the slots of a page from [`Slots::new_page`] or [`Slots::loaded_page`]. The pending events in
-    /// `keep` leave a copy.
+    /// Drops the slots of a page from [`Slots::new_page`] or [`Slots::loaded_page`]. The events in `keep`
+    /// leave a copy; before protocol version 18, only the pending ones.
     pub fn seal(&mut self, page: Page, keep: &SeqRanges, now: Timestamp) {
         let range = page.range;
         let mut sealed = SealedPage {
@@ -162,14 +177,19 @@ impl Slots {
             next_stop: None,
             queued_bytes: 0,
             replayed_bytes: 0,
-            copies: Vec::new(),
+            copies: BTreeMap::new(),
             waits: Waits::default(),
             replayed: self.allowance.sequences.count_in(range),
         };
         let mut counts: Vec<(std::ops::Range<usize>, u32)> = Vec::new();
         for (seq, slot) in self.iter_from(range.first).take_while(|(seq, _)| *seq <= range.last) {
-            if slot.mark.again || (slot.waiting > 0 && keep.contains(seq)) {
-                sealed.copies.push((seq, Slot { waiting: 0, ..slot }));
+            let is_needed = if self.has_level_18 {
+                keep.contains(seq) || slot.starts_lately(now)
+            } else {
+                keep.contains(seq) && slot.waiting > 0
+            };
+            if is_needed || sealed.always_copies(&slot) {
+                sealed.copies.insert(seq, Slot { waiting: 0, ..slot });
             }
             if slot.waiting == 0 {
                 continue;
@@ -191,6 +211,7 @@ impl Slots {
         for number in place(range.first).0..=place(range.last).0 {
             self.chunks.remove(&number);
         }
+        self.drop_stored_provenances(&sealed);
         // The tallies stay, because the page's figures are exact at this moment.
         self.pages.loaded.remove(&range.last);
         self.pages.sealed_events += sealed.page.events;
@@ -198,18 +219,53 @@ impl Slots {
         self.pages.note_change(range);
     }
 
+    /// Drops the provenances that a page's records have, except those of its copies.
+    fn drop_stored_provenances(&mut self, sealed: &SealedPage) {
+        if sealed.page.has_provenances {
+            let has_copy = |seq| sealed.copies.contains_key(&seq);
+            self.provenances.retain(self.channel, sealed.page.range, &has_copy);
+        }
+    }
+
+    /// Changes the copies of a sealed page.
+    pub fn copy(&mut self, copies: &RecordCopies, now: Timestamp) {
+        let (id, first) = copies.page;
+        let page = self.pages.sealed_at(first).map(|sealed| &sealed.page);
+        let Some(range) = page.filter(|page| page.id == id).map(|page| page.range) else { return };
+        let Some(mut sealed) = self.take_page(range.last) else { return };
+        // A decoded entry may hold ranges that overlap.
+        let unneeded: SeqRanges = copies.unneeded.iter().collect();
+        let mut kept = std::mem::take(&mut sealed.copies);
+        kept.retain(|seq, slot| !(unneeded.contains(*seq) && sealed.may_drop(slot, now)));
+        for (seq, slot, past) in &copies.records {
+            if (range.first..=range.last).contains(seq) && sealed.retains(*seq, self.history_start)
+            {
+                kept.insert(*seq, Slot { waiting: 0, ..*slot });
+                if let Some(past) = past {
+                    self.provenances.insert(self.channel, *seq, past.clone());
+                }
+            }
+        }
+        sealed.copies = kept;
+        self.drop_stored_provenances(&sealed);
+        self.put_page(sealed);
+    }
+
     /// Brings back the slots of the sealed page that has `seq`. Returns false, and does nothing, if these are
     /// not its records.
     pub fn load(&mut self, seq: Seq, records: &[u8]) -> bool {
         let page = self.pages.sealed_at(seq).map(|sealed| &sealed.page);
         let range = page.filter(|page| page.has_records(records)).map(|page| page.range);
-        let Some((range, chunks)) =
+        let Some((range, PageRecords { chunks, provenances })) =
             range.and_then(|range| Some((range, self.decode(range, records)?)))
         else {
             return false;
         };
         let Some(sealed) = self.take_page(range.last) else { return false };
         let is_history = sealed.is_history(self.history_start);
+        for (seq, past) in provenances {
+            self.provenances.insert(self.channel, seq, past);
+        }
         for (number, mut chunk) in chunks {
             let first = first_of(number);
             chunk.set_waiting(&|place| sealed.waits.get(sealed.place(first) + place));

@@ -536,10 +536,14 @@ impl Model {
             Command::ChangeUserWithProxies { .. } => unreachable!("`stored.rs` tests it"),
             Command::ChangeUserWithRead { .. }
             | Command::Redefine(_)
-            | Command::BeginProtocol17 => {
+            | Command::BeginProtocol17
+            | Command::BeginProtocol18 => {
                 unreachable!("`redefine.rs` tests it")
             }
-            Command::SealPage { .. } | Command::LoadPage { .. } => {
+            Command::SealPage { .. }
+            | Command::LoadPage { .. }
+            | Command::CopyRecords(_)
+            | Command::GiveUpLost { .. } => {
                 unreachable!("`pages.rs` compares a machine that seals with one that does not")
             }
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),

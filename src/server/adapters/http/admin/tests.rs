@@ -56,6 +56,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "only the bridges of other clusters make them",
     ),
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
+    ("GiveUpLost", "a step of `aqueduct events give-up-lost`"),
     ("FindProxies", "the listings of SQS make it"),
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
     ("CountLastValues", "the warnings of removals and QoS changes make it"),

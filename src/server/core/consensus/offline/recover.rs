@@ -11,7 +11,7 @@ use crate::core::storage::{
     finish_moving,
 };
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, NodeId, SeqRange, SeqRanges, Timestamp};
+use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -178,10 +178,7 @@ pub(super) fn recover_on(
             None => Ok(()),
         })?;
     lost.extend(lost_pages);
-    let before = replayed.machine.clone();
     let losses = replayed.machine.give_up(&lost);
-    let cut = losses.iter().filter_map(|loss| cut_history(&before, &replayed.machine, loss));
-    replayed.findings.extend(cut.collect::<Vec<_>>());
     replayed.machine.check_ledger().map_err(OfflineError::Unsound)?;
     match identity {
         Some(identity) => replayed.machine.record_predecessor(identity.cluster),
@@ -197,23 +194,6 @@ pub(super) fn recover_on(
         first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
     Ok((recovery, outgoing, until))
-}
-
-/// Says how many intact events go because a history begins after its last lost event.
-fn cut_history(before: &Machine, after: &Machine, loss: &Loss) -> Option<String> {
-    let old_start = before.channel(loss.channel)?.history_start();
-    let start = after.channel(loss.channel)?.history_start();
-    let lost_of =
-        |lost: SeqRange| (lost.last + 1).min(start).saturating_sub(lost.first.max(old_start));
-    let lost: u64 = loss.sequences.iter().map(lost_of).sum();
-    let intact = start.saturating_sub(old_start).saturating_sub(lost);
-    (intact > 0).then(|| {
-        format!(
-            "the history of channel '{}' begins after its last lost event, at {start}, so {intact} older \
-             events go too; another node or a backup may have them all",
-            loss.name
-        )
-    })
 }
 
 fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {

@@ -179,7 +179,11 @@ struct PublishOffsets {
 
 impl EntryEvents {
     pub fn new(batch: Batch) -> EntryEvents {
-        let bytes = publishes(&batch).map(|publish| publish.events.len()).sum();
+        let mut bytes: usize = publishes(&batch).map(|publish| publish.events.len()).sum();
+        if bytes > 0 {
+            // Small events that were published singly take far less than their commands.
+            bytes = bytes.max(batch.commands.iter().map(overhead).sum());
+        }
         EntryEvents { batch, bytes, offsets: OnceLock::new() }
     }
 
@@ -221,6 +225,16 @@ impl EntryEvents {
             event: EventBytes::check(bytes, limits::EVENT_BYTES_CEILING).ok()?,
         })
     }
+}
+
+/// The memory of a cached command without its events.
+fn overhead(command: &Command) -> usize {
+    let records = match command {
+        Command::LoadPage { records, .. } => records.len(),
+        Command::CopyRecords(copies) => size_of_val(&copies.records[..]),
+        _ => 0,
+    };
+    size_of::<Command>() + size_of::<PublishOffsets>() + records
 }
 
 fn publishes(batch: &Batch) -> impl Iterator<Item = &Publish> {

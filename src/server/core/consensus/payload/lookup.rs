@@ -6,7 +6,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use crate::core::machine::Batch;
-use crate::core::storage::{EventStore, LogStore, SpillSegments};
+use crate::core::storage::{EventStore, LogStore, SpillSegments, StorageError};
 use crate::support::log::debug;
 use crate::types::{Payload, PayloadKey};
 
@@ -19,12 +19,47 @@ pub enum PayloadError {
     /// No event is stored under the key.
     #[error("no event is stored under {0}: it is settled, or never was")]
     Missing(PayloadKey),
-    /// The event is corrupt, or reading it failed.
+    /// The event is corrupt, or the disk fails to read it.
     #[error("the event under {key} cannot be read: {reason}")]
     Unreadable { key: PayloadKey, reason: String },
+    /// Reading failed for a reason that says nothing about the event, such as too many open files.
+    #[error("the event under {key} cannot be read now: {reason}")]
+    Unavailable { key: PayloadKey, reason: String },
     /// The disk is full, so the log database that holds the event cannot be opened.
     #[error("the event under {0} cannot be read: the disk is full")]
     NoRoom(PayloadKey),
+}
+
+impl PayloadError {
+    fn of(key: PayloadKey, error: &StorageError) -> PayloadError {
+        use std::io::ErrorKind::{NotFound, UnexpectedEof};
+        const EIO: i32 = 5;
+        let is_damage = match error {
+            StorageError::Io { error, .. } => {
+                matches!(error.kind(), NotFound | UnexpectedEof)
+                    || error.raw_os_error().is_none_or(|code| code == EIO)
+            }
+            other => {
+                matches!(other, StorageError::Corrupt { .. } | StorageError::CorruptEvent { .. })
+            }
+        };
+        let reason = error.to_string();
+        if is_damage {
+            PayloadError::Unreadable { key, reason }
+        } else {
+            PayloadError::Unavailable { key, reason }
+        }
+    }
+
+    /// Whether this node may have an intact copy all the same.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self, PayloadError::Unavailable { .. } | PayloadError::NoRoom(_))
+    }
+
+    /// Whether the event is stored, and reading it has failed.
+    pub(crate) fn is_failed_read(&self) -> bool {
+        matches!(self, PayloadError::Unavailable { .. } | PayloadError::Unreadable { .. })
+    }
 }
 
 /// Every store that can hold a payload. Cheap to clone.
@@ -136,7 +171,7 @@ impl Payloads {
         match self.store.read(key) {
             Ok(Some(payload)) => Ok(payload),
             Ok(None) => Err(PayloadError::Missing(key)),
-            Err(error) => Err(PayloadError::Unreadable { key, reason: error.to_string() }),
+            Err(error) => Err(PayloadError::of(key, &error)),
         }
     }
 
@@ -170,14 +205,14 @@ impl Payloads {
         let mut found = match self.log.read(key.index..key.index + 1, 0) {
             Ok(found) => found,
             // Purged just now: then it is in the event store.
-            Err(crate::core::storage::StorageError::Absent { .. }) => Vec::new(),
+            Err(StorageError::Absent { .. }) => Vec::new(),
             Err(error) if error.is_full() => return Err(PayloadError::NoRoom(key)),
             Err(error) => {
                 if error.is_corruption() {
                     // This node has lost an entry that it acknowledged.
                     self.log.condemn(error.clone());
                 }
-                return Err(unreadable(error.to_string()));
+                return Err(PayloadError::of(key, &error));
             }
         };
         let Some(entry) = found.pop() else { return Ok(None) };

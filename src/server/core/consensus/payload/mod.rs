@@ -1,6 +1,7 @@
 //! Event payloads: the cache, lookup by key, scrubbing and repair.
 
 pub mod cache;
+mod fetch;
 pub mod lookup;
 pub mod repair;
 pub mod scrub;

@@ -14,13 +14,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 
-use crate::core::storage::events::record;
+use super::fetch::{Fits, fetch};
+use crate::core::consensus::snapshot::build::live_keys;
 use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, PageFile, StorageError};
-use crate::support::log::{debug, error, warn};
+use crate::support::log::{error, warn};
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::{Payload, PayloadKey, limits};
@@ -28,7 +27,6 @@ use crate::types::{Payload, PayloadKey, limits};
 use crate::core::consensus::member::Member;
 use crate::core::consensus::peer::dial::Dialer;
 use crate::core::consensus::peer::link::Link;
-use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::Raft;
 use crate::core::consensus::shared_state::SharedState;
@@ -55,7 +53,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
             if let Err(error) = self.round().await {
                 warn!(%error, "repairing failed; trying again in a while");
             }
-            // The round may have missed a file that became suspect meanwhile, and its reader is waiting.
+            // The round may have missed a file that became suspect meanwhile.
             let left = damage.get().suspects;
             if !left.is_empty() && left.keys().all(|name| before.suspects.contains_key(name)) {
                 tokio::select! { biased;
@@ -100,12 +98,38 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
             let lost = keys.len();
             error!(file = file.name(), lost, first = %key, "no member has an intact copy of damaged events");
             self.store().page_lacks(&file, &keys);
-            // If the page has ended by now, the next snapshots do not need it.
-            self.shared.snapshot_due.notify_one();
-            return Ok(());
+            return self.leave_page(&file, found, &keys).await;
         }
         let store = self.store().clone();
         self.blocking(move || store.heal_page(&file, &found)).await
+    }
+
+    /// Lets the next snapshots do without a file that cannot be rewritten, if its page has ended.
+    async fn leave_page(
+        &self,
+        file: &PageFile,
+        mut found: BTreeMap<PayloadKey, Payload>,
+        lacking: &[PayloadKey],
+    ) -> Result<(), StorageError> {
+        if self.shared.read().pages().any(|(_, page)| page.id == file.page) {
+            return Ok(());
+        }
+        let payloads = self.shared.payloads.clone();
+        self.blocking(move || {
+            // The snapshot must find the events that only other members have.
+            let keys: Vec<PayloadKey> = found.keys().copied().collect();
+            let mut local = payloads.read(&keys).into_iter();
+            found.retain(|_, _| local.next().is_some_and(|read| read.is_err()));
+            payloads.spill.put(&found)
+        })
+        .await?;
+        let live = live_keys(&self.shared.read());
+        if lacking.iter().any(|key| live.contains(*key)) {
+            return Ok(());
+        }
+        self.shared.snapshot_due.notify_one();
+        self.shared.want_snapshots_from(self.shared.read().applied());
+        Ok(())
     }
 
     /// The payloads of these ascending keys, from this node or else from another member.
@@ -114,7 +138,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         let asked = keys.clone();
         let here = self.env.blocking(move || payloads.read(&asked)).await.unwrap_or_default();
         let here = keys.iter().zip(here).filter_map(|(key, read)| Some((*key, read.ok()?)));
-        self.complete(here.collect(), &keys, &|(key, _)| keys.binary_search(key).is_ok()).await
+        self.complete(here.collect(), &keys, &|_| true).await
     }
 
     async fn repair_segment(&self, segment: CorruptSegment) -> Result<(), StorageError> {
@@ -148,53 +172,18 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         self.complete(found, &Vec::from_iter(lost.keys().copied()), &fits).await
     }
 
-    /// Fetches those of `keys` that are not `found` yet. All members are asked concurrently, because
-    /// deliveries are waiting and one member may be down.
+    /// Fetches those of `keys` that are not `found` yet.
     async fn complete(
         &self,
         mut found: BTreeMap<PayloadKey, Payload>,
         keys: &[PayloadKey],
-        fits: &(dyn Fn(&(PayloadKey, Payload)) -> bool + Sync),
+        fits: &Fits<'_>,
     ) -> BTreeMap<PayloadKey, Payload> {
         let wanted: Vec<_> = keys.iter().copied().filter(|key| !found.contains_key(key)).collect();
-        let fetch = |member| self.fetch(member, &wanted);
-        let mut answers: FuturesUnordered<_> = self.others().into_iter().map(fetch).collect();
-        while found.len() < keys.len()
-            && let Some(fetched) = answers.next().await
-        {
-            found.extend(fetched.into_iter().filter(fits));
-        }
+        let link = |member| Link::new(member, self.dialer.clone(), self.env.clone());
+        let links = self.others().into_iter().map(link).collect();
+        found.extend(fetch(links, &wanted, fits, FETCH_MAX).await.payloads);
         found
-    }
-
-    /// Fetches the ascending keys `wanted` from one member, until it stops answering.
-    async fn fetch(&self, member: Member, mut wanted: &[PayloadKey]) -> Vec<(PayloadKey, Payload)> {
-        let link = Link::new(member, self.dialer.clone(), self.env.clone());
-        let mut fetched = Vec::new();
-        while let Some(keys) = wanted.chunks(limits::FETCH_KEYS_MAX).next() {
-            let Some(payloads) = self.ask(&link, keys.to_vec()).await else { break };
-            // An answer is limited in size and may skip events: continue after its last key.
-            let came = keys.iter().rposition(|key| payloads.contains_key(key));
-            wanted = &wanted[came.map_or(keys.len(), |at| at + 1)..];
-            fetched.extend(payloads);
-        }
-        fetched
-    }
-
-    /// Requests one batch of events. `None` if the member does not answer.
-    async fn ask(
-        &self,
-        link: &Link<E>,
-        keys: Vec<PayloadKey>,
-    ) -> Option<BTreeMap<PayloadKey, Payload>> {
-        match link.call(&Request::Fetch { keys }, Vec::new(), FETCH_MAX).await {
-            Ok((Response::Fetched, records)) => return Some(decode(records)),
-            Ok((other, _)) => {
-                debug!(?other, "unexpected response to a request for events");
-            }
-            Err(error) => debug!(%error, "a member could not be asked for events"),
-        }
-        None
     }
 
     /// All other members, voters and learners.
@@ -216,12 +205,4 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     ) -> Result<T, StorageError> {
         self.env.blocking(work).await.unwrap_or(Err(StorageError::Closed))
     }
-}
-
-/// Decodes fetched records and skips corrupt ones.
-fn decode(mut records: Bytes) -> BTreeMap<PayloadKey, Payload> {
-    let next = || record::next(&mut records);
-    std::iter::from_fn(next)
-        .filter_map(|(key, bytes)| Some((key, record::decode(bytes)?)))
-        .collect()
 }

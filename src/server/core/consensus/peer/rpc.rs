@@ -21,7 +21,7 @@ use thiserror::Error;
 use crate::wire::{DATED_SINCE, PROTOCOL_VERSION_MIN};
 
 use crate::core::storage::{Entry, FileInfo, Keys};
-use crate::types::{EntryId, GroupId, NodeId, PayloadKey, Timestamp};
+use crate::types::{ChannelId, EntryId, GroupId, NodeId, PayloadKey, Seq, Timestamp};
 
 use crate::core::consensus::disk::space::DiskSpace;
 use crate::core::consensus::divergence::KeyEntry;
@@ -41,6 +41,8 @@ const CANDIDATE_SINCE: u16 = 16;
 const MEMORY_SINCE: u16 = 17;
 /// The protocol version that introduced [`Request::Pages`].
 const PAGES_SINCE: u16 = 17;
+/// The protocol version that introduced [`Request::LoadPage`].
+const LOAD_PAGE_SINCE: u16 = 18;
 
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
@@ -115,6 +117,12 @@ pub(crate) enum Request {
     Memory,
     /// Asks which page files of the offered snapshot are to be sent next. Answered by [`Response::Wanted`].
     Pages,
+    /// Asks the leader to load a sealed page that has lost events, so that it ends. Answered by
+    /// [`Response::Stored`].
+    LoadPage {
+        channel: ChannelId,
+        first: Seq,
+    },
 }
 
 impl Request {
@@ -129,6 +137,7 @@ impl Request {
             Request::Candidate { .. } => CANDIDATE_SINCE,
             Request::Memory => MEMORY_SINCE,
             Request::Pages => PAGES_SINCE,
+            Request::LoadPage { .. } => LOAD_PAGE_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }

@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::core::storage::events::record;
 use crate::support::planted::{Bug, planted};
 use crate::transport::{ByteStream, FrameError, FrameOut, Reader, Writer};
-use crate::types::{PayloadKey, limits};
+use crate::types::{PayloadKey, Rejection, limits};
 use crate::wire::Hello;
 
 use super::inbound_appends::Appends;
@@ -202,6 +202,10 @@ async fn answer<E: RaftRuntime>(
             let shown = LeaderLog { keys: &keys, ..LeaderLog::default() };
             replica.check_leader(&vote, shown).map_or_else(failed, |()| Response::Stored)
         }
+        Request::LoadPage { channel, first } => match replica.load_page(channel, first).await {
+            Ok(()) => Response::Stored,
+            Err(why) => failed(Rejection::from(why).message),
+        },
         Request::Room => Response::Room(replica.room()),
         Request::Memory => Response::Memory(replica.memory_shortage()),
         Request::Time => Response::Time(replica.wall()),
@@ -235,6 +239,7 @@ async fn answer_fetch<E: RaftRuntime>(
         return (Response::Failed(format!("{asked} events at once, at most {most}")), Bytes::new());
     }
     let applied = replica.read(crate::core::machine::Machine::applied);
+    let is_behind = keys.iter().any(|key| key.index > applied);
     keys.retain(|key| key.index <= applied);
     let mut records = Vec::new();
     let mut to_read = keys.clone();
@@ -243,12 +248,21 @@ async fn answer_fetch<E: RaftRuntime>(
     }
     let read = replica.local_payloads(to_read).await;
     for (key, payload) in keys.iter().zip(read) {
-        if let Ok(payload) = payload {
-            record::encode(*key, &payload, &mut records);
+        match payload {
+            Ok(payload) => record::encode(*key, &payload, &mut records),
+            // To skip it would say that this node lacks it.
+            Err(error) if error.is_temporary() => {
+                return (Response::Failed(error.to_string()), Bytes::new());
+            }
+            Err(_) => {}
         }
         if records.len() > limits::FETCH_BYTES_MAX {
             break;
         }
+    }
+    if is_behind && records.is_empty() {
+        // An empty answer would say that it lacks them.
+        return (Response::Failed("it has not applied these events yet".into()), Bytes::new());
     }
     (Response::Fetched, records.into())
 }

@@ -508,6 +508,8 @@ fn command_bytes(command: &Command) -> usize {
         | Command::RecordJobs { .. }
         | Command::Transact(_)
         | Command::Redefine(_)
+        | Command::CopyRecords(_)
+        | Command::GiveUpLost { .. }
         | Command::SetSchedule { .. }
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),

@@ -24,7 +24,7 @@ use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, ClusterId, Code, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp, limits,
+    ChannelId, ClusterId, Code, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp,
 };
 
 use super::changes::Changes;
@@ -55,7 +55,7 @@ use super::snapshot::receive::Inbox;
 use super::timings::TimingsRecorder;
 
 pub use options::Options;
-pub(crate) use pages::PageCounts;
+pub(crate) use pages::{PageCounts, PageError};
 pub use start::start;
 
 /// This node's Raft replica: proposes commands, reads the machine and changes the membership. Cheap
@@ -170,8 +170,9 @@ impl<E: RaftRuntime> Replica<E> {
             let message = "the leader does not know every member's version";
             return done(Ok(Reply::Rejected(Rejection::new(Code::VersionMismatch, message))));
         }
+        // A seal writes little and frees memory, so it does not wait for disk space.
         let mut needs_space =
-            command.publishes().next().is_some() && !matches!(command, Command::Announce(_));
+            command.events().is_some() && !matches!(command, Command::Announce(_));
         if planted(Bug::GateShutsAll) {
             needs_space = true;
         }
@@ -190,6 +191,11 @@ impl<E: RaftRuntime> Replica<E> {
         {
             // The commands of one source keep their order.
             self.0.proposer.submit(source, begin, Box::new(|_| ()));
+        }
+        if self.read(|machine| machine.gains_from_version_18(&command))
+            && self.may_log(ProtocolLevel::V18)
+        {
+            self.0.proposer.submit(source, Command::BeginProtocol18, Box::new(|_| ()));
         }
         self.submit_with_pages(source, command, done);
     }
@@ -279,31 +285,14 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.shared.payloads.cache.get(key)
     }
 
-    /// Reads payloads from memory or disk, in the order of the keys; ascending keys are fastest.
-    /// Waits up to [`limits::REPAIR_WAIT_MS`] for corrupt ones to be fetched from another member.
-    pub async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, PayloadError>> {
-        let found = self.local_payloads(keys.clone()).await;
-        if !found.iter().any(|read| matches!(read, Err(PayloadError::Unreadable { .. }))) {
-            return found;
-        }
-        let mut damage = self.0.shared.payloads.store.damage();
-        tokio::select! { biased;
-            _ = damage.wait_for(|damage| !damage.is_healing()) => {}
-            // The repair that takes so long may be of another file.
-            () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => {}
-        }
-        self.local_payloads(keys).await
-    }
-
-    /// Like [`Replica::payloads`], but does not wait for repairs: two members that serve each
-    /// other's repair would deadlock.
+    /// Like [`Replica::payloads`], but asks no other member.
     pub(super) async fn local_payloads(
         &self,
         keys: Vec<PayloadKey>,
     ) -> Vec<Result<Payload, PayloadError>> {
         let payloads = self.0.shared.payloads.clone();
         let stopping = |key: &PayloadKey| {
-            Err(PayloadError::Unreadable { key: *key, reason: "the node is stopping".into() })
+            Err(PayloadError::Unavailable { key: *key, reason: "the node is stopping".into() })
         };
         let asked = keys.clone();
         match self.0.env.blocking(move || payloads.read(&keys)).await {

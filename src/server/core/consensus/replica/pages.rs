@@ -1,8 +1,9 @@
-//! Loads sealed pages: reads their records, and has every replica take them from the log.
+//! Reads the records of sealed pages, and loads them: every replica then takes them from the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
@@ -11,9 +12,9 @@ use super::Replica;
 use crate::core::consensus::propose::proposer::Done;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, ProtocolLevel, Reply};
+use crate::core::machine::{Command, Page, PageRecords, Reply};
 use crate::support::log::{debug, error};
-use crate::types::{ChannelId, Code, Rejection, Seq, limits};
+use crate::types::{ChannelId, Code, PayloadKey, Rejection, Seq, limits};
 
 /// The pages that are loaded at one time, for whomever. So sealing keeps up with any number of requests.
 const LOADS_MAX: usize = 3;
@@ -34,6 +35,24 @@ pub(crate) struct PageCounts {
     pub seals_refused: u64,
 }
 
+/// Why the records of a page have not come.
+#[derive(Debug)]
+pub(crate) enum PageError {
+    /// No member can read them.
+    Unreadable(Rejection),
+    /// A member that does not answer may have them.
+    Unavailable(Rejection),
+    Refused(Rejection),
+}
+
+impl From<PageError> for Rejection {
+    fn from(error: PageError) -> Rejection {
+        let (PageError::Unreadable(why) | PageError::Unavailable(why) | PageError::Refused(why)) =
+            error;
+        why
+    }
+}
+
 impl Paging {
     pub fn new(records_max: u64) -> Paging {
         Paging {
@@ -47,9 +66,10 @@ impl Paging {
 }
 
 impl<E: RaftRuntime> Replica<E> {
-    /// The setting `event_records_max`, once every member can read pages.
-    pub(crate) fn records_max(&self) -> Option<u64> {
-        self.may_log(ProtocolLevel::V17).then_some(self.0.paging.records_max)
+    /// The records that may stay in memory: the setting `event_records_max`, or what the memory allows.
+    pub(crate) fn records_max(&self) -> u64 {
+        let most = self.0.paging.records_max.min(self.records_that_fit());
+        if self.lacks_memory().is_some() { most / 4 } else { most }
     }
 
     pub(crate) fn page_counts(&self) -> PageCounts {
@@ -61,41 +81,74 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// Loads the page that has this event, if it is sealed. The code `storage_failed` says that its records
-    /// cannot be read.
+    /// The page that has this event and the bytes of its records, if it is sealed.
+    async fn stored_records(
+        &self,
+        channel: ChannelId,
+        seq: Seq,
+    ) -> Result<Option<(Page, Bytes)>, PageError> {
+        let find = || {
+            self.read(|machine| {
+                let found = machine.channel(channel)?;
+                Some((found.sealed_at(seq)?.page.clone(), found.name().clone()))
+            })
+        };
+        let Some((page, name)) = find() else { return Ok(None) };
+        let cause = match self.payloads(vec![page.id]).await.remove(0) {
+            Ok(payload) => return Ok(Some((page, payload.event.body()))),
+            Err(cause) => cause,
+        };
+        let is_lost = self.lost_payloads(vec![page.id]).await.is_some_and(|lost| !lost.is_empty());
+        // The page may have ended meanwhile, and its file be gone.
+        if find().is_none_or(|(now, _)| now.id != page.id) {
+            return Ok(None);
+        }
+        self.0.paging.unreadable.fetch_add(1, Ordering::Relaxed);
+        let message = format!(
+            "events {} to {} of channel '{name}' cannot be found on disk: {cause}",
+            page.range.first, page.range.last
+        );
+        error!("{message}");
+        let why = Rejection::new(Code::StorageFailed, message)
+            .hint("`aqueduct status` shows the damage; see docs/operate/damage.md");
+        Err(if is_lost { PageError::Unreadable(why) } else { PageError::Unavailable(why) })
+    }
+
+    /// The id and the verified records of the page that has this event, if it is sealed.
+    pub(crate) async fn read_page(
+        &self,
+        channel: ChannelId,
+        seq: Seq,
+    ) -> Result<Option<(PayloadKey, PageRecords)>, PageError> {
+        let Some((page, bytes)) = self.stored_records(channel, seq).boxed().await? else {
+            return Ok(None);
+        };
+        let id = page.id;
+        let records = self.env().blocking(move || page.decode(&bytes)).boxed().await.flatten();
+        let wrong = || {
+            Rejection::new(
+                Code::StorageFailed,
+                format!("the records under {id} are not those of their page"),
+            )
+        };
+        Ok(Some((id, records.ok_or_else(|| PageError::Unavailable(wrong()))?)))
+    }
+
+    /// Loads the page that has this event, if it is sealed.
     pub(crate) fn load_page(
         &self,
         channel: ChannelId,
         seq: Seq,
-    ) -> BoxFuture<'_, Result<(), Rejection>> {
-        let find = move || {
-            self.read(|machine| {
-                let found = machine.channel(channel)?;
-                let page = &found.sealed_at(seq)?.page;
-                Some((page.id, page.range, found.name().clone()))
-            })
-        };
+    ) -> BoxFuture<'_, Result<(), PageError>> {
         let load = async move {
             let _turn = self.0.paging.loads.acquire().await;
-            let Some((id, range, name)) = find() else { return Ok(()) };
-            let records = match self.payloads(vec![id]).await.remove(0) {
-                Ok(payload) => payload.event.body(),
-                // The page has ended meanwhile, and its file may be gone.
-                Err(_) if find().is_none_or(|(now, ..)| now != id) => return Ok(()),
-                Err(cause) => {
-                    self.0.paging.unreadable.fetch_add(1, Ordering::Relaxed);
-                    let (first, last) = (range.first, range.last);
-                    let message = format!(
-                        "events {first} to {last} of channel '{name}' cannot be found on disk: {cause}"
-                    );
-                    error!("{message}");
-                    return Err(Rejection::new(Code::StorageFailed, message)
-                        .hint("`aqueduct status` shows the damage; see docs/operate/damage.md"));
-                }
+            let Some((page, records)) = self.stored_records(channel, seq).await? else {
+                return Ok(());
             };
-            let command = Command::LoadPage { channel, first: range.first, records };
-            if let Reply::Rejected(why) = self.execute(SourceId::Pages.into(), command).await? {
-                return Err(why);
+            let command = Command::LoadPage { channel, first: page.range.first, records };
+            let reply = self.execute(SourceId::Pages.into(), command).await;
+            if let Reply::Rejected(why) = reply.map_err(|error| PageError::Refused(error.into()))? {
+                return Err(PageError::Refused(why));
             }
             self.0.paging.loaded.fetch_add(1, Ordering::Relaxed);
             Ok(())
@@ -116,10 +169,10 @@ impl<E: RaftRuntime> Replica<E> {
         };
         let replica = self.clone();
         self.env().spawn(async move {
-            // A page is sealed again if too many are loaded. The machine then refuses the command for now.
-            for _ in 0..limits::LOADED_PAGES_MAX {
+            // A page is sealed again if too many are loaded, but keeps the records of its dead letters.
+            for _ in 0..limits::JOBS_PER_REQUEST_MAX {
                 if let Err(why) = replica.load_page(needed.0, needed.1).await {
-                    return done(Ok(Reply::Rejected(why)));
+                    return done(Ok(Reply::Rejected(why.into())));
                 }
                 match replica.read(|machine| machine.page_needed_by(&command)) {
                     Some(next) => needed = next,

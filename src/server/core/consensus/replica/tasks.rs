@@ -54,11 +54,8 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Removes deleted events from the node's files, unless `within` is zero.
     pub(super) fn spawn_eraser(&self, within: std::time::Duration) {
-        let Inner { raft, shared, env, .. } = &*self.0;
         if !within.is_zero() {
-            let eraser =
-                Eraser { raft: raft.clone(), shared: shared.clone(), within, env: env.clone() };
-            self.run_until_stopped(eraser.run());
+            self.run_until_stopped(Eraser { replica: self.clone(), within }.run());
         }
     }
 
@@ -82,6 +79,7 @@ impl<E: RaftRuntime> Replica<E> {
             env: self.0.env.clone(),
         };
         self.run_until_stopped(monitor.run());
+        self.run_until_stopped(self.clone().end_pages_while_short(self.0.space.clone()));
     }
 
     pub(super) fn stop_when_log_fails(&self) {

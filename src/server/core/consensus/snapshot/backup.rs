@@ -1,10 +1,14 @@
-//! Provides the snapshot for a backup, which covers everything acknowledged before the request.
+//! Provides the snapshot for a backup, which covers everything acknowledged before the request, and
+//! lacks everything that was removed before it.
 
 use std::time::Duration;
 
-use crate::core::machine::Machine;
-use crate::core::storage::Pinned;
+use crate::core::machine::{Channel, Machine, ProtocolLevel};
+use crate::core::storage::events::page_of;
+use crate::core::storage::{Pinned, StorageError};
+use crate::support::log::warn;
 use crate::support::planted::{Bug, planted};
+use crate::types::Name;
 
 use crate::core::consensus::error::ProposeError;
 use crate::core::consensus::raft::config::RaftRuntime;
@@ -19,13 +23,19 @@ impl<E: RaftRuntime> Replica<E> {
     /// caller sets any timeout.
     pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
         let store = self.shared().payloads.store.clone();
-        let is_enough = |last| {
-            if planted(Bug::BackupOfBefore) {
-                return true;
-            }
-            last >= index
-        };
         let pinned = async {
+            while self.read(Machine::applied) < index {
+                self.env().sleep(CHECK_EVERY).await;
+            }
+            // Without a leader the pages stay, and a backup with more than it needs is better than none.
+            if !self.end_incomplete_pages().await {
+                warn!(
+                    "this backup may have removed events, because no leader has rewritten their pages"
+                );
+            }
+            let may_have_pages = self.read(|machine| machine.level() >= ProtocolLevel::V17);
+            let index = if may_have_pages { self.read(Machine::applied) } else { index };
+            let is_enough = |last| last >= index || planted(Bug::BackupOfBefore);
             loop {
                 if store.current().is_some_and(|current| is_enough(current.last.index))
                     && let Some(pinned) = store.pin()
@@ -37,9 +47,7 @@ impl<E: RaftRuntime> Replica<E> {
                     return Err(ProposeError::NoRoom(lack.into()));
                 }
                 // Triggering has no effect on a build in progress.
-                if self.read(Machine::applied) >= index
-                    && self.raft().trigger().snapshot().await.is_err()
-                {
+                if self.raft().trigger().snapshot().await.is_err() {
                     return Err(ProposeError::ShuttingDown);
                 }
                 self.env().sleep(CHECK_EVERY).await;
@@ -49,5 +57,23 @@ impl<E: RaftRuntime> Replica<E> {
             () = self.stopped() => Err(ProposeError::ShuttingDown),
             pinned = pinned => pinned,
         }
+    }
+
+    /// A channel that retains an event of the damage at which a backup has failed, if one is known yet.
+    pub(crate) fn damaged_channel(&self, error: &StorageError) -> Option<Name> {
+        let suspects = self.shared().payloads.store.damage().peek().suspects;
+        let known = suspects.iter().flat_map(|(name, file)| [page_of(name), file.first]);
+        let mut keys: std::collections::BTreeSet<_> = known.flatten().collect();
+        if let StorageError::CorruptEvent { key, .. } = error {
+            keys.insert(*key);
+        }
+        let machine = self.read(Machine::clone);
+        let of_page = machine
+            .pages()
+            .find(|(_, page)| keys.contains(&page.id))
+            .and_then(|(id, _)| machine.channel(id));
+        let has_event =
+            |channel: &&Channel| channel.slots_from(0).any(|(_, slot)| keys.contains(&slot.key()));
+        of_page.or_else(|| machine.channels().find(has_event)).map(|channel| channel.name().clone())
     }
 }

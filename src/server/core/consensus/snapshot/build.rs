@@ -16,9 +16,10 @@ use crate::core::storage::{
     EventStore, Keys, Pinned, Received, SnapshotInfo, SnapshotWriter, StorageError,
 };
 use crate::support::planted::{Bug, planted};
-use crate::types::{PayloadKey, limits};
+use crate::types::limits;
 
 use super::pages::add_pages;
+use super::survivors;
 use crate::core::consensus::payload::lookup::PayloadError;
 use crate::core::consensus::raft::config::{
     RaftLeaderId, RaftLogId, RaftMembership, RaftRuntime, SnapshotMeta, StoredMembership, Types,
@@ -26,8 +27,6 @@ use crate::core::consensus::raft::config::{
 use crate::core::consensus::raft::entry::entry_id;
 use crate::core::consensus::shared_state::SharedState;
 
-/// Keys whose payloads are read together while relocating.
-const RELOCATE_KEYS: usize = 1024;
 /// Pause before retrying a snapshot that failed for lack of space.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -290,36 +289,29 @@ fn add_payloads(
         live = Keys::union([&live, &unfiled.keys]);
     }
     writer.take_over(&shared.payloads.spill, &live).map_err(io::Error::other)?;
-    let missing = writer.missing(&live);
-    let mut rest = missing.iter();
+    let mut missing = writer.missing(&live);
     if planted(Bug::RelocationSkipsOne) {
-        rest.next();
+        missing = missing.iter().skip(1).collect();
     }
     // An event that the current snapshot covers and no segment has is in a page file: it has outlived its
     // page, or shares a payload with it. That file stays if the event is damaged, or there is no room to copy it.
     let covered = shared.payloads.store.current().map(|current| current.last.index);
-    let is_in_page = |key: &PayloadKey| Some(key.index) <= covered;
-    let is_short = shared.is_disk_short() || shared.snapshot_lacks_space();
-    let mut left_in_pages = Vec::new();
-    loop {
-        let mut keys: Vec<PayloadKey> = rest.by_ref().take(RELOCATE_KEYS).collect();
-        if keys.is_empty() {
-            break;
-        }
-        if planted(Bug::PageFileServesAll) {
-            keys.retain(|key| !is_in_page(key));
-        }
-        left_in_pages.extend(keys.extract_if(.., |key| is_short && is_in_page(key)));
+    let in_pages: Keys = missing.iter().take_while(|key| Some(key.index) <= covered).collect();
+    let left =
+        in_pages.minus(&survivors::to_copy(&in_pages, writer, shared).map_err(io::Error::other)?);
+    let skipped = if planted(Bug::PageFileServesAll) { &in_pages } else { &left };
+    let mut damaged = Keys::default();
+    for keys in missing.minus(skipped).batches() {
         for (key, payload) in keys.iter().zip(shared.payloads.read(&keys)) {
             match payload {
                 Ok(payload) => writer.relocate(*key, payload).map_err(io::Error::other)?,
-                Err(PayloadError::Unreadable { .. }) if is_in_page(key) => left_in_pages.push(*key),
+                Err(error) if error.is_failed_read() && in_pages.contains(*key) => {
+                    damaged.push(*key)
+                }
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
     }
-    if !left_in_pages.is_empty() {
-        writer.keep_pages_with(&left_in_pages.into_iter().collect());
-    }
+    writer.keep_files_with(&Keys::union([&left, &damaged]));
     Ok((live, unfiled.has_more))
 }

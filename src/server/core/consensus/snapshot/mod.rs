@@ -3,9 +3,11 @@
 pub mod backup;
 pub mod build;
 pub mod erasure;
+mod incomplete_pages;
 pub mod marks;
 pub mod pages;
 pub mod policy;
 pub mod receive;
 pub mod send;
+mod survivors;
 pub mod transfers;

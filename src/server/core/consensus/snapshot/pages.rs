@@ -3,6 +3,7 @@
 //! A page without files is not lost: the snapshot then holds its payloads in segments, like those of any other
 //! event, and the next one tries again.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use crate::core::consensus::shared_state::SharedState;
@@ -21,6 +22,11 @@ pub(super) struct Unfiled {
     pub keys: Keys,
     /// Whether one of them was left only because enough had been written.
     pub has_more: bool,
+}
+
+/// The ids of the pages that have not ended.
+pub(super) fn live_pages(machine: &Machine) -> BTreeSet<PayloadKey> {
+    machine.pages().map(|(_, page)| page.id).collect()
 }
 
 /// The keys of the events in a page's records.

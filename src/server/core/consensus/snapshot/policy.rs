@@ -7,17 +7,20 @@
 //! The older snapshot's data thus stays until two more snapshots are built, which may never happen
 //! after a large backlog was consumed. An idle node therefore builds them anyway if that frees
 //! enough space; with no new entries, it copies the last snapshot. A node whose disk is short does
-//! not wait to be idle and accepts a smaller gain, because an early snapshot is a small one.
+//! not wait to be idle and accepts a smaller gain, because an early snapshot is a small one. Nor does a node
+//! wait that needs the snapshots for its memory, or to leave a damaged file.
 //!
 //! The log after a snapshot that is being sent is also kept, up to a limit. Otherwise the follower
 //! would need another snapshot as soon as this one arrived.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::errors::Fatal as RaftFatal;
 
 use super::build::oldest_retained;
+use super::pages::live_pages;
 use crate::core::consensus::raft::config::{RaftRuntime, Types};
 use crate::core::consensus::raft::instance::Raft;
 use crate::core::consensus::shared_state::SharedState;
@@ -51,9 +54,14 @@ pub(crate) struct SnapshotScheduler<E: RaftRuntime> {
 }
 
 /// The figures of the last check, and the time until the next.
+#[derive(Default)]
 struct LastCheck {
     applied_bytes: u64,
     wasted_bytes: u64,
+    /// The most bytes that were retained since `removed_at`.
+    peak_bytes: u64,
+    /// The index by which many events had last been removed.
+    removed_at: u64,
     again_in: Duration,
 }
 
@@ -61,7 +69,12 @@ impl<E: RaftRuntime> SnapshotScheduler<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let applied_bytes = self.shared.applied_bytes();
-        let mut last_check = LastCheck { applied_bytes, wasted_bytes: 0, again_in: TIDY_EVERY };
+        let mut last_check = LastCheck {
+            applied_bytes,
+            peak_bytes: self.shared.payloads.store.bytes(),
+            again_in: TIDY_EVERY,
+            ..LastCheck::default()
+        };
         let mut leftovers = self.shared.payloads.store.leftovers();
         loop {
             let due = self.shared.is_due();
@@ -97,31 +110,53 @@ impl<E: RaftRuntime> SnapshotScheduler<E> {
         Ok(())
     }
 
-    async fn tidy(&self, last_check: &mut LastCheck) -> Result<(), Fatal<E>> {
-        let (bytes, wasted) = (self.shared.applied_bytes(), self.shared.wasted_bytes());
-        let fresh = bytes - std::mem::replace(&mut last_check.applied_bytes, bytes);
-        let quiet = fresh <= QUIET_BYTES_PER_S * last_check.again_in.as_secs();
-        let gained = wasted < std::mem::replace(&mut last_check.wasted_bytes, wasted);
-        let (every, every_max, worth) = match self.shared.is_disk_short() {
-            true => (SHORT_DISK_EVERY, SHORT_DISK_EVERY_MAX, self.waste_max / SHORT_DISK_DIVISOR),
-            false => (TIDY_EVERY, TIDY_EVERY_MAX, self.waste_max),
+    /// Whether snapshots would free enough. Sets the time of the next check.
+    fn is_worth_tidying(&self, last_check: &mut LastCheck) -> bool {
+        let store = &self.shared.payloads.store;
+        let covered = oldest_retained(store).unwrap_or(0);
+        let is_short = self.shared.is_disk_short();
+        let is_wanted = covered < self.shared.wanted_index.load(Ordering::Relaxed);
+        let (every, every_max, worth) = if is_short || is_wanted {
+            (SHORT_DISK_EVERY, SHORT_DISK_EVERY_MAX, self.waste_max / SHORT_DISK_DIVISOR)
+        } else {
+            (TIDY_EVERY, TIDY_EVERY_MAX, self.waste_max)
         };
-        if !(quiet || self.shared.is_disk_short()) || wasted <= worth {
-            last_check.again_in = every;
+        // The estimate of waste does not show a removal beside much that is retained.
+        let needed = self.shared.needed_bytes();
+        last_check.peak_bytes = last_check.peak_bytes.max(needed);
+        if last_check.peak_bytes - needed > worth {
+            last_check.peak_bytes = needed;
+            last_check.removed_at = self.shared.read().applied();
+        }
+        let pages = live_pages(&self.shared.read());
+        let wasted = self.shared.wasted_bytes() + store.page_bytes(&|page| !pages.contains(&page));
+        let bytes = self.shared.applied_bytes();
+        let fresh = bytes - std::mem::replace(&mut last_check.applied_bytes, bytes);
+        let is_quiet = fresh <= QUIET_BYTES_PER_S * last_check.again_in.as_secs();
+        let has_gained = wasted < std::mem::replace(&mut last_check.wasted_bytes, wasted);
+        let has_waste = wasted > worth || covered < last_check.removed_at;
+        let is_worth = is_wanted || (has_waste && (is_quiet || is_short));
+        last_check.again_in =
+            if has_gained || !is_worth { every } else { every_max.min(last_check.again_in * 2) };
+        is_worth
+    }
+
+    async fn tidy(&self, last_check: &mut LastCheck) -> Result<(), Fatal<E>> {
+        if !self.is_worth_tidying(last_check) {
             return Ok(());
         }
-        last_check.again_in = if gained { every } else { every_max.min(last_check.again_in * 2) };
-        let (store, applied) = (self.shared.payloads.store.clone(), self.shared.read().applied());
-        if store.current().is_none_or(|current| current.last.index < applied) {
+        let store = self.shared.payloads.store.clone();
+        let applied = self.shared.read().applied();
+        let are_alike = store.are_snapshots_alike();
+        if store.current().is_none_or(|current| current.last.index < applied)
+            || (are_alike && self.shared.has_survivors_left.load(Ordering::Relaxed))
+        {
             return self.raft.trigger().snapshot().await;
         }
-        if oldest_retained(&store) == Some(applied) {
-            // Entries may have been kept for a slow member.
-            return self.purge().await;
-        }
-        if let Some(Err(error)) = self.env.blocking(move || store.double()).await {
+        if !are_alike && let Some(Err(error)) = self.env.blocking(move || store.double()).await {
             warn!(%error, "compaction failed: disk space will be freed later");
         }
+        // Entries may also have been kept for a slow member.
         self.purge().await
     }
 }

@@ -229,9 +229,10 @@ async fn an_unreadable_payload_is_told_or_tried_again_and_the_rest_goes_on() {
     supplier.publish(lane, 1, &["a", "b", "c"]).await;
     node.cluster.damage(2, true);
     volatile.subscribe(Start::All, push(10)).await;
-    assert_eq!(bodies(&volatile.deliveries(2).await), ["a", "c"]);
+    assert_eq!(bodies(&volatile.deliveries(1).await), ["a"]);
     let ServerMessage::Gap(gap) = volatile.hear().await else { panic!() };
     assert_eq!(gap.missed, SeqRange::one(2));
+    assert_eq!(bodies(&volatile.deliveries(1).await), ["c"]);
 
     let proxy = durable.attach(Qos::default(), push(10)).await;
     assert_eq!(bodies(&durable.deliveries(2).await), ["a", "c"]);

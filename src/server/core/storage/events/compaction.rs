@@ -1,10 +1,12 @@
 //! Compaction: reclaims the space of events that no retained snapshot needs.
 //!
 //! A segment without needed events is dropped. A segment in which less than half of the bytes are
-//! needed (`Segment::is_sparse`) is rewritten, so each copy frees more than it takes. The space is
+//! needed (`Segment::is_sparse`) is rewritten, so each copy frees more than it takes. A short disk
+//! accepts a smaller gain. The space is
 //! freed only at the commit, so on a nearly full disk compaction works in passes, each using the
 //! space that the previous one freed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::keys::Keys;
@@ -15,7 +17,15 @@ use super::writer::SegmentWriter;
 use crate::core::storage::error::StorageError;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
-use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
+use crate::types::{Payload, PayloadKey};
+
+/// The events of a channel are written apart from others if they have at least this size.
+pub(crate) const APART_BYTES_MIN: u64 = 1 << 20;
+
+/// Whether it is worth copying the live part of a file on a short disk.
+pub(crate) fn is_wasteful(live: u64, all: u64) -> bool {
+    live.saturating_mul(4) <= all.saturating_mul(3)
+}
 
 /// Compacts a state and commits it.
 pub(super) struct Compaction<'a> {
@@ -28,12 +38,14 @@ pub(super) struct Compaction<'a> {
     pub last: u64,
     /// The names of the segments that are rewritten even if most of their bytes are needed.
     pub forced: &'a [String],
+    /// The keys of the channels whose events in those segments are written apart.
+    pub channels: &'a [Keys],
 }
 
 /// The result of one compaction pass.
 struct Pass {
     segments: Vec<Arc<Segment>>,
-    /// Whether the pass made progress but lacked the space to finish.
+    /// Whether the pass lacked the space to finish.
     needs_another: bool,
 }
 
@@ -43,9 +55,7 @@ impl Compaction<'_> {
         let (store, State { current, previous, mut segments }) = (self.orphans.store(), state);
         loop {
             let (free, kept) = (store.free_bytes()?, self.orphans.count());
-            // Leave half of the spare space to concurrent writers.
-            let budget = free.saturating_sub(SNAPSHOT_FREE_BYTES_MIN) / 2;
-            let pass = match self.pass(&segments, budget) {
+            let pass = match self.pass(&segments, store.spare_bytes()?) {
                 Err(error) if error.is_full() => {
                     info!(%error, "not enough disk space to compact segments");
                     self.orphans.discard_after(kept)?;
@@ -63,10 +73,11 @@ impl Compaction<'_> {
         }
     }
 
-    /// Runs one pass. It starts no further copy once `budget` bytes are copied.
+    /// Runs one pass. It copies at most `budget` bytes.
     fn pass(&self, segments: &[Arc<Segment>], budget: u64) -> Result<Pass, StorageError> {
         let disk = self.orphans.store().disk();
         let mut rewriter = SegmentWriter::new(self.orphans.clone());
+        let mut to_sort = BTreeMap::new();
         let (mut kept, mut copied, mut needs_another) = (Vec::new(), 0, false);
         for segment in segments {
             let mut is_incoming = segment.is_beyond(self.last);
@@ -84,16 +95,71 @@ impl Compaction<'_> {
                 }
                 continue;
             }
-            let is_sparse =
-                self.forced.contains(&segment.info.file.name) || segment.is_sparse(disk, &living);
-            if is_sparse && copied < budget && rewriter.copy(segment, &living)? {
-                copied += segment.live_bytes(disk, &living);
+            let is_forced = self.forced.contains(&segment.info.file.name);
+            let bytes = segment.live_bytes(disk, &living);
+            let is_due = is_forced
+                || segment.is_sparse(disk, &living)
+                || (self.orphans.store().is_short() && is_wasteful(bytes, segment.info.file.len));
+            // One segment may exceed a tiny budget, or a nearly full disk would free nothing.
+            let fits = is_due
+                && budget > 0
+                && (copied + bytes <= budget
+                    || (copied == 0 && bytes <= self.orphans.store().free_bytes()? / 4));
+            if fits && let Some(events) = self.read(segment, &living)? {
+                copied += bytes;
+                if is_forced {
+                    to_sort.extend(events);
+                } else {
+                    events.into_iter().try_for_each(|(key, payload)| rewriter.put(key, payload))?;
+                }
                 continue;
             }
-            needs_another |= is_sparse && copied >= budget && copied > 0;
+            needs_another |= is_due && !fits;
             kept.push(segment.clone());
         }
+        kept.extend(self.write_apart(&mut to_sort)?);
+        to_sort.into_iter().try_for_each(|(key, payload)| rewriter.put(key, payload))?;
         kept.extend(rewriter.finish()?);
         Ok(Pass { segments: kept, needs_another })
+    }
+
+    /// The `living` events of a segment. `None` if one is damaged; the segment must then be kept.
+    fn read(
+        &self,
+        segment: &Arc<Segment>,
+        living: &Keys,
+    ) -> Result<Option<Vec<(PayloadKey, Payload)>>, StorageError> {
+        let keys: Vec<PayloadKey> = living.iter().collect();
+        let mut events = Vec::new();
+        for (key, found) in
+            keys.iter().zip(self.orphans.store().read_in(std::slice::from_ref(segment), &keys))
+        {
+            match found {
+                Ok(payload) => events.extend(payload.map(|payload| (*key, payload))),
+                Err(StorageError::CorruptEvent { .. }) => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Some(events))
+    }
+
+    /// Moves the events of each channel that has enough into segments of their own. A payload that
+    /// channels share goes with the first of them.
+    fn write_apart(
+        &self,
+        events: &mut BTreeMap<PayloadKey, Payload>,
+    ) -> Result<Vec<Arc<Segment>>, StorageError> {
+        let all: Keys = events.keys().copied().collect();
+        let mut segments = Vec::new();
+        for keys in self.channels.iter().map(|channel| all.both(channel)) {
+            let sizes = keys.iter().filter_map(|key| Some(events.get(&key)?.event.len() as u64));
+            if sizes.sum::<u64>() >= APART_BYTES_MIN {
+                let mut writer = SegmentWriter::new(self.orphans.clone());
+                let mut own = keys.iter().filter_map(|key| events.remove_entry(&key));
+                own.try_for_each(|(key, payload)| writer.put(key, payload))?;
+                segments.extend(writer.finish()?);
+            }
+        }
+        Ok(segments)
     }
 }

@@ -18,8 +18,9 @@ impl EventStore {
         Ok(with_dead.map(|segment| segment.info.file.name.clone()).collect())
     }
 
-    /// Rewrites these segments without their dead events, as far as the disk has room.
-    pub(crate) fn rewrite(&self, names: &[String]) -> Result<(), StorageError> {
+    /// Rewrites these segments without their dead events, as far as the disk has room. The keys of each of
+    /// the `channels` are kept together.
+    pub(crate) fn rewrite(&self, names: &[String], channels: &[Keys]) -> Result<(), StorageError> {
         let orphans = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let old = self.state();
@@ -33,7 +34,8 @@ impl EventStore {
             previous: old.previous.clone(),
             segments: old.segments.clone(),
         };
-        Compaction { orphans: &orphans, needed: &needed, last, forced: names }.commit(state)
+        Compaction { orphans: &orphans, needed: &needed, last, forced: names, channels }
+            .commit(state)
     }
 
     /// Whether these segments have left the disk, and all else that is no longer live.

@@ -89,6 +89,28 @@ impl Keys {
         self.0.is_empty()
     }
 
+    /// The keys, in ascending batches to be read together. A batch comes from few entries, whose size is limited.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = Vec<PayloadKey>> + '_ {
+        const KEYS_MAX: usize = 1024;
+        const ENTRIES_MAX: usize = 8;
+        let mut keys = self.iter().peekable();
+        std::iter::from_fn(move || {
+            let mut batch = Vec::new();
+            for _ in 0..ENTRIES_MAX {
+                let Some(index) = keys.peek().map(|key| key.index) else { break };
+                let room = KEYS_MAX - batch.len();
+                batch.extend(
+                    std::iter::from_fn(|| keys.next_if(|key| key.index == index)).take(room),
+                );
+            }
+            (!batch.is_empty()).then_some(batch)
+        })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of_val(&self.0[..])
+    }
+
     /// The least key.
     pub fn first(&self) -> Option<PayloadKey> {
         self.0.first().map(Run::start)

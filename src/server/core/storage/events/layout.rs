@@ -147,6 +147,13 @@ impl Layout {
         Layout { blocks, places, before }
     }
 
+    /// About the memory that it takes.
+    pub fn memory_bytes(&self) -> usize {
+        size_of_val(&self.blocks[..])
+            + size_of_val(&self.places.blocks[..])
+            + size_of_val(&self.before[..])
+    }
+
     /// The number of a key's block, if it is one of `keys`.
     fn number_of(&self, key: PayloadKey, keys: &Keys) -> Option<usize> {
         match self.places.is_empty() {

@@ -48,10 +48,11 @@ mod tests;
 mod writer;
 
 pub(crate) use backup::BackupFiles;
+pub(crate) use compaction::{APART_BYTES_MIN, is_wasteful};
 pub use damage::Damage;
 pub use files::{DIR as EVENTS_DIR, FileInfo, is_snapshot};
 pub use keys::Keys;
-pub(crate) use pages::PageFile;
+pub(crate) use pages::{PageFile, page_of};
 pub use pinned::Pinned;
 pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
 pub use salvage::{Salvaged, SegmentSummary, salvage};

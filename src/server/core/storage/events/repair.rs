@@ -225,7 +225,7 @@ impl EventStore {
         Ok(Vec::new())
     }
 
-    /// Records that a repair lacks copies, so that no reader waits for it.
+    /// Records that a repair lacks copies.
     pub(super) fn repair_failed(&self, name: &str) {
         self.set_damage(|damage| {
             damage.suspects.entry(name.into()).and_modify(|suspect| suspect.repair_failed = true);

@@ -181,6 +181,11 @@ impl Segment {
         measured.1
     }
 
+    /// About the memory that it takes.
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Segment>() + self.keys.memory_bytes() + self.layout.memory_bytes()
+    }
+
     /// Whether the segment holds events of entries after `index`.
     pub fn is_beyond(&self, index: u64) -> bool {
         self.keys.last().is_some_and(|key| key.index > index)

@@ -1,7 +1,7 @@
 //! The handle to the event store: its live files, and the atomic commit that changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -45,6 +45,7 @@ struct Inner {
     /// A read buffer, kept for the next reader.
     buffer: Mutex<Vec<u8>>,
     page_indexes: PageIndexes,
+    is_short: AtomicBool,
     /// Keeps the directory locked until the last handle is dropped. Background work may outlive its
     /// node, and must not touch the files of the next one.
     directory: OnceLock<Arc<DirLock>>,
@@ -122,7 +123,12 @@ impl EventStore {
         let used = names.iter().filter_map(|name| files::number(name)).max();
         let next = AtomicU64::new(manifest.next.max(used.map_or(0, |number| number + 1)));
         let state = open_state(&*disk, manifest, floor)?;
-        Ok(EventStore::new(disk, node, next, state))
+        let store = EventStore::new(disk, node, next, state);
+        let present: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+        for file in store.state().page_files().filter(|file| !present.contains(file.name())) {
+            store.suspect(file.name());
+        }
+        Ok(store)
     }
 
     /// Creates a store for inspection, which must not be changed.
@@ -147,6 +153,7 @@ impl EventStore {
             damage_seen,
             buffer: Mutex::default(),
             page_indexes: PageIndexes::default(),
+            is_short: AtomicBool::new(false),
             directory: OnceLock::new(),
         }))
     }
@@ -175,6 +182,24 @@ impl EventStore {
     /// The previous snapshot. The log must reach back to its last entry.
     pub fn previous(&self) -> Option<SnapshotInfo> {
         self.state().previous.as_ref().map(|snapshot| snapshot.info.clone())
+    }
+
+    /// Whether the previous snapshot needs nothing that the newest does not.
+    pub(crate) fn are_snapshots_alike(&self) -> bool {
+        let state = self.state();
+        let both = state.current.as_ref().zip(state.previous.as_ref());
+        both.is_some_and(|(new, old)| {
+            new.info.last.index == old.info.last.index && new.pages == old.pages
+        })
+    }
+
+    /// Whether the disk is short, so that a smaller gain is worth copying events.
+    pub(crate) fn is_short(&self) -> bool {
+        self.0.is_short.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_short(&self, is_short: bool) {
+        self.0.is_short.store(is_short, Ordering::Relaxed);
     }
 
     /// Reads and verifies the state machine bytes of a retained snapshot.
@@ -306,6 +331,13 @@ impl EventStore {
 
     pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {
         self.disk().free_bytes().map_err(StorageError::io("reading the free disk space"))
+    }
+
+    /// The bytes that may be copied in order to free more. Concurrent writers get half of the space beyond
+    /// the reserve. A little of that is used too, or a few events could keep a disk full for ever.
+    pub(crate) fn spare_bytes(&self) -> Result<u64, StorageError> {
+        let free = self.free_bytes()?;
+        Ok((free.saturating_sub(SNAPSHOT_FREE_BYTES_MIN) / 2).max(free / 16))
     }
 
     /// Fails with [`StorageError::Full`] if free space is below the reserve for the log.

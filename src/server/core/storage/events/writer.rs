@@ -86,7 +86,7 @@ impl SnapshotWriter {
     /// state machine, and `live` the payloads that it still needs. Durable on return.
     ///
     /// If the store has a snapshot at least as new by now, returns that one instead. The exception
-    /// is an equally new one while a retained snapshot is suspect, or if this one has new page files.
+    /// is an equally new one while a retained snapshot is suspect, or if this one has other page files.
     pub fn finish(
         mut self,
         meta: Bytes,
@@ -100,10 +100,11 @@ impl SnapshotWriter {
         let suspects = store.damage().peek().suspects;
         let is_intact = |snapshot: &&Arc<Snapshot>| !suspects.contains_key(&snapshot.file.name);
         let retained = || old.current.iter().chain(&old.previous);
+        let pages = PageFiles::new(std::mem::take(&mut self.pages));
         if let Some(current) = &old.current {
             let newest = current.info.last.index;
             let is_as_good =
-                self.page_pins.is_empty() && retained().all(|snapshot| is_intact(&snapshot));
+                pages == current.pages && retained().all(|snapshot| is_intact(&snapshot));
             if newest > last.index || newest == last.index && is_as_good {
                 return Ok(current.info.clone());
             }
@@ -123,11 +124,15 @@ impl SnapshotWriter {
         }
         let needed = Keys::union(before.into_iter().chain([&held]));
         let name = self.orphans.snapshot_name();
-        let pages = PageFiles::new(std::mem::take(&mut self.pages));
         let snapshot = Snapshot::write(store.disk(), name, (last, meta, held, pages), &machine)?;
         let info = snapshot.info.clone();
-        let compaction =
-            Compaction { orphans: &self.orphans, needed: &needed, last: last.index, forced: &[] };
+        let compaction = Compaction {
+            orphans: &self.orphans,
+            needed: &needed,
+            last: last.index,
+            forced: &[],
+            channels: &[],
+        };
         compaction.commit(State { current: Some(Arc::new(snapshot)), previous, segments })?;
         Ok(info)
     }
@@ -158,7 +163,8 @@ impl EventStore {
         let (last, segments) = (current.info.last.index, old.segments.clone());
         let state =
             State { current: Some(Arc::new(copy)), previous: old.current.clone(), segments };
-        Compaction { orphans: &orphans, needed: &current.held, last, forced: &[] }.commit(state)
+        Compaction { orphans: &orphans, needed: &current.held, last, forced: &[], channels: &[] }
+            .commit(state)
     }
 }
 
@@ -209,22 +215,6 @@ impl SegmentWriter {
         let disk = self.orphans.store().disk();
         let begin = || Draft::begin(disk, self.orphans.segment_name(), files::write_at);
         self.draft.take().map_or_else(begin, Ok)
-    }
-
-    /// Copies the `living` events of a segment. Returns false if one is damaged; the segment must
-    /// then be kept.
-    pub fn copy(&mut self, segment: &Arc<Segment>, living: &Keys) -> Result<bool, StorageError> {
-        let keys: Vec<PayloadKey> = living.iter().collect();
-        let mut copies = Vec::new();
-        for found in self.orphans.store().read_in(std::slice::from_ref(segment), &keys) {
-            match found {
-                Ok(payload) => copies.extend(payload),
-                Err(StorageError::CorruptEvent { .. }) => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-        keys.into_iter().zip(copies).try_for_each(|(key, payload)| self.put(key, payload))?;
-        Ok(true)
     }
 
     fn cut(&mut self) -> Result<(), StorageError> {

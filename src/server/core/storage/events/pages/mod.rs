@@ -13,7 +13,7 @@ mod write;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::SegmentInfo;
-use super::store::State;
+use super::store::{EventStore, State};
 use crate::types::PayloadKey;
 
 pub(super) use read::PageIndexes;
@@ -103,12 +103,23 @@ impl State {
     }
 }
 
+impl EventStore {
+    /// The size of the live files of some pages.
+    pub(crate) fn page_bytes(&self, counts: &dyn Fn(PayloadKey) -> bool) -> u64 {
+        self.state()
+            .page_files()
+            .filter(|file| counts(file.page))
+            .map(|file| file.info.file.len)
+            .sum()
+    }
+}
+
 fn name_of(page: PayloadKey, part: usize, crc: u32) -> String {
     format!("page-{:016x}-{:08x}-{part:04x}-{crc:08x}", page.index, page.position)
 }
 
 /// The page of a file, if the name is that of a whole page file.
-pub(super) fn page_of(name: &str) -> Option<PayloadKey> {
+pub(crate) fn page_of(name: &str) -> Option<PayloadKey> {
     let mut fields = name.strip_prefix("page-")?.split('-');
     let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
     let page = PayloadKey { index: next()?, position: next()?.try_into().ok()? };

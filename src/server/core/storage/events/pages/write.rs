@@ -14,8 +14,26 @@ use crate::core::storage::error::StorageError;
 use crate::types::limits::{SEGMENT_BYTES_TARGET, SNAPSHOT_FREE_BYTES_MIN};
 use crate::types::{Payload, PayloadKey};
 
-/// The keys whose payloads are read together.
-const READ_KEYS: usize = 256;
+/// A file of a page that has ended, and the events in it that are still needed.
+pub(crate) struct EndedFile {
+    file: PageFile,
+    pub keys: Keys,
+    pub live_bytes: u64,
+}
+
+impl EndedFile {
+    pub fn page(&self) -> PayloadKey {
+        self.file.page
+    }
+
+    pub fn has_records(&self) -> bool {
+        self.file.has_records
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.file.info.file.len
+    }
+}
 
 /// Reads payloads; `None` for one that cannot be read.
 pub(crate) type ReadPayloads<'a> = dyn Fn(&[PayloadKey]) -> Vec<Option<Payload>> + 'a;
@@ -29,16 +47,39 @@ impl SnapshotWriter {
         !files.is_empty()
     }
 
-    /// Takes over the pages of the current snapshot that may have one of these payloads, in place of copying
-    /// those.
-    pub(crate) fn keep_pages_with(&mut self, keys: &Keys) {
-        let Some(current) = self.store.state().current.clone() else { return };
+    /// The files that have one of these payloads, of the current snapshot's pages that were not taken over.
+    pub(crate) fn ended_files_with(&self, wanted: &Keys) -> Vec<EndedFile> {
+        let Some(current) = self.store.state().current.clone() else { return Vec::new() };
         let kept: BTreeSet<PayloadKey> = self.pages.iter().map(|file| file.page).collect();
-        let holds =
-            |file: &&PageFile| !kept.contains(&file.page) && keys.has_any_in(file.first, file.last);
-        let files = current.pages.all().iter().filter(holds);
-        for page in files.map(|file| file.page).collect::<BTreeSet<_>>() {
-            self.keep_page(page);
+        let may_hold = |file: &&PageFile| {
+            !kept.contains(&file.page) && wanted.has_any_in(file.first, file.last)
+        };
+        // The ranges of different channels overlap, so only a file's index tells what it has.
+        let with_keys = |file: &PageFile| {
+            let (live_bytes, keys) = match Segment::open(self.store.disk(), file.info.clone()) {
+                Ok(index) => {
+                    let keys = index.keys.both(wanted);
+                    (index.live_bytes(self.store.disk(), &keys), keys)
+                }
+                Err(_) => {
+                    (file.info.file.len, wanted.iter().filter(|key| file.may_hold(*key)).collect())
+                }
+            };
+            (!keys.is_empty()).then(|| EndedFile { file: file.clone(), keys, live_bytes })
+        };
+        current.pages.all().iter().filter(may_hold).filter_map(with_keys).collect()
+    }
+
+    /// Takes over those files, in place of copying the payloads. A repair also needs the file with the records.
+    pub(crate) fn keep_files_with(&mut self, keys: &Keys) {
+        let Some(current) = self.store.state().current.clone() else { return };
+        let ended = self.ended_files_with(keys);
+        for same_page in ended.chunk_by(|a, b| a.file.page == b.file.page) {
+            let is_needed = |file: &&PageFile| {
+                file.has_records || same_page.iter().any(|ended| ended.file == **file)
+            };
+            self.pages
+                .extend(current.pages.of(same_page[0].file.page).iter().filter(is_needed).cloned());
         }
     }
 
@@ -77,13 +118,12 @@ impl SnapshotWriter {
         events: &Keys,
         read: &ReadPayloads,
     ) -> Result<Option<Vec<PageFile>>, StorageError> {
-        // The records have the greatest key.
-        let keys: Vec<PayloadKey> = events.iter().chain([page]).collect();
         let mut files = Vec::new();
         let mut part = BTreeMap::new();
         let mut bytes = 0;
-        for keys in keys.chunks(READ_KEYS) {
-            for (key, payload) in keys.iter().zip(read(keys)) {
+        // The records have the greatest key.
+        for keys in events.batches().chain([vec![page]]) {
+            for (key, payload) in keys.iter().zip(read(&keys)) {
                 let Some(payload) = payload else { return Ok(None) };
                 bytes += payload.event.len();
                 part.insert(*key, payload);

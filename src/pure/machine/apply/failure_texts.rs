@@ -1,0 +1,56 @@
+//! Deletes the text of a proxy's latest failure when jobs are removed, because it may quote their data.
+//!
+//! The state does not say which job the text is of. So it stays only if a pending job has the same one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::leases::{FailedAttempts, Failure};
+use crate::machine::{Command, Machine, ProtocolLevel, Proxy};
+use crate::types::ProxyId;
+
+impl Machine {
+    /// The proxies that have such a text, and whose jobs or dead letters the command removes.
+    pub(in crate::machine) fn failure_texts_at_stake(
+        &self,
+        command: &Command,
+    ) -> BTreeSet<ProxyId> {
+        let mut proxies: BTreeSet<ProxyId> = match command {
+            Command::Purge { proxy, .. } => [*proxy].into(),
+            Command::CancelSubject { channel, .. } | Command::CancelPending { channel, .. } => {
+                self.proxies(*channel).map(Proxy::id).collect()
+            }
+            Command::DropLetters { channel, sequences } => {
+                let Some(channel) = self.channel(*channel) else { return BTreeSet::new() };
+                let letters = sequences.iter().flat_map(|range| {
+                    channel
+                        .dead_letters_from(range.first)
+                        .take_while(move |(seq, _)| *seq <= range.last)
+                });
+                letters.map(|(_, letter)| letter.proxy).collect()
+            }
+            Command::DeleteChannel { channel } => {
+                let letters =
+                    self.channel(*channel).into_iter().flat_map(|of| of.dead_letters_from(0));
+                letters.map(|(_, letter)| letter.proxy).collect()
+            }
+            _ => return BTreeSet::new(),
+        };
+        let has_text = |totals: &FailedAttempts| matches!(totals.latest, Failure::Reported(_));
+        proxies.retain(|id| {
+            self.proxy(*id).and_then(|of| of.jobs.totals.as_ref()).is_some_and(has_text)
+        });
+        proxies
+    }
+
+    pub(super) fn delete_failure_texts(&mut self, proxies: BTreeSet<ProxyId>) {
+        for id in proxies.into_iter().filter(|_| self.level >= ProtocolLevel::V18) {
+            let Some(proxy) = self.proxies.get_mut(&id).map(Arc::make_mut) else { continue };
+            if let Some(totals) = &mut proxy.jobs.totals
+                && proxy.jobs.failures.iter().all(|(_, failure)| failure.last != totals.latest)
+            {
+                totals.latest = Failure::reported("the reason was deleted when jobs were removed");
+            }
+        }
+    }
+}
