@@ -20,8 +20,9 @@
 //!
 //! *Limited*: `max_deliveries` limits failed attempts: nacks, expired leases and broken
 //! connections. Other returns (the client detached, it reconnected and had not got the event, its
-//! settlement failed, or the event was unreadable on a damaged disk) may raise the delivery count
-//! above the limit. So may a nack that the leader had not confirmed when it was replaced.
+//! settlement failed, an exclusive holder was replaced, or the event was unreadable on a damaged
+//! disk) may raise the delivery count above the limit.
+//! So may a nack that the leader had not confirmed when it was replaced.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -73,8 +74,10 @@ struct Consumer {
     open_nacks: HashMap<u64, u64>,
     /// For each event, the nacks that were sent under one leader and confirmed under another.
     resent_nacks: HashMap<u64, u64>,
-    /// Times at which a client attached or detached.
+    /// Times at which a client attached, detached, or got its first event as the next exclusive holder.
     moves: Times,
+    /// The highest fencing token so far.
+    fencing: u64,
     /// Times at which a client reconnected. Each returns what was lost on its way, once.
     reconnects: Times,
     /// For each event, the settlements that did not certainly succeed.
@@ -246,6 +249,9 @@ impl DuplicatesJustified {
         let unmarked = delivery <= 1 && !marked;
         let consumer = entry(&mut self.consumers, name);
         let client = consumer.client(&record.by);
+        if fencing > consumer.fencing && std::mem::replace(&mut consumer.fencing, fencing) > 0 {
+            consumer.moves.0.push(at);
+        }
         let slot = consumer.events.slot(seq);
         let before = *slot;
         if before.first == 0 {

@@ -145,6 +145,9 @@ fn catches_more_deliveries_than_allowed() {
     let story = story.settle(&[1], Verdict::Nack);
     catches(one(), story.clone().redelivered(1, 1, 3), "delivery 3, with at most 2 and 0 returns");
     holds(one(), story.clone().detached().redelivered(1, 1, 3));
+    let holders = |next| story.clone().held(5, 2).held(next, 3).redelivered(1, 1, 3);
+    holds(one(), holders(6));
+    catches(one(), holders(5), "with at most 2 and 0 returns");
     let confirmed = |story: HistoryBuilder| story.settled(&[1], Verdict::Nack, Outcome::Ok(()));
     let resent = confirmed(story.clone().leads(2, 2)).redelivered(1, 1, 3);
     holds(one(), resent.clone());
