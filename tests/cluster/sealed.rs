@@ -271,7 +271,11 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
     .await;
     for flag in ["--dry-run", "--yes"] {
         let report = run(&cluster, &format!("{advice} {flag}")).await.remove(0);
-        assert_eq!(report["sequences"], json!([[lost.start(), lost.end()]]), "{report:#}");
+        assert_eq!(
+            report["sequences"],
+            json!([{"first": lost.start(), "last": lost.end()}]),
+            "{report:#}"
+        );
     }
     let backup = back_up(&cluster).await;
     restore_into(&mut cluster, &backup, &[]).await;

@@ -68,7 +68,7 @@ impl Pressure {
         };
         run(testbed, &format!("channel create {channel} --qos {qos}")).await?;
         if matches!(self, Pressure::Backlog | Pressure::LargeEvents) {
-            run(testbed, &format!("proxy create {channel} workers")).await?;
+            run(testbed, &format!("proxy create {channel} {channel}-workers")).await?;
         }
         Ok(())
     }
@@ -121,8 +121,8 @@ impl Pressure {
                 let jobs =
                     (1..backlog.context("the backlog's channel is gone")?.last_seq).step_by(8000);
                 let jobs = Vec::from_iter(jobs.map(|seq| seq.to_string())).join(" ");
-                run(testbed, &format!("jobs give-up backlog workers {jobs}")).await?;
-                run(testbed, "proxy purge backlog workers --yes").await
+                run(testbed, &format!("jobs give-up backlog backlog-workers {jobs}")).await?;
+                run(testbed, "proxy purge backlog backlog-workers --yes").await
             }
             Pressure::History => run(testbed, "channel rm history --yes").await,
             Pressure::Ids => {
@@ -130,7 +130,7 @@ impl Pressure {
                 Ok(())
             }
             Pressure::LargeEvents => {
-                run(testbed, "sub large --name workers --until now --raw").await
+                run(testbed, "sub large --name large-workers --until now --raw").await
             }
         }
     }
@@ -163,6 +163,7 @@ impl Inject for Pressure {
         let refusal = refusal?;
         if *self == Pressure::History {
             idle(scene).await?;
+            scene.record(What::RemoveChannel { channel: self.channels()[0].into() });
         }
         self.ease(testbed).await?;
         let resumed_after_ms = time_to_resume(testbed).await.map(|time| time.as_millis() as u64);

@@ -342,6 +342,10 @@ pub enum What {
         arrived_bytes: u64,
         stored_bytes: u64,
     },
+    /// Somebody is about to remove a channel.
+    RemoveChannel {
+        channel: String,
+    },
     /// What had filled the nodes has gone. Gives the refusal that a publish had got, and how much later
     /// publishes began to succeed for good.
     PressureEased {

@@ -18,6 +18,8 @@ pub(super) struct StatusLinearizable {
     open: BTreeMap<u64, String>,
     asks: VecDeque<(u64, Floor)>,
     shown: Floor,
+    /// The channels that may be missing.
+    removed: Vec<String>,
 }
 
 /// The acknowledged events of a channel.
@@ -131,12 +133,13 @@ impl StatusLinearizable {
 
     fn answer(&mut self, ask: u64, outcome: &Outcome<ClusterView>) -> Result<(), String> {
         let asked = self.asks.iter().position(|(known, _)| *known == ask);
-        let Some((_, floor)) = asked.and_then(|at| self.asks.remove(at)) else { return Ok(()) };
+        let Some((_, mut floor)) = asked.and_then(|at| self.asks.remove(at)) else { return Ok(()) };
         let Outcome::Ok(view) = outcome else { return Ok(()) };
         if !view.linearizable {
             return Ok(());
         }
         self.shown.raise(view);
+        floor.channels.retain(|name, _| !self.removed.contains(name));
         let by = view.answered_by;
         floor.check(view).map_err(|wrong| format!("linearizable status of node {by}: {wrong}"))
     }
@@ -169,6 +172,7 @@ impl Invariant for StatusLinearizable {
                 let settled = entry(&mut self.settled, consumer);
                 settled.extend(seqs);
             }
+            What::RemoveChannel { channel } => self.removed.push(channel.clone()),
             What::AskStatus { ask, .. } => self.ask(*ask),
             What::Status { ask, outcome } => return self.answer(*ask, outcome),
             _ => {}
