@@ -28,7 +28,7 @@ pub enum Need {
     Record,
     /// It waits for the record, and then goes on with the following ones.
     NextRecord,
-    /// It waits for [`Dispatcher::survey`] of the page.
+    /// It waits for a survey of the page.
     Survey,
     /// It waits until the page is loaded.
     Page,
