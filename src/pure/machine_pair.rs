@@ -119,7 +119,7 @@ impl StateView for MachinePair<'_> {
             last_accepted: page.last_accepted,
             has_priorities: page.has_priorities,
             has_starts: page.has_starts,
-            has_stops: page.first_stop.is_some(),
+            first_stop: page.first_stop,
             types: &page.types,
         })
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::channel::pages::StopCheck;
 use super::owner::Owner;
 use super::{Dispatcher, SlotView, StateView};
 use crate::types::{ChannelId, OrderKey, Seq, SeqRange, SeqRanges, Timestamp};
@@ -64,7 +65,7 @@ impl Dispatcher {
 
     /// The events of a range that were delivered or given up, and are not settled. Their records may be
     /// needed at any moment.
-    /// `None` while the dispatcher has not seen all events of the range, or may lack some deliveries.
+    /// `None` while the dispatcher has not seen all events of the range.
     pub fn delivered_in(
         &self,
         view: &impl StateView,
@@ -72,7 +73,7 @@ impl Dispatcher {
         range: SeqRange,
     ) -> Option<SeqRanges> {
         let index = self.indexes.get(&channel)?;
-        if !index.knows_until(range.last + 1) || index.claims_until.is_some() {
+        if !index.knows_until(range.last + 1) {
             return None;
         }
         let mut seqs = Vec::new();
@@ -92,6 +93,11 @@ impl Dispatcher {
         seqs.retain(|seq| (range.first..=range.last).contains(seq));
         seqs.sort_unstable();
         Some(seqs.into_iter().collect())
+    }
+
+    /// Whether a channel's discards wait for the claims of what an earlier leader has delivered.
+    pub(crate) fn awaits_claims(&self, channel: ChannelId) -> bool {
+        self.indexes.get(&channel).is_some_and(|index| index.claims_until.is_some())
     }
 
     /// The number of events in a range that have yet to start.
@@ -160,7 +166,7 @@ impl Dispatcher {
     }
 
     /// Shows the proxies all records of a sealed page, which stays sealed. They note ranks and keys, and expire
-    /// events. Returns the earliest stop time that may still expire one.
+    /// events.
     pub(crate) fn survey(
         &mut self,
         view: &impl StateView,
@@ -168,7 +174,7 @@ impl Dispatcher {
         (range, records): (SeqRange, &[(Seq, SlotView)]),
         shares: Shares,
         now: Timestamp,
-    ) -> Option<Timestamp> {
+    ) {
         let stops = || records.iter().filter(|(_, slot)| slot.stop > Timestamp(0));
         let stopped: SeqRanges =
             stops().filter(|(_, slot)| slot.stop <= now).map(|(seq, _)| *seq).collect();
@@ -183,14 +189,32 @@ impl Dispatcher {
                 queue.survey(view, (range, records), shares, now);
             }
         }
-        next_stop
+        if let Some(index) = self.indexes.get_mut(&channel).filter(|_| stops().next().is_some()) {
+            index.pages.stop_checks.insert(range.first, StopCheck { at: now, next: next_stop });
+        }
+    }
+
+    /// The sealed pages of a channel that may have expired events, each after the time since which it may.
+    pub(crate) fn pages_to_expire(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        now: Timestamp,
+    ) -> Vec<(Option<Timestamp>, Seq)> {
+        let Some(index) = self.indexes.get_mut(&channel) else { return Vec::new() };
+        index.pages.stop_checks.retain(|first, _| view.sealed_at(channel, *first).is_some());
+        let due = index.pages.stops_due(view, (channel, &view.proxies(channel)), now);
+        // The pager tries unreadable pages again by itself, and they must not keep the others waiting.
+        let readable =
+            due.into_iter().filter(|(first, _)| !index.pages.unreadable.contains(*first));
+        readable.map(|(first, check)| (check.next.max(Some(check.at)), first)).collect()
     }
 
     /// Reports that the records of a sealed page have been read.
     pub(crate) fn page_read(&mut self, channel: ChannelId, range: SeqRange) {
         if let Some(index) = self.indexes.get_mut(&channel) {
             index.pages.set_readable(range);
-            self.wake_all(channel);
+            self.resume_after_read(channel);
         }
     }
 
@@ -206,7 +230,16 @@ impl Dispatcher {
     pub(crate) fn page_unavailable(&mut self, channel: ChannelId, range: SeqRange) {
         if let Some(index) = self.indexes.get_mut(&channel) {
             index.pages.unreadable.insert_range(range);
-            self.wake_all(channel);
+            self.resume_after_read(channel);
+        }
+    }
+
+    /// Wakes the channel's owners, and its discards if they wait.
+    fn resume_after_read(&mut self, channel: ChannelId) {
+        self.wake_all(channel);
+        if self.indexes.get(&channel).is_some_and(|index| index.pages.discards_wait_since.is_some())
+        {
+            self.stale.insert(channel);
         }
     }
 }

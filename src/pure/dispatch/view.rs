@@ -245,10 +245,11 @@ pub struct PageView<'a> {
     pub range: SeqRange,
     pub first_accepted: Timestamp,
     pub last_accepted: Timestamp,
-    /// Whether any of its events has a priority, a start time or a stop time.
+    /// Whether any of its events has a priority or a start time.
     pub has_priorities: bool,
     pub has_starts: bool,
-    pub has_stops: bool,
+    /// The earliest stop time of its events, if any has one.
+    pub first_stop: Option<Timestamp>,
     /// The types of its events, each with their number.
     pub types: &'a [(TypeId, u32)],
 }

@@ -139,14 +139,13 @@ impl Pager {
             if want.survey {
                 let all = Vec::from_iter(records.iter().map(|(seq, slot)| (seq, slot_view(slot))));
                 let shares = round.budget.shares(self.readers);
-                let next = round.dispatcher.survey(
+                round.dispatcher.survey(
                     round.machines,
                     place.0,
                     (range, &all),
                     shares,
                     round.log_time,
                 );
-                self.stops.surveyed(channel, id, next);
             }
             if !want.records.is_empty() {
                 self.copy(round, (channel, sealed), Some(&records), &want.records);
@@ -193,7 +192,7 @@ impl Pager {
             round.dispatcher.upcoming_in(round.machines, place.0, (range, &keys), share);
         needed.insert_all(&asked.iter().copied().collect());
         let mut unneeded = SeqRanges::new();
-        if let Some(delivered) = round.dispatcher.delivered_in(round.machines, place.0, range) {
+        if let Some(delivered) = self.records_in_use(round, place.0, range) {
             needed.insert_all(&delivered);
             let spare = sealed.copies().filter(|(_, slot)| sealed.may_drop(slot, round.log_time));
             unneeded = spare.map(|(seq, _)| seq).filter(|seq| !needed.contains(*seq)).collect();

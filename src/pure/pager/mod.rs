@@ -21,12 +21,11 @@ mod tests;
 use std::collections::BTreeMap;
 
 use self::fetching::{Want, Wants};
-use self::needs::Stops;
 use self::sealing::Fronts;
 use crate::dispatch::{Dispatcher, Readers, Shares};
 use crate::machine::{Channel, Command, Machine, Page, PageRecords, SealedPage};
 use crate::machine_pair::MachinePair;
-use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, Timestamp, limits};
+use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The seals that may be under way at one time.
 const SEALS_MAX: usize = 4;
@@ -128,8 +127,9 @@ pub struct Pager {
     /// The pages whose records could not be fetched, and when each is tried again.
     failed: BTreeMap<PagePlace, Timestamp>,
     readers: Readers,
-    stops: Stops,
     fronts: Fronts,
+    /// The events whose records were not in memory when the tenure began. No earlier leader has them in flight.
+    sealed_at_start: Option<BTreeMap<ChannelId, SeqRanges>>,
     /// The page that was last searched for unneeded copies.
     pruned: Option<PagePlace>,
     check_due: Timestamp,
@@ -179,6 +179,7 @@ impl Pager {
     fn run(&mut self, mut round: Round, may_seal: bool) -> Vec<PageTask> {
         let machine = round.machines.replicated();
         let now = round.now;
+        self.sealed_at_start.get_or_insert_with(|| sealed_events(machine));
         if std::mem::take(&mut self.has_news) || self.check_due <= now {
             let is_large = |channel: &&Channel| {
                 channel.sealed_pages() > 0 || channel.retained().events >= Page::LEN_MIN
@@ -201,7 +202,7 @@ impl Pager {
                 for place in needs::pages_to_load(machine, round.budget, round.log_time) {
                     self.wanted.of(place).load = true;
                 }
-                for place in self.stops.due(machine, round.log_time) {
+                for place in needs::pages_to_expire(&mut round) {
                     self.wanted.of(place).survey = true;
                 }
             }
@@ -254,6 +255,22 @@ impl Pager {
         }
     }
 
+    /// The events of a range whose records must stay in memory: those that are delivered, or that a consumer of
+    /// an earlier leader may still claim. `None` if that may be all of them.
+    fn records_in_use(&self, round: &Round, id: ChannelId, range: SeqRange) -> Option<SeqRanges> {
+        let mut in_use = round.dispatcher.delivered_in(round.machines, id, range)?;
+        if round.dispatcher.awaits_claims(id) {
+            let sealed = self.sealed_at_start.as_ref()?.get(&id)?.within(range);
+            if sealed.is_empty() {
+                return None;
+            }
+            let mut claimable = SeqRanges::from_iter([range]);
+            claimable.remove_all(&sealed);
+            in_use.insert_all(&claimable);
+        }
+        Some(in_use)
+    }
+
     fn count_work(&self, is_counted: fn(&Work) -> bool) -> usize {
         self.work.values().filter(|work| is_counted(work)).count()
     }
@@ -263,4 +280,16 @@ impl Pager {
 fn sealed_at(machine: &Machine, (id, first): PagePlace) -> Option<(&Channel, &SealedPage)> {
     let channel = machine.channel(id)?;
     Some((channel, channel.sealed_at(first)?))
+}
+
+/// The events of each channel that lie in sealed pages and have no copy.
+fn sealed_events(machine: &Machine) -> BTreeMap<ChannelId, SeqRanges> {
+    let of_channel = |channel: &Channel| {
+        let pages = || channel.sealed_from(0);
+        let mut events: SeqRanges = pages().map(|sealed| sealed.page.range).collect();
+        events
+            .remove_all(&pages().flat_map(|sealed| sealed.copies()).map(|(seq, _)| seq).collect());
+        (channel.id(), events)
+    };
+    machine.channels().filter(|channel| channel.sealed_pages() > 0).map(of_channel).collect()
 }

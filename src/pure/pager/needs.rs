@@ -1,10 +1,8 @@
 //! The pages whose records are needed for another reason than a reader.
 
-use std::collections::BTreeMap;
-
-use super::{Budget, PagePlace};
+use super::{Budget, PagePlace, Round};
 use crate::machine::{Channel, Machine, Proxy, SealedPage};
-use crate::types::{Discard, Order, PayloadKey, SeqRange, Timestamp};
+use crate::types::{Discard, Order, SeqRange, Timestamp};
 
 /// The most pages with expired events that one search finds.
 const EXPIRED_MAX: usize = 16;
@@ -45,40 +43,16 @@ fn may_refuse_wrongly(machine: &Machine, channel: &Channel, sealed: &SealedPage)
     channel.is_short_of_types() || (!is_exact && is_worthwhile && is_short_of_bytes())
 }
 
-/// The next stop time of each page that was surveyed. It holds until a definition of the channel changes.
-#[derive(Debug, Default)]
-pub(super) struct Stops(BTreeMap<(PayloadKey, u64), Option<Timestamp>>);
-
-impl Stops {
-    pub fn surveyed(&mut self, channel: &Channel, page: PayloadKey, next: Option<Timestamp>) {
-        self.0.insert((page, channel.definitions()), next);
+/// The pages that may have expired events, beginning with the one that has waited longest.
+pub(super) fn pages_to_expire(round: &mut Round) -> Vec<PagePlace> {
+    let mut due = Vec::new();
+    for channel in round.machines.replicated().channels().filter(|of| of.sealed_pages() > 0) {
+        let id = channel.id();
+        let pages = round.dispatcher.pages_to_expire(round.machines, id, round.log_time);
+        due.extend(pages.into_iter().map(|(since, first)| (since, (id, first))));
     }
-
-    /// The pages that may have expired events, beginning with the one that has waited longest.
-    pub fn due(&mut self, machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
-        let known = std::mem::take(&mut self.0);
-        let honours = |proxy: &Proxy| proxy.service().stop_time_supported;
-        let mut due = Vec::new();
-        for channel in machine.channels() {
-            let pages = channel.sealed_from(0).filter(|sealed| sealed.page.first_stop.is_some());
-            for page in
-                pages.filter(|sealed| sealed.pending().events > 0).map(|sealed| &sealed.page)
-            {
-                let next = known
-                    .get(&(page.id, channel.definitions()))
-                    .copied()
-                    .unwrap_or(page.first_stop);
-                self.surveyed(channel, page.id, next);
-                if next.is_some_and(|stop| stop <= now)
-                    && is_awaited_by(machine, channel, page.range, &honours)
-                {
-                    due.push((next, (channel.id(), page.range.first)));
-                }
-            }
-        }
-        due.sort_unstable();
-        due.into_iter().take(EXPIRED_MAX).map(|(_, place)| place).collect()
-    }
+    due.sort_unstable();
+    due.into_iter().take(EXPIRED_MAX).map(|(_, place)| place).collect()
 }
 
 /// Whether a proxy of some kind waits for an event of the range.

@@ -149,7 +149,7 @@ impl Pager {
                 Work::Seal(other, _) => other.last >= range.first,
                 _ => *first >= range.first,
             });
-        let keep = (!is_busy).then(|| round.dispatcher.delivered_in(round.machines, id, range));
+        let keep = (!is_busy).then(|| self.records_in_use(round, id, range));
         let Some(mut keep) = keep.flatten() else { return false };
         if round.budget.may_copy {
             let keys = channel.order_keys_in(range);

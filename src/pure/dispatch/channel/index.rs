@@ -125,7 +125,7 @@ impl EventIndex {
     pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = view.next_seq(channel) else { return };
         self.move_early_starts(view, channel);
-        let loaded = self.pages.follow(view, channel);
+        let loaded = self.pages.follow(view, channel, now);
         // Sealing frees the entries of its events only here.
         let has_many_sealed =
             (1..=2 * self.pages.newly_sealed).contains(&((self.kept + self.entered) as u64));
@@ -329,6 +329,11 @@ impl EventIndex {
     /// The events whose stop time has come.
     pub fn ended(&self) -> &SeqRanges {
         &self.ended
+    }
+
+    /// Whether [`EventIndex::stopped`] has any events.
+    pub fn has_stops_due(&self, now: Timestamp) -> bool {
+        self.stops.keys().next().is_some_and(|stop| *stop <= now)
     }
 
     /// Takes the events whose stop time has just come.

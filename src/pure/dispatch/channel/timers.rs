@@ -91,6 +91,7 @@ impl Dispatcher {
         let definitions = view.definitions(channel);
         let known = index.definitions.replace(definitions);
         if known != Some(definitions) {
+            index.pages.stop_checks.clear();
             if let Some(proxies) = known.and_then(|known| view.redefined_proxies(channel, known)) {
                 self.define_proxies(view, channel, &proxies, next);
                 proxies.into_iter().for_each(|id| self.run_queue.wake(Owner::Proxy(id)));
@@ -117,7 +118,7 @@ impl Dispatcher {
         }
         let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
         self.channel_timers.set(channel, due, due_now);
-        self.discard_overflow(view, channel);
+        self.discard_overflow(view, channel, now);
     }
 
     /// Reads the definitions of these proxies, some of which may be gone. `next` is the channel's next
@@ -228,7 +229,6 @@ impl Dispatcher {
         self.channel_timers.set(channel, None, index.next_due());
         if claims_ended {
             self.wake_all(channel);
-            self.discard_overflow(view, channel);
         }
         let Some(index) = self.indexes.get(&channel) else { return };
         if filter_due {
@@ -244,16 +244,16 @@ impl Dispatcher {
             self.filter_work.wake(channel);
             self.flush_filtered(channel);
         }
-        if started.is_empty() && stopped.is_empty() {
+        if claims_ended || !stopped.is_empty() {
+            self.expire(view, channel, &view.proxies(channel), &stopped);
+            self.discard_overflow(view, channel, now);
+        }
+        if started.is_empty() {
             return;
         }
-        let proxies = view.proxies(channel);
-        self.expire(view, channel, &proxies, &stopped);
-        if !started.is_empty() {
-            self.start_for_subscribers(channel, &started);
-        }
-        for id in proxies {
-            if let Some(queue) = self.queues.get_mut(&id).filter(|_| !started.is_empty()) {
+        self.start_for_subscribers(channel, &started);
+        for id in view.proxies(channel) {
+            if let Some(queue) = self.queues.get_mut(&id) {
                 queue.started(&started);
                 self.run_queue.wake(Owner::Proxy(id));
             }
@@ -326,15 +326,25 @@ impl Dispatcher {
     }
 
     /// Discards events when too many wait in a channel that does not refuse new ones instead. An event
-    /// that is in flight at any proxy does not count.
-    fn discard_overflow(&mut self, view: &impl StateView, channel: ChannelId) {
-        let index = self.indexes.get_mut(&channel);
-        let Some(index) = index.filter(|index| index.claims_until.is_none()) else { return };
+    /// that is in flight at any proxy does not count, nor does one that has expired.
+    fn discard_overflow(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        // The timers call this again.
+        if index.claims_until.is_some() || index.has_stops_due(now) {
+            return;
+        }
+        let since = index.pages.discards_wait_since.take().unwrap_or(now);
         let Some((excess, policy)) = view.overflow(channel).filter(|(excess, _)| *excess > 0)
         else {
             index.discarded = SeqRanges::new();
             return;
         };
+        let proxies = view.proxies(channel);
+        index.pages.discards_wait_since =
+            index.pages.delay_discards(view, (channel, &proxies), since);
+        if index.pages.discards_wait_since.is_some() {
+            return;
+        }
         let has_patterns = !index.interests.is_empty();
         // Events that a filter has not evaluated may turn out to need no room.
         let mut evaluated = view.next_seq(channel).unwrap_or_default();
@@ -344,7 +354,6 @@ impl Dispatcher {
             queue.take_filter_results(view, index);
             evaluated = evaluated.min(view.next_unsettled(id, queue.watermark()).unwrap_or(end));
         }
-        let proxies = view.proxies(channel);
         if index.pages.exist && discard::needs_records(policy) {
             let sealed = proxies.iter().filter_map(|id| first_sealed(view, (channel, *id)));
             if let Some(seq) = sealed.min() {
@@ -397,7 +406,7 @@ impl Dispatcher {
             || queue.unproposed.filtered_ranges() > 0;
         (settles_by_policy && queue.settling.first().is_some_and(|seq| seq < end))
             || self.run_queue.waits(channel, Owner::Proxy(proxy))
-            || self.indexes.get(&channel).is_some_and(|index| index.claims_until.is_some())
+            || self.awaits_claims(channel)
     }
 
     /// How many events are in flight at any of these proxies.

@@ -170,6 +170,19 @@ impl KeyOrder {
         self.waiting_count.saturating_sub(self.deliverable)
     }
 
+    /// How many of those wait only for the commit that ends an undelivered event, such as an expired one.
+    pub fn blocked_briefly(&self) -> usize {
+        let is_unseen = |seq: &Seq| self.outstanding.get(seq).is_some_and(|event| !event.seen);
+        let opens_key = |(seq, event): &(&Seq, &Outstanding)| {
+            self.states.get(&event.key).is_some_and(|state| {
+                state.outstanding.front() == Some(seq)
+                    && state.outstanding.iter().all(is_unseen)
+                    && state.waiting.first().is_some()
+            })
+        };
+        self.outstanding.iter().filter(|(_, event)| !event.seen).filter(opens_key).count()
+    }
+
     /// Whether so many events wait that the proxy stops looking for new ones.
     pub fn is_full(&self) -> bool {
         self.blocks >= BLOCKS_MAX

@@ -34,6 +34,10 @@ pub(crate) struct ProxyPages {
     awaited: Vec<(Seq, Need)>,
     /// Whether its last search for a delivery ended at a sealed page.
     pub is_stalled: bool,
+    /// Since when its discards wait for surveys.
+    pub discards_wait_since: Option<Timestamp>,
+    /// Whether this turn has found a sealed page of which only some events are too old.
+    pub awaits_timeouts: bool,
     /// With `order_by_key`, sealed events that are being settled. Any key may be theirs, so all keys wait.
     pub unknown_keys: SeqRanges,
 }
@@ -82,6 +86,7 @@ impl Queue {
     /// Begins a turn: has the events of loaded and repaired pages considered again.
     pub fn follow_pages(&mut self, view: &impl StateView, index: &EventIndex) {
         self.pages.is_stalled = false;
+        self.pages.awaits_timeouts = false;
         if std::mem::replace(&mut self.pages.repairs, index.pages.repairs) != index.pages.repairs {
             self.restart_cursors();
         }

@@ -22,7 +22,7 @@ pub(super) fn has_ranks(service: &ProxyQos, page: &PageView) -> bool {
     match service.order {
         Order::Fifo => false,
         Order::Priority => page.has_priorities,
-        Order::Deadline => page.has_stops || service.timeout_ms > 0,
+        Order::Deadline => page.first_stop.is_some() || service.timeout_ms > 0,
     }
 }
 

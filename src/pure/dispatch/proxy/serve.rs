@@ -170,7 +170,9 @@ impl Queue {
         }
         self.key_order.refresh();
         let ready = self.ready.len() + self.retries.ready.len();
-        let out = self.window.len() - ready + self.key_order.blocked();
+        // A batch has the same size whether an expiry is committed just before it or just after.
+        let blocked = self.key_order.blocked().saturating_sub(self.key_order.blocked_briefly());
+        let out = self.window.len() - ready + blocked;
         let unwanted = self.unwanted_at_most(context.view);
         let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {

@@ -31,7 +31,7 @@ impl Queue {
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
         let timeouts = self.expire_old(view, index, now);
-        let excess = self.discard_excess(view, index);
+        let excess = self.discard_excess(view, index, now);
         unfiltered || unscanned || timeouts || excess
     }
 
@@ -203,6 +203,7 @@ impl Queue {
             // Only the records tell which of a page's events are old.
             if newest.plus_millis(timeout_ms) > now {
                 self.pages.ask_for(seq, Need::Page);
+                self.pages.awaits_timeouts = !index.pages.unreadable.contains(seq);
                 return false;
             }
             let last = last.min(self.watermark() - 1);
@@ -214,8 +215,14 @@ impl Queue {
 
     /// Discards events beyond the proxy's `max_events`. Those in flight do not count: they cannot be
     /// chosen, so every new event would go in their place.
-    fn discard_excess(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
+    fn discard_excess(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        now: Timestamp,
+    ) -> bool {
         let service = self.definition.service;
+        let since = self.pages.discards_wait_since.take().unwrap_or(now);
         if service.max_events == 0 || index.claims_until.is_some() || self.is_scanning_pages(index)
         {
             return false;
@@ -225,8 +232,15 @@ impl Queue {
         let mut excess = waiting.saturating_sub(service.max_events);
         let mut end = self.watermark();
         let channel = self.definition.channel;
-        if excess > 0
-            && discard::needs_records(service.discard)
+        if excess == 0 {
+            return false;
+        }
+        self.pages.discards_wait_since =
+            index.pages.delay_discards(view, (channel, &[self.id]), since);
+        if self.pages.discards_wait_since.is_some() || self.pages.awaits_timeouts {
+            return false;
+        }
+        if discard::needs_records(service.discard)
             && let Some(sealed) = first_sealed(view, (channel, self.id))
         {
             self.pages.ask_for(sealed, Need::Page);

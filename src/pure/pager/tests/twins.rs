@@ -17,11 +17,11 @@ use crate::machine_pair::MachinePair;
 use crate::pager::{Budget, Round, needs};
 use crate::types::{
     ConsumerIdentity, Domain, Event, Level, Outcome, ProxyId, QosKey, Seq, SeqRange, SeqRanges,
-    Start, Subscription, Value, limits,
+    Start, Subscription, Value,
 };
 
 /// `TWIN_SEEDS` asks for others. The single ones have found faults.
-const SEEDS: &str = "0..60 95 158 163 201 249 366 372";
+const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372";
 const STEPS: usize = 80;
 const NUMBERS: [i64; 9] = [0, 1, 2, 5, 40, 150, 3000, 100_000, 1 << 30];
 /// Consumers 1 and 2 read these proxies, and consumer 3 is a plain subscriber.
@@ -139,12 +139,7 @@ impl Leader {
                 self.now = self.now.plus_millis(ms);
                 self.apply(Command::TrimHistory { channels: vec![CHANNEL] });
             }
-            Step::FailOver => {
-                self.fail_over();
-                self.finish_work();
-                // No page is sealed while leases may be claimed, so loads can wait that long.
-                self.now = self.now.plus_millis(limits::CLAIM_WAIT_MS);
-            }
+            Step::FailOver => self.fail_over(),
         }
         self.finish_work();
         for key in 1..PLAIN {
