@@ -10,6 +10,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 
 use super::member::MemberInfo;
+use super::peer::link::CallError;
 use super::peer::links::LinkKind;
 use super::peer::rpc::{Request, Response};
 use super::raft::config::RaftRuntime;
@@ -32,6 +33,8 @@ pub(super) struct Shortages {
     of_voters: Mutex<Option<String>>,
     /// The use at which this node is short.
     threshold: Mutex<Option<u64>>,
+    /// The fewest records that fit into another voter's memory.
+    records_of_voters: Mutex<Option<u64>>,
 }
 
 impl<E: RaftRuntime> Replica<E> {
@@ -45,8 +48,14 @@ impl<E: RaftRuntime> Replica<E> {
         *self.shortages().threshold.lock() = bytes;
     }
 
+    pub(super) fn records_that_fit_here(&self) -> Option<u64> {
+        self.shortages().threshold.lock().map(|bytes| bytes / BYTES_PER_RECORD)
+    }
+
+    /// All nodes have the same records in memory, so the smallest one decides.
     pub(super) fn records_that_fit(&self) -> u64 {
-        self.shortages().threshold.lock().map_or(u64::MAX, |bytes| bytes / BYTES_PER_RECORD)
+        let of_voters = *self.shortages().records_of_voters.lock();
+        of_voters.into_iter().chain(self.records_that_fit_here()).min().unwrap_or(u64::MAX)
     }
 
     /// Frees what only further publishes would free otherwise. Blocks.
@@ -87,14 +96,17 @@ impl<E: RaftRuntime> Replica<E> {
         while leadership.wait_for(|now| now.tenure.is_some()).await.is_some() {
             let mut voters = self.members();
             voters.retain(|info| info.voter && info.member.id != self.me());
-            let answers = join_all(voters.into_iter().map(|voter| self.ask_shortage(voter))).await;
-            *self.shortages().of_voters.lock() = answers.into_iter().flatten().next();
+            let answers = join_all(voters.into_iter().map(|voter| self.ask_memory(voter))).await;
+            *self.shortages().records_of_voters.lock() =
+                answers.iter().filter_map(|(_, records)| *records).min();
+            *self.shortages().of_voters.lock() = answers.into_iter().find_map(|(why, _)| why);
             if self.lacks_memory().is_some() {
                 self.sweep_now();
             }
             self.env().sleep(ASK_EVERY).await;
             if leadership.peek().tenure.is_none() {
                 *self.shortages().of_voters.lock() = None;
+                *self.shortages().records_of_voters.lock() = None;
             }
         }
     }
@@ -116,11 +128,18 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    async fn ask_shortage(&self, voter: MemberInfo) -> Option<String> {
+    /// Why a voter is short, and how many records fit into its memory, as far as it says so.
+    async fn ask_memory(&self, voter: MemberInfo) -> (Option<String>, Option<u64>) {
         let link = self.links().get(&voter.member, LinkKind::Heartbeat);
-        match link.call(&Request::Memory, Vec::new(), self.patience()).await {
-            Ok((Response::Memory(why), _)) => Some(why?.chars().take(ANSWER_CHARS_MAX).collect()),
-            _ => None,
+        let mut answer = link.call(&Request::MemoryAndRecords, Vec::new(), self.patience()).await;
+        if matches!(answer, Err(CallError::Unspoken)) {
+            answer = link.call(&Request::Memory, Vec::new(), self.patience()).await;
         }
+        let (why, records) = match answer {
+            Ok((Response::MemoryAndRecords(why, records), _)) => (why, records),
+            Ok((Response::Memory(why), _)) => (why, None),
+            _ => (None, None),
+        };
+        (why.map(|why| why.chars().take(ANSWER_CHARS_MAX).collect()), records)
     }
 }

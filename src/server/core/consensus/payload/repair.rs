@@ -10,7 +10,7 @@
 //! match the corrupt segment's index. An event that no member has stays listed as damaged; its
 //! delivery is retried, and so is the repair, every [`limits::REPAIR_RETRY_MS`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::fetch::{Fits, fetch};
 use crate::core::consensus::snapshot::build::live_keys;
-use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, PageFile, StorageError};
+use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, Keys, PageFile, StorageError};
 use crate::support::log::{error, warn};
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
@@ -88,10 +88,12 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         warn!(file = file.name(), "a page file is damaged");
         let records = self.gather(vec![file.page]).await;
         let events = records.get(&file.page).and_then(page_keys);
-        let mut keys = vec![file.page];
-        if let Some(events) = events {
-            keys = events.iter().chain([file.page]).filter(|key| file.may_hold(*key)).collect();
-        }
+        let mut keys = match events {
+            Some(events) => {
+                events.iter().chain([file.page]).filter(|key| file.may_hold(*key)).collect()
+            }
+            None => self.keys_without_records(&file).await?,
+        };
         let found = self.gather(keys.clone()).await;
         keys.retain(|key| !found.contains_key(key));
         if let Some(key) = keys.first() {
@@ -102,6 +104,24 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         }
         let store = self.store().clone();
         self.blocking(move || store.heal_page(&file, &found)).await
+    }
+
+    /// The key of the records, and those of the damaged events that have outlived the page. Other members may
+    /// have these events although they have deleted the records.
+    async fn keys_without_records(&self, file: &PageFile) -> Result<Vec<PayloadKey>, StorageError> {
+        let machine = self.shared.read().clone();
+        let payloads = self.shared.payloads.clone();
+        let file = file.clone();
+        self.blocking(move || {
+            let near: Keys = live_keys(&machine).iter().filter(|key| file.may_hold(*key)).collect();
+            let mut keys = BTreeSet::from([file.page]);
+            for batch in near.batches() {
+                let read = batch.iter().zip(payloads.read(&batch));
+                keys.extend(read.filter(|(_, payload)| payload.is_err()).map(|(key, _)| *key));
+            }
+            Ok(Vec::from_iter(keys))
+        })
+        .await
     }
 
     /// Lets the next snapshots do without a file that cannot be rewritten, if its page has ended.

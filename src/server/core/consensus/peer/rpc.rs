@@ -41,7 +41,7 @@ const CANDIDATE_SINCE: u16 = 16;
 const MEMORY_SINCE: u16 = 17;
 /// The protocol version that introduced [`Request::Pages`].
 const PAGES_SINCE: u16 = 17;
-/// The protocol version that introduced [`Request::LoadPage`].
+/// The protocol version that introduced [`Request::LoadPage`] and [`Request::MemoryAndRecords`].
 const LOAD_PAGE_SINCE: u16 = 18;
 
 /// The only group of a cluster.
@@ -123,6 +123,8 @@ pub(crate) enum Request {
         channel: ChannelId,
         first: Seq,
     },
+    /// Like [`Request::Memory`], and answered by [`Response::MemoryAndRecords`].
+    MemoryAndRecords,
 }
 
 impl Request {
@@ -137,7 +139,7 @@ impl Request {
             Request::Candidate { .. } => CANDIDATE_SINCE,
             Request::Memory => MEMORY_SINCE,
             Request::Pages => PAGES_SINCE,
-            Request::LoadPage { .. } => LOAD_PAGE_SINCE,
+            Request::LoadPage { .. } | Request::MemoryAndRecords => LOAD_PAGE_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -214,6 +216,8 @@ pub(crate) enum Response {
     Timings(Timings),
     /// Why the peer is short of memory, if it is.
     Memory(Option<String>),
+    /// The same, and the number of records that fit into its memory, if that has a limit.
+    MemoryAndRecords(Option<String>, Option<u64>),
 }
 
 /// Orders candidates for leadership: the most recent log first.

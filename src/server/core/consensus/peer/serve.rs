@@ -208,6 +208,9 @@ async fn answer<E: RaftRuntime>(
         },
         Request::Room => Response::Room(replica.room()),
         Request::Memory => Response::Memory(replica.memory_shortage()),
+        Request::MemoryAndRecords => {
+            Response::MemoryAndRecords(replica.memory_shortage(), replica.records_that_fit_here())
+        }
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),
         Request::Offer { vote, meta, files } => {

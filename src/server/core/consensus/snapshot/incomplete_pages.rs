@@ -3,6 +3,7 @@
 //! Its other events are written again then. So a node asks for that only when it needs it: for an erasure, for
 //! a backup, and while its disk is short.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::build::oldest_retained;
@@ -25,11 +26,17 @@ const SHORT_DISK_EVERY: Duration = Duration::from_secs(1);
 const SHORT_DISK_PAGES: usize = 16;
 /// The records that ended pages may add to those in memory.
 const RECORDS_ADDED_MAX: u64 = 4 * limits::PAGE_EVENTS;
+/// How long a short disk leaves a page alone that the leader could not load.
+const FAILED_PAUSE: Duration = Duration::from_secs(10);
+
+/// The number of a page's retained events, its channel, its first sequence and its id.
+type DuePage = (u64, ChannelId, Seq, PayloadKey);
 
 impl<E: RaftRuntime> Replica<E> {
     /// Ends every page that has lost an event by now. Returns whether that has succeeded.
     pub(super) async fn end_incomplete_pages(&self) -> bool {
-        self.end_pages(|retained, all| retained < all, usize::MAX).await
+        let pages = self.read(|machine| due_pages(machine, |retained, all| retained < all));
+        self.end_pages(&pages).await == Some(Vec::new())
     }
 
     /// Runs until it is dropped.
@@ -37,10 +44,16 @@ impl<E: RaftRuntime> Replica<E> {
         self,
         mut space: Watch<DiskSpace>,
     ) {
+        let mut failed = BTreeMap::new();
         while space.wait_for(|space| space.short).await.is_some() {
-            if !self.read(|machine| due_pages(machine, is_wasteful).is_empty())
-                && self.end_pages(is_wasteful, SHORT_DISK_PAGES).await
-            {
+            let now = self.env().monotonic();
+            failed.retain(|_, retry_at| *retry_at > now);
+            let mut pages = self.read(|machine| due_pages(machine, is_wasteful));
+            pages.retain(|(.., id)| !failed.contains_key(id));
+            pages.truncate(SHORT_DISK_PAGES);
+            let left = self.end_pages(&pages).await;
+            failed.extend(left.iter().flatten().map(|id| (*id, now + FAILED_PAUSE)));
+            if left.is_some_and(|left| left.len() < pages.len()) {
                 // Each page takes room in the log, and frees some only after two snapshots.
                 let index = self.read(Machine::applied);
                 self.shared().want_snapshots_from(index);
@@ -54,15 +67,13 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// `is_due` gets the number of a page's retained events, and that of all.
-    async fn end_pages(&self, is_due: fn(u64, u64) -> bool, count: usize) -> bool {
+    /// Returns the ids of the pages that the leader cannot load. `None` if no leader answers in time.
+    async fn end_pages(&self, pages: &[DuePage]) -> Option<Vec<PayloadKey>> {
         let in_memory =
             |machine: &Machine| machine.channels().map(Channel::records_in_memory).sum::<u64>();
         let mut usual = self.read(in_memory);
-        let mut have_all_ended = true;
-        for (_, channel, first, id) in
-            self.read(|machine| due_pages(machine, is_due)).into_iter().take(count)
-        {
+        let mut failed = Vec::new();
+        for &(_, channel, first, id) in pages {
             // The leader may stay above its budget by a half.
             let most =
                 usual.max(self.records_max().saturating_mul(2)).saturating_add(RECORDS_ADDED_MAX);
@@ -79,12 +90,12 @@ impl<E: RaftRuntime> Replica<E> {
                 continue;
             }
             match self.have_loaded(channel, first).await {
-                Some(false) => have_all_ended = false,
+                Some(false) => failed.push(id),
                 Some(true) if self.comes_true(&has_ended).await => {}
-                _ => return false,
+                _ => return None,
             }
         }
-        have_all_ended
+        Some(failed)
     }
 
     /// Whether the leader loads a page. `None` if no leader answers.
@@ -114,11 +125,8 @@ impl<E: RaftRuntime> Replica<E> {
     }
 }
 
-/// Each page after the number of its retained events, the cheapest first.
-fn due_pages(
-    machine: &Machine,
-    is_due: fn(u64, u64) -> bool,
-) -> Vec<(u64, ChannelId, Seq, PayloadKey)> {
+/// The cheapest first. `is_due` gets the number of a page's retained events, and that of all.
+fn due_pages(machine: &Machine, is_due: fn(u64, u64) -> bool) -> Vec<DuePage> {
     let mut pages = Vec::new();
     for channel in machine.channels() {
         for sealed in channel.sealed_from(0) {

@@ -150,3 +150,48 @@ async fn an_event_that_outlives_its_page_is_kept() {
     assert_eq!(check_payloads(&scene.rig.leader().await, scene.channel).await, 1);
     scene.rig.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_that_outlives_its_page_is_fetched_although_no_member_has_the_records() {
+    let mut scene = Scene::set(2).await;
+    scene.load_all().await;
+    let path = page_files(&scene.rig, 1).remove(1);
+    for id in [1, 2] {
+        scene.rig.kill(id).await;
+    }
+    let disk = &scene.rig.disks[&1];
+    assert!(disk.flip_bit(&path, 8 * disk.len(&path).unwrap() as usize * 9 / 10));
+    scene.rig.disks[&2].remove(&path).unwrap();
+    for id in [1, 2] {
+        scene.rig.start(id).await;
+    }
+    let leader = scene.rig.leader().await;
+    let proxy = leader.read(|machine| machine.proxies(scene.channel).next().unwrap().id());
+    let sequences = (1..=EVENTS).filter(|seq| *seq != 1_100).collect();
+    execute(&scene.rig, Command::Purge { proxy, sequences }).await;
+    let node = scene.rig.nodes[&2].clone();
+    let has_left_files = || node.shared().payloads.store.page_bytes(&|_| true) == 0;
+    let publishing = async {
+        while !has_left_files() {
+            scene.purge_logs().await;
+        }
+    };
+    in_time("the files' end", publishing).await;
+    assert_eq!(check_payloads(&node, scene.channel).await, 1);
+    scene.rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_voter_with_the_least_memory_decides_how_many_records_stay_in_it() {
+    let rig = Rig::new(3, 32 << 10).await;
+    let leader = rig.leader().await;
+    for (id, node) in &rig.nodes {
+        let is_smallest = *id == leader.me().0 % 3 + 1;
+        node.set_memory_threshold(Some(if is_smallest { 128 << 20 } else { 512 << 20 }));
+    }
+    assert_eq!(leader.records_max(), 512 << 10);
+    let asking = tokio::spawn(leader.clone().watch_memory_of_voters());
+    until("a smaller budget", || (leader.records_max() == 128 << 10).then_some(())).await;
+    asking.abort();
+    rig.stop().await;
+}
