@@ -78,7 +78,8 @@ async fn workloads_reports_each_row_with_its_memory() {
 
 #[tokio::test]
 async fn a_history_is_replayed_whole_after_a_restart() {
-    let figures = bench("history --spawn 1 --count 2000 --seconds 0.1").await.unwrap();
+    let figures =
+        bench("history --spawn 1 --count 2000 --seconds 0.1 --memory 1GiB").await.unwrap();
     assert!(figures["events"] == 2000 && figures["errors"] == 0, "{figures}");
     for field in ["batch_rate", "single_rate", "replay_rate", "before_p99_ms", "during_p99_ms"] {
         assert!(figures[field].as_f64() > Some(0.0), "{field}: {figures}");

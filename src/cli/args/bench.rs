@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::node::ByteSize;
 use crate::support::values;
 use crate::types::{Name, QosSetting};
 
@@ -429,6 +430,9 @@ pub struct BenchHistory {
     /// published singly.
     #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u64).range(1..=1 << 40))]
     pub count: u64,
+    /// Give each node this `memory_bytes_max`, such as 256MiB.
+    #[arg(long, value_name = "SIZE")]
+    pub memory: Option<ByteSize>,
     /// How long to measure another channel's latency before the replay, in seconds or with a unit
     /// (500ms, 2m).
     #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]

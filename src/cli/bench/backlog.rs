@@ -11,7 +11,7 @@ use super::consume::fill;
 use super::details::{Backlog, RECLAIMED_BYTES};
 use super::figures::Figures;
 use super::harness::{BenchCluster, event, progress, wait_until_healthy};
-use crate::args::{BenchBacklog, BenchTarget, Common};
+use crate::args::{BenchAccess, BenchBacklog, BenchTarget, Common};
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::server::storage::BALLAST;
 use crate::support::exit::Failure;
@@ -31,7 +31,7 @@ const HELD_MS: i64 = 86_400_000;
 /// Builds up a backlog and drains it, on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failure> {
     let (target, options) = (&flags.target, consumer(flags)?);
-    let mut bench = own_cluster(common, target, "backlog").await?;
+    let mut bench = own_cluster(common, target, "backlog", "").await?;
     let client = bench.client().await?;
     drop(client.puller(target.channel.clone(), options.clone()).await?);
 
@@ -72,6 +72,7 @@ pub async fn own_cluster(
     common: &Common,
     target: &BenchTarget,
     kind: &str,
+    settings: &str,
 ) -> Result<BenchCluster, Failure> {
     if target.spawn.is_none() && !common.servers.is_empty() {
         return Err(Failure::usage(format!(
@@ -79,7 +80,7 @@ pub async fn own_cluster(
         )));
     }
     let target = BenchTarget { spawn: target.spawn.or(Some(NODES)), ..target.clone() };
-    BenchCluster::new(common, &target).await
+    BenchCluster::start(common, &target, (BenchAccess::default(), &[]), settings).await
 }
 
 /// The options of a durable consumer with the most credit.

@@ -41,9 +41,19 @@ impl BenchCluster {
         access: BenchAccess,
         rights: &[Right],
     ) -> Result<BenchCluster, Failure> {
+        BenchCluster::start(common, target, (access, rights), "").await
+    }
+
+    /// The same, with these lines of TOML for the nodes that it starts.
+    pub async fn start(
+        common: &Common,
+        target: &BenchTarget,
+        (access, rights): (BenchAccess, &[Right]),
+        settings: &str,
+    ) -> Result<BenchCluster, Failure> {
         let (common, cluster) = match target.spawn {
             Some(nodes) => {
-                let (common, cluster) = access.spawn(common, nodes, "").await?;
+                let (common, cluster) = access.spawn(common, nodes, settings).await?;
                 (common, Some(cluster))
             }
             None => (access.reach(common)?, None),

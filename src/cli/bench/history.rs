@@ -38,7 +38,8 @@ const OTHER_RATE: u64 = 1000;
 /// Builds up a history and replays it, on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failure> {
     let (target, count) = (&flags.target, flags.count);
-    let mut bench = own_cluster(common, target, "history").await?;
+    let settings = flags.memory.map(|size| format!("memory_bytes_max = {}\n", size.0));
+    let mut bench = own_cluster(common, target, "history", &settings.unwrap_or_default()).await?;
     let (admin, mut others) = (connect::admin(&bench.common)?, Vec::new());
     let channel = Target::Channel { channel: target.channel.clone() };
     admin.change_qos(&channel, &[(QosKey::RETENTION, Some(WEEK_MS))]).await?;
@@ -54,7 +55,10 @@ pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failu
     let supplier = bench.client().await?;
     let lane = open(&supplier, &others[0], limits::LANE_IN_FLIGHT_MAX).await?;
     let steady = SteadyLoad::start(lane, OTHER_RATE, event(target.size)?);
-    tokio::time::sleep(Duration::from_secs_f64(flags.seconds.clamp(0.1, 3600.0))).await;
+    let time = Duration::from_secs_f64(flags.seconds.clamp(0.1, 3600.0));
+    // The snapshots that follow the restart would raise the baseline, and so flatter the ratio.
+    steady.over(time).await;
+    tokio::time::sleep(time).await;
     let before = steady.take_all().await;
     let (load, channel) = (bench.load.clone(), target.channel.clone());
     let drained = on_own_thread(move || Box::pin(replay(load, channel, count))).await?;
