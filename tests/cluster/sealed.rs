@@ -216,8 +216,8 @@ async fn a_backup_and_then_recover_keep_a_sealed_backlog() {
 }
 
 /// A stopped node with a proxy `away`, and the page file that has the only copy of event 1500.
-async fn stopped_with_one_copy() -> (Cluster, PathBuf) {
-    let mut cluster = sealing_cluster("erase_within = \"10s\"\n").await;
+async fn stopped_with_one_copy(settings: &str) -> (Cluster, PathBuf) {
+    let mut cluster = sealing_cluster(&format!("erase_within = \"10s\"\n{settings}")).await;
     run(&cluster, "proxy create default away").await;
     fill(&mut cluster).await;
     let dir = cluster.local.nodes[0].data_dir.clone();
@@ -248,11 +248,51 @@ async fn assert_all_but(cluster: &Cluster, lost: RangeInclusive<u64>) {
 
 #[tokio::test]
 async fn recover_gives_up_only_the_damaged_event_of_a_page() {
-    let (mut cluster, file) = stopped_with_one_copy().await;
+    let (mut cluster, file) = stopped_with_one_copy("").await;
     damage(&file, 1500);
     let report = recover(&mut cluster).await;
     assert_eq!(report["lost"][0]["sequences"], json!([[1500, 1500]]), "{report:#}");
     assert_all_but(&cluster, 1500..=1500).await;
+}
+
+#[tokio::test]
+async fn recover_says_if_its_result_rules_out_the_release_before() {
+    let (cluster, file) = stopped_with_one_copy("protocol_version_max = 17\n").await;
+    damage(&file, 1500);
+    let dir = cluster.local.nodes[0].data_dir.display();
+    let report = run(&cluster, &format!("recover {dir} --yes-data-may-be-lost")).await.remove(0);
+    assert!(report["findings"].to_string().contains("needs protocol 18"), "{report:#}");
+}
+
+#[tokio::test]
+async fn a_subscriber_that_waits_for_a_member_with_a_damaged_event_says_so() {
+    let mut cluster =
+        secured_cluster(3, "event_records_max = 1000\nerase_within = \"10s\"\n").await;
+    run(&cluster, "qos set default retention=7d").await;
+    run(&cluster, "proxy create default away").await;
+    publish_range(&cluster, 1..=COUNT).await;
+    until_sealed(&cluster, SEALED).await;
+    let dirs = Vec::from_iter(cluster.local.nodes.iter().map(|node| node.data_dir.clone()));
+    let copies = || Vec::from_iter(dirs.iter().flat_map(|dir| files_with(dir, &note(1500))));
+    let is_page = |file: &PathBuf| file.to_string_lossy().contains("/page-");
+    let are_filed = |files: Vec<PathBuf>| files.len() == 3 && files.iter().all(is_page);
+    cluster.until("only page files have it", |_| are_filed(copies())).await;
+    for node in &mut cluster.local.nodes {
+        node.kill().await.unwrap();
+    }
+    copies()[..2].iter().for_each(|file| damage(file, 1500));
+    for node in &mut cluster.local.nodes[..2] {
+        node.restart().await.unwrap();
+    }
+    cluster.leader().await;
+
+    let cause = "event 1500 of channel 'default' cannot be read";
+    fails(&cluster, "sub default --from 1490 --idle-exit 3", 3, cause).await;
+    let waiting = "sub default --from 1490 --until now --idle-exit 5";
+    fails(&cluster, waiting, 3, "waiting for a repair").await;
+    until(&cluster, "explain default 1500", json!({"proxies": [{"cause": "unreadable"}]})).await;
+    cluster.restart(3).await;
+    assert_eq!(run(&cluster, "sub default --from 1490 --until 1510").await.len(), 21);
 }
 
 /// Starts the damaged node. Readers and backups must fail until the lost events are given up.
@@ -261,7 +301,10 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
     let advice = "events give-up-lost default";
     fails(&cluster, "sub default --name report --from all --until now", 3, advice).await;
     fails(&cluster, "sub default --from all --until now", 1, "the output lacks events").await;
+    fails(&cluster, "sub default --from all --idle-exit 3", 1, "the output lacks events").await;
+    fails(&cluster, "sub default --name idle --from all --idle-exit 3", 3, advice).await;
     fails(&cluster, "events ls default --max 3000", 3, advice).await;
+    fails(&cluster, "explain default --id absent", 3, advice).await;
     fails(
         &cluster,
         &format!("backup {}", cluster.path("failed").display()),
@@ -277,6 +320,12 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
             "{report:#}"
         );
     }
+    let explained = run(&cluster, &format!("explain default {}", lost.start())).await.remove(0);
+    assert!(explained["summary"].to_string().contains("given up as lost"), "{explained:#}");
+    let gap = format!("the output lacks events {} to {}", lost.start(), lost.end());
+    fails(&cluster, "events ls default --max 3000", 1, &gap).await;
+    let rest = run(&cluster, &format!("events ls default --from {}", lost.end() + 1)).await;
+    assert_eq!(rest[0]["seq"], lost.end() + 1);
     let backup = back_up(&cluster).await;
     restore_into(&mut cluster, &backup, &[]).await;
     assert_all_but(&cluster, lost).await;
@@ -284,14 +333,14 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
 
 #[tokio::test]
 async fn a_damaged_event_fails_readers_and_backups_until_it_is_given_up() {
-    let (cluster, file) = stopped_with_one_copy().await;
+    let (cluster, file) = stopped_with_one_copy("").await;
     damage(&file, 1500);
     give_up_and_restore(cluster, 1500..=1500).await;
 }
 
 #[tokio::test]
 async fn a_missing_page_file_fails_readers_and_backups_until_it_is_given_up() {
-    let (cluster, file) = stopped_with_one_copy().await;
+    let (cluster, file) = stopped_with_one_copy("").await;
     fs::remove_file(file).unwrap();
     give_up_and_restore(cluster, SEALED / 2 + 1..=SEALED).await;
 }
@@ -305,6 +354,25 @@ async fn a_backup_right_after_a_purge_lacks_the_sealed_bodies() {
     run(&cluster, "jobs cancel default jobs 500 1500").await;
     let backup = back_up(&cluster).await;
     assert_eq!([500, 501, 1500].map(|seq| has(backup.as_ref(), &note(seq))), [false, true, false]);
+}
+
+#[tokio::test]
+async fn a_backup_says_if_a_short_disk_has_left_removed_bodies_in_it() {
+    let mut cluster = secured_cluster(1, "event_records_max = 1000\n").await;
+    run(&cluster, "qos set default history_events=0").await;
+    run(&cluster, "proxy create default jobs").await;
+    fill(&mut cluster).await;
+    let backup = format!("backup {}", cluster.local.dir.display());
+    assert_eq!(run(&cluster, &backup).await[0]["may_have_removed_events"], false);
+    let settings = fs::read_to_string(cluster.path("node.toml")).unwrap();
+    fs::write(cluster.path("node.toml"), settings + "free_space_floor = \"1000TiB\"\n").unwrap();
+    cluster.local.nodes[0].kill().await.unwrap();
+    cluster.local.nodes[0].restart().await.unwrap();
+    fails(&cluster, "pub default more --timeout 5", 3, "storage_failed").await;
+    run(&cluster, "jobs cancel default jobs 500").await;
+    let report = run(&cluster, &backup).await.remove(0);
+    assert!(has(report["file"].as_str().unwrap().as_ref(), &note(500)));
+    assert_eq!(report["may_have_removed_events"], true);
 }
 
 #[tokio::test]

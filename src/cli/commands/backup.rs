@@ -41,13 +41,22 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
     let saved = save(&admin, id, &flags.file, stream).await;
+    // A node before protocol 18 does not know.
+    let has_removed = if saved.is_ok() { admin.backup_has_removed(id).await.ok() } else { None };
     // The backup would time out by itself, but block other backups until then.
     let _ = admin.backup_end(id).await;
     let (path, head) = saved?;
+    if has_removed == Some(true) {
+        output::warn(
+            "this backup is complete, but may also have events that were removed before it began",
+            "if they must be gone, take another one when the node has a leader and room on its disk",
+        );
+    }
     let bytes = head.bytes();
     let document = json!({
         "file": path, "bytes": bytes, "cluster_id": head.cluster_id, "node_id": head.node_id,
         "last_index": head.last_index, "last_term": head.last_term, "files": head.files.len(),
+        "may_have_removed_events": has_removed,
     });
     output::result(common.output, &document, |_| {
         format!(

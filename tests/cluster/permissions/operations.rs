@@ -198,6 +198,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("BackupBegin", none(), OPERATE),
         ("BackupPlan", json!({"backup": 1}), OPERATE),
         ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),
+        ("BackupHasRemoved", json!({"backup": 1}), OPERATE),
         ("BackupEnd", json!({"backup": 1}), OPERATE),
         ("DefineBridge", json!({"name": "empty", "wish": no_bridge}), OPERATE),
         ("ChangeBridge", json!({"name": "missing", "change": "pause"}), OPERATE),

@@ -6,8 +6,8 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::types::{
-    ChannelId, ClusterId, EventBytes, FilterErrors, LaneId, Name, Payload, Seq, Start, Tenure,
-    Timestamp, TypePattern, limits,
+    ChannelId, ClusterId, EventBytes, FilterErrors, LaneId, Name, Payload, Seq, SeqRanges, Start,
+    Tenure, Timestamp, TypePattern, limits,
 };
 use crate::wire::{DeadLetter, Delivery};
 
@@ -68,6 +68,9 @@ pub struct EventPage {
     pub events: Vec<RetainedEvent>,
     /// Events that may match, but cannot be read.
     pub unreadable: Vec<UnreadableEvent>,
+    /// The events of the history that this page has passed, and that were given up as lost.
+    #[serde(default, skip_serializing_if = "SeqRanges::is_empty")]
+    pub lost: SeqRanges,
     /// Where the channel's history begins, if the node says so. Before it, only some events are retained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_start: Option<Seq>,
@@ -91,6 +94,7 @@ impl EventPage {
             predecessors: Vec::new(),
             events: Vec::new(),
             unreadable: Vec::new(),
+            lost: SeqRanges::new(),
             history_start: None,
             filter_errors: FilterErrors::default(),
             first_retained: 0,
@@ -163,6 +167,9 @@ pub(super) fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Event
 #[non_exhaustive]
 pub struct UnreadableEvent {
     pub seq: Seq,
+    /// The last event that is left out, if this entry stands for the rest of a sealed page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<Seq>,
     /// Why it cannot be read.
     pub reason: String,
 }
@@ -170,6 +177,6 @@ pub struct UnreadableEvent {
 impl UnreadableEvent {
     /// The event `seq`, which cannot be read for this reason.
     pub fn new(seq: Seq, reason: String) -> UnreadableEvent {
-        UnreadableEvent { seq, reason }
+        UnreadableEvent { seq, last: None, reason }
     }
 }

@@ -721,4 +721,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn give_up_lost(&channel: Name, from: Seq, end: Option<Seq>, dry_run: bool) -> Answer<EventsLost> = GiveUpLost {
         kind: Change, on: Leader, since: Some((18, "`events give-up-lost`")), needs: manage(channel)
     }
+
+    /// Whether a backup that has a plan may have events that were removed before it began.
+    #[doc(hidden)]
+    pub fn backup_has_removed(backup: u64) -> bool = BackupHasRemoved {
+        kind: FollowUp, on: Receiver, since: Some((18, "the check for removed events in a backup")), needs: Operator
+    }
 }}}

@@ -11,10 +11,13 @@ use super::notes::{self, NewConsumerNote};
 use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
+use crate::commands::events::pages::missing_events;
 use crate::server::reports::Until;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;
+use crate::support::output::escape;
 use crate::support::{connect, expression};
+use crate::types::parse::End;
 use crate::types::{Name, Seq, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.
@@ -71,8 +74,17 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     );
     let mut shutdown = Shutdown::catch()?;
     let left = flags.max.unwrap_or(u64::MAX);
-    let mut run =
-        Run { common, flags, client: &client, idle, options, left, until: None, lacks: None };
+    let mut run = Run {
+        common,
+        flags,
+        client: &client,
+        idle,
+        options,
+        left,
+        until: None,
+        lacks: None,
+        obstacle: None,
+    };
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
     note.explain_empty_range(flags);
@@ -98,11 +110,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         let _ = tokio::time::timeout(DETACH_TIMEOUT, remove_private(common, channel, &own)).await;
     }
     received.and(closed)?;
-    let Some(SeqRange { first, last }) = run.lacks else { return Ok(Exit::Ok) };
-    Err(Failure::from(anyhow::anyhow!(
-        "the output lacks events {first} to {last} of channel {channel}"
-    ))
-    .hint("they were damaged, or have left the history meanwhile; see docs/operate/damage.md"))
+    run.lacks.map_or(Ok(Exit::Ok), |gap| Err(missing_events(channel, gap)))
 }
 
 /// Removes the private proxy of an unnamed consumer. If that cannot be done, it expires later.
@@ -123,8 +131,10 @@ struct Run<'a> {
     left: u64,
     /// That end, once the consumer has attached.
     until: Option<Until>,
-    /// The first events before that end that it should have got, and has missed.
+    /// The first events that it should have got, and has missed.
     lacks: Option<SeqRange>,
+    /// The last unreadable event of which it has warned.
+    obstacle: Option<String>,
 }
 
 impl Run<'_> {
@@ -178,9 +188,7 @@ impl Run<'_> {
             None => PRINT_BATCH.min(flags.prefetch),
         };
         if let (Some(end), None) = (flags.until, &self.until) {
-            let (admin, proxy) = (connect::admin(common)?, flags.name.clone());
-            let proxy = proxy.or_else(|| settler.own_proxy());
-            let until = Until::resolve(admin, &flags.channel, end, &self.options, proxy);
+            let until = self.resolve(source, end);
             self.until = shutdown.allow(Duration::ZERO, until).await.transpose()?;
         }
         let mut idle_at = Instant::now() + idle;
@@ -206,7 +214,11 @@ impl Run<'_> {
                 let served = is_served(common, &flags.channel, client);
                 match shutdown.allow(Duration::ZERO, served).await.transpose()? {
                     Some(false) => idle_at = Instant::now() + idle,
-                    Some(true) | None => break,
+                    Some(true) => {
+                        let checked = shutdown.allow(Duration::ZERO, self.check_silence(source));
+                        return checked.await.unwrap_or(Ok(()));
+                    }
+                    None => break,
                 }
                 continue;
             };
@@ -243,12 +255,34 @@ impl Run<'_> {
         Ok(())
     }
 
+    async fn resolve(&self, source: &Source, end: End) -> Result<Until, Failure> {
+        let admin = connect::admin(self.common)?;
+        let proxy = self.flags.name.clone().or_else(|| source.settler().own_proxy());
+        Ok(Until::resolve(admin, &self.flags.channel, end, &self.options, proxy).await?)
+    }
+
+    /// Fails if nothing arrives because the next event cannot be read. A user who may not list the events
+    /// cannot find that out.
+    async fn check_silence(&self, source: &Source) -> Result<(), Failure> {
+        let end = self.until.as_ref().map_or(End::Now, |until| End::Seq(until.last_seq()));
+        let Ok(rest) = self.resolve(source, end).await else { return Ok(()) };
+        rest.find_obstacle(source.position()).await.map_or(Ok(()), |found| Err(found.into()))
+    }
+
     /// Ends the run if it has reached `--until`.
     async fn check_end(&mut self, source: &Source, shutdown: &mut Shutdown) -> Result<(), Failure> {
         let Some(until) = &mut self.until else { return Ok(()) };
         let reached = shutdown.allow(Duration::ZERO, until.is_reached(source.position())).await;
         if reached.transpose()? == Some(true) {
             self.left = 0;
+        }
+        if let Some(obstacle) = until.obstacle()
+            && self.obstacle.replace(obstacle.message.clone()).as_ref() != Some(&obstacle.message)
+        {
+            notes::say(format_args!(
+                "warning: {}; waiting for a repair",
+                escape(&obstacle.message)
+            ));
         }
         self.note_gaps(source).await
     }
@@ -258,11 +292,23 @@ impl Run<'_> {
             notes::say(format_args!(
                 "warning: missed events {first} to {last}: they are no longer retained, or cannot be read"
             ));
-            if let Some(until) = self.until.as_ref().filter(|_| self.lacks.is_none()) {
-                self.lacks = until.is_loss(gap).await?.then_some(gap);
+            if self.lacks.is_none() && self.is_loss(source, gap).await? {
+                self.lacks = Some(gap);
             }
         }
         Ok(())
+    }
+
+    /// Whether a gap fails the run. Without `--until`, only one within the history does, which means damage.
+    async fn is_loss(&self, source: &Source, gap: SeqRange) -> Result<bool, Failure> {
+        if let Some(until) = &self.until {
+            return Ok(until.is_loss(gap).await?);
+        }
+        if self.flags.max.is_none() && self.flags.idle_exit.is_none() {
+            return Ok(false);
+        }
+        let Ok(present) = self.resolve(source, End::Now).await else { return Ok(false) };
+        Ok(present.is_loss(gap).await.unwrap_or(false))
     }
 }
 

@@ -45,12 +45,23 @@ struct EventListing {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     unreadable: Vec<u64>,
+    /// The events that this page has passed, and that were given up as lost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    lost: Vec<LostEvents>,
     /// The events for which the filter failed. They are not listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     filter_errors: Option<FilterErrors>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
     warnings: Warnings,
+}
+
+/// A range of sequences whose events no member could read.
+#[derive(Debug, Serialize, ToSchema)]
+struct LostEvents {
+    first: u64,
+    last: u64,
 }
 
 /// List events, or follow them live
@@ -197,6 +208,7 @@ fn listing(page: EventPage) -> EventListing {
         let event = CloudEvent::new(&event, seq, origin.source(seq));
         events.push(ListedEvent { seq, dead_letter, event, accepted_us });
     }
+    let lost = page.lost.iter().filter(|range| range.first < next);
     EventListing {
         events,
         next,
@@ -205,9 +217,10 @@ fn listing(page: EventPage) -> EventListing {
         unreadable: page
             .unreadable
             .iter()
-            .map(|event| event.seq)
+            .flat_map(|event| event.seq..=event.last.unwrap_or(event.seq))
             .filter(|seq| *seq < next)
             .collect(),
+        lost: Vec::from_iter(lost.map(|range| LostEvents { first: range.first, last: range.last })),
         filter_errors: Some(page.filter_errors).filter(|errors| errors.count > 0),
         warnings: Warnings::default(),
     }

@@ -42,10 +42,11 @@ impl<N: Net> AdminContext<N> {
             }
         };
         let pin = async {
-            let state = match self.replica().snapshot_from(index).await {
-                Ok(pinned) => {
+            let state = match self.replica().snapshot_for_backup(index).await {
+                Ok((pinned, has_removed)) => {
                     let files = self.on_disk(move || BackupFiles::new(pinned)).await;
-                    files.map_or_else(State::Failed, |files| State::Ready(Arc::new(files)))
+                    let ready = |files| State::Ready { files: Arc::new(files), has_removed };
+                    files.map_or_else(State::Failed, ready)
                 }
                 Err(error) => State::Failed(error.into()),
             };
@@ -66,7 +67,7 @@ impl<N: Net> AdminContext<N> {
         loop {
             let now = self.env().monotonic();
             match self.backups().touch(id, now)? {
-                State::Ready(files) => return Ok(Some(self.plan(&files))),
+                State::Ready { files, .. } => return Ok(Some(self.plan(&files))),
                 State::Failed(rejection) => return Err(rejection),
                 State::Building if now >= deadline => return Ok(None),
                 State::Building => self.env().sleep(POLL_INTERVAL).await,
@@ -97,16 +98,26 @@ impl<N: Net> AdminContext<N> {
         name: String,
         offset: u64,
     ) -> Result<BackupPiece, Rejection> {
-        let State::Ready(files) = self.backups().touch(id, self.env().monotonic())? else {
-            return Err(Rejection::new(Code::BadRequest, "the backup has no plan yet")
-                .hint("ask for the plan first"));
-        };
+        let (files, _) = self.ready_backup(id)?;
         let read = move || {
             files
                 .read(&name, offset, limits::BACKUP_PIECE_BYTES)
                 .map(|bytes| BASE64_STANDARD.encode(bytes))
         };
         Ok(BackupPiece { base64: self.on_disk(read).await? })
+    }
+
+    /// Whether a backup may have events that were removed before it began.
+    pub(crate) fn backup_has_removed(&self, id: u64) -> Result<bool, Rejection> {
+        Ok(self.ready_backup(id)?.1)
+    }
+
+    fn ready_backup(&self, id: u64) -> Result<(Arc<BackupFiles>, bool), Rejection> {
+        match self.backups().touch(id, self.env().monotonic())? {
+            State::Ready { files, has_removed } => Ok((files, has_removed)),
+            _ => Err(Rejection::new(Code::BadRequest, "the backup has no plan yet")
+                .hint("ask for the plan first")),
+        }
     }
 
     async fn on_disk<T: Send + 'static>(

@@ -58,6 +58,7 @@ impl<N: Net> Call<'_, N> {
             BackupBegin {} => call.begin_backup().await,
             BackupPlan { backup } => admin.backup_plan(backup).await,
             BackupPiece { backup, file, offset } => admin.backup_piece(backup, file, offset).await,
+            BackupHasRemoved { backup } => admin.backup_has_removed(backup),
             BackupEnd { backup } => admin.backup_end(backup),
             DeadLetters { channel, from, limit } =>
                 call.read(admin.dead_letters(call.principal, &channel, from, limit)).await,

@@ -52,7 +52,11 @@ impl<N: Net> AdminContext<N> {
                 return Ok(None);
             }
             let range = channel.start_seq(start)..page.end;
+            let first = range.start;
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
+            if proxy.is_none() {
+                page.lost = channel.lost().within(candidates.passed_from(first));
+            }
             Ok::<_, Rejection>(Some((page, candidates)))
         })?;
         let Some((page, candidates)) = found else { return Ok(None) };

@@ -142,6 +142,11 @@ impl Candidates {
         Candidates { channel: channel.id(), origin, events, next: next.min(range.end), sealed }
     }
 
+    /// The sequences from `first` to where the next page begins.
+    pub fn passed_from(&self, first: Seq) -> SeqRange {
+        SeqRange { first, last: self.next.saturating_sub(1) }
+    }
+
     /// Whether the first of them is sealed. A scan then only loads its records, for the next scan.
     pub fn awaits_records(&self) -> bool {
         self.sealed.is_some() && self.events.is_empty()
@@ -191,6 +196,7 @@ impl Selected {
         page.events = self.events;
         page.unreadable = self.unreadable;
         page.filter_errors = self.filter_errors;
+        page.lost.remove_range(SeqRange { first: self.next, last: Seq::MAX });
         page.next = self.next;
         page
     }
@@ -228,7 +234,9 @@ impl<N: Net> AdminContext<N> {
                         reason +=
                             &format!("; all events from {next} to {} are left out", sealed.last);
                     }
-                    let unreadable = vec![UnreadableEvent::new(next, reason)];
+                    let mut event = UnreadableEvent::new(next, reason);
+                    event.last = Some(sealed.last);
+                    let unreadable = vec![event];
                     Ok(Selected { unreadable, next: sealed.last + 1, ..Selected::default() })
                 }
                 Err(PageError::Refused(why)) => Err(why),

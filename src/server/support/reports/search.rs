@@ -1,5 +1,6 @@
 //! Finds dead letters by proxy and reason, and an event by its id.
 
+use super::unreadable_event;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{Code, Name, Rejection, Seq, limits};
@@ -82,6 +83,12 @@ async fn with_id(
     while let Some(query) = next {
         let page = admin.events(channel, &query).await?.value;
         next = query.after(&page);
+        // A damaged event may be the first one with this id.
+        if let Some(damaged) = page.unreadable.first().filter(|_| found.is_empty())
+            && page.events.first().is_none_or(|event| damaged.seq < event.seq)
+        {
+            return Err(AdminError::Refused(unreadable_event(channel, damaged)));
+        }
         for event in page.events {
             found.push((event.seq, event.dead_letter.map(|letter| letter.seq)));
         }

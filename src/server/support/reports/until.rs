@@ -151,33 +151,54 @@ impl Until {
     /// more to deliver, and still has an event that cannot be read.
     pub async fn is_reached(&mut self, position: Option<Seq>) -> Result<bool, Rejection> {
         self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.unreadable = None;
         if self.rest.proxy.is_none() {
             if self.has_met_end || position.is_some_and(|seen| seen >= self.last_seq()) {
                 return Ok(true);
             }
-            match (position, self.rest.from) {
-                (Some(seen), Start::Seq(from))
-                    if from > seen && self.rest.from.last_count().is_none() => {}
-                (Some(seen), _) => self.rest.from = Start::Seq(seen.saturating_add(1)),
-                // Such a start has moved since the reader attached.
-                (None, from) if from == Start::New || from.last_count().is_some() => {
-                    return Ok(false);
-                }
-                (None, _) => {}
+            if !self.follow(position) {
+                return Ok(false);
             }
         }
         let is_empty = self.is_rest_empty().await;
-        // A plain subscriber gets a gap instead.
-        if let Some(event) = self.unreadable.take()
+        // A plain subscriber waits, or gets a gap.
+        if let Some(obstacle) = self.obstacle()
             && self.rest.proxy.is_some()
             && self.pause == PAUSE_MAX
         {
-            return Err(unreadable_event(&self.channel, &event));
+            return Err(obstacle);
         }
         match is_empty {
             Err(AdminError::Refused(rejection)) if !rejection.code.retryable() => Err(rejection),
             answer => Ok(answer.unwrap_or(false)),
         }
+    }
+
+    /// The error for the next event, if [`Until::is_reached`] has just found that it cannot be read.
+    pub fn obstacle(&self) -> Option<Rejection> {
+        self.unreadable.as_ref().map(|event| unreadable_event(&self.channel, event))
+    }
+
+    /// The error for one of the reader's next events, if it cannot be read. It takes one request.
+    pub async fn find_obstacle(mut self, position: Option<Seq>) -> Option<Rejection> {
+        if self.rest.proxy.is_none() && !self.follow(position) {
+            return None;
+        }
+        self.rest.end = Some(self.last_seq().saturating_add(1));
+        let page = self.admin.events(&self.channel, &self.rest).await.ok()?.value;
+        page.unreadable.first().map(|event| unreadable_event(&self.channel, event))
+    }
+
+    /// Begins the rest at a plain subscriber's position. Returns false if that is not known.
+    fn follow(&mut self, position: Option<Seq>) -> bool {
+        match (position, self.rest.from) {
+            (Some(seen), Start::Seq(from))
+                if from > seen && self.rest.from.last_count().is_none() => {}
+            (Some(seen), _) => self.rest.from = Start::Seq(seen.saturating_add(1)),
+            // Such a start has moved since the reader attached.
+            (None, from) => return from != Start::New && from.last_count().is_none(),
+        }
+        true
     }
 
     async fn is_rest_empty(&mut self) -> Result<bool, AdminError> {

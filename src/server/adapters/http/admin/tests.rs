@@ -47,7 +47,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "the routes of `browse` make them",
     ),
     (
-        "BackupBegin BackupPlan BackupPiece BackupEnd",
+        "BackupBegin BackupPlan BackupPiece BackupHasRemoved BackupEnd",
         "`aqueduct backup` checks and writes the files",
     ),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),

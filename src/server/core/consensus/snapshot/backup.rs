@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::core::machine::{Channel, Machine, ProtocolLevel};
 use crate::core::storage::events::page_of;
 use crate::core::storage::{Pinned, StorageError};
-use crate::support::log::warn;
 use crate::support::planted::{Bug, planted};
 use crate::types::Name;
 
+use super::pages::ended_pages;
 use crate::core::consensus::error::ProposeError;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::replica::Replica;
@@ -22,17 +22,22 @@ impl<E: RaftRuntime> Replica<E> {
     /// its files stay while they are copied. Fails if the disk is full or the node stops; the
     /// caller sets any timeout.
     pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
+        Ok(self.snapshot_for_backup(index).await?.0)
+    }
+
+    /// The same, and whether its page files may have events that were removed before this call.
+    pub(crate) async fn snapshot_for_backup(
+        &self,
+        index: u64,
+    ) -> Result<(Pinned, bool), ProposeError> {
         let store = self.shared().payloads.store.clone();
         let pinned = async {
             while self.read(Machine::applied) < index {
                 self.env().sleep(CHECK_EVERY).await;
             }
             // Without a leader the pages stay, and a backup with more than it needs is better than none.
-            if !self.end_incomplete_pages().await {
-                warn!(
-                    "this backup may have removed events, because no leader has rewritten their pages"
-                );
-            }
+            let have_pages_ended = self.end_incomplete_pages().await;
+            let had_ended = self.read(ended_pages);
             let may_have_pages = self.read(|machine| machine.level() >= ProtocolLevel::V17);
             let index = if may_have_pages { self.read(Machine::applied) } else { index };
             let is_enough = |last| last >= index || planted(Bug::BackupOfBefore);
@@ -40,7 +45,10 @@ impl<E: RaftRuntime> Replica<E> {
                 if store.current().is_some_and(|current| is_enough(current.last.index))
                     && let Some(pinned) = store.pin()
                 {
-                    return Ok(pinned);
+                    // On a short disk, the file of an ended page stays for its other events.
+                    let mut pages = pinned.files().iter().filter_map(|file| page_of(&file.name));
+                    let has_removed = !have_pages_ended || pages.any(had_ended);
+                    return Ok((pinned, has_removed));
                 }
                 if self.shared().is_snapshot_postponed() {
                     let lack = "there is no room for a snapshot on this node's disk";

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::pages::live_pages;
+use super::pages::ended_pages;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::replica::Replica;
 use crate::core::machine::{Channel, Machine};
 use crate::core::storage::events::APART_BYTES_MIN;
 use crate::core::storage::{EventStore, Keys, StorageError};
 use crate::support::log::warn;
-use crate::types::PayloadKey;
 
 /// The longest time to the first pass, so that a node that is often restarted erases too.
 const FIRST_PASS_MAX: Duration = Duration::from_secs(3600);
@@ -64,8 +63,7 @@ impl<E: RaftRuntime> Eraser<E> {
     async fn pass(&self) -> Result<(), String> {
         let have_pages_ended = self.replica.end_incomplete_pages().await;
         let payloads = &self.replica.shared().payloads;
-        let (pages, applied) =
-            self.replica.read(|machine| (live_pages(machine), machine.applied()));
+        let had_ended = self.replica.read(ended_pages);
         let last = payloads.log.begin_new_files();
         self.replica.env().sleep((self.within / 16).min(FOLLOWER_WAIT_MAX)).await;
         let deadline = self.replica.env().monotonic() + RETRY_MAX;
@@ -103,7 +101,6 @@ impl<E: RaftRuntime> Eraser<E> {
             }
             self.pause_before(deadline, "a member that catches up needs the log").await?;
         }
-        let had_ended = |page: PayloadKey| page.index <= applied && !pages.contains(&page);
         if have_pages_ended
             && payloads.store.has_erased(&names)
             && payloads.store.page_bytes(&had_ended) == 0

@@ -29,6 +29,13 @@ pub(super) fn live_pages(machine: &Machine) -> BTreeSet<PayloadKey> {
     machine.pages().map(|(_, page)| page.id).collect()
 }
 
+/// Tells by a page's id whether it has ended in this state.
+pub(super) fn ended_pages(machine: &Machine) -> impl Fn(PayloadKey) -> bool + use<> {
+    let live = live_pages(machine);
+    let applied = machine.applied();
+    move |page| page.index <= applied && !live.contains(&page)
+}
+
 /// The keys of the events in a page's records.
 pub(crate) fn page_keys(records: &Payload) -> Option<Keys> {
     let runs = page_runs(&records.event.body())?;

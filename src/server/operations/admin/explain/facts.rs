@@ -23,6 +23,8 @@ pub(super) struct ChannelFacts {
     pub proxies: usize,
     /// The event, if it is retained.
     pub slot: Option<Slot>,
+    /// Whether it was given up, because no member could read it.
+    pub is_lost: bool,
     /// Whether it was cancelled or replaced.
     pub is_cancelled: bool,
     /// Whether a newer event of its subject supersedes it, at the proxies that select that one.
@@ -51,6 +53,7 @@ impl ChannelFacts {
             next_seq: channel.next_seq(),
             proxies: channel.proxies().count(),
             slot: seq.and_then(|seq| channel.slot(seq)),
+            is_lost: seq.is_some_and(|seq| channel.lost().contains(seq)),
             is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),
             is_superseded: seq.is_some_and(|seq| channel.is_superseded(seq)),
             is_last: seq.is_some_and(|seq| channel.is_last_of_subject(seq)),

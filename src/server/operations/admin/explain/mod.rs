@@ -16,6 +16,7 @@ mod settled;
 mod tests;
 mod webhook;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use self::facts::{ChannelFacts, ProxyFacts, Standing};
@@ -26,11 +27,11 @@ use super::rejections::find_proxy;
 use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::delivery::{Cluster, MachinePair};
-use crate::core::dispatch::Explanation;
+use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, Start, Timestamp};
+use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 impl<N: Net> AdminContext<N> {
@@ -77,6 +78,7 @@ impl<N: Net> AdminContext<N> {
         if !principal.meets(Need::to_read(name, only)) {
             live.values_mut().for_each(Explanation::hide_users_text);
         }
+        let unreadable = self.mark_unreadable(name, seq, &mut live).await;
         let now = self.replica().now();
         let (channel, origin, proxies) = self.read_state(|machines| {
             let (machine, channel, proxies) = find(machines, name, only)?;
@@ -104,6 +106,9 @@ impl<N: Net> AdminContext<N> {
             report.retained = channel.slot.is_some();
             report.accepted_us = channel.slot.map(|slot| channel.calendar.date(slot.accepted).0);
             report.summary = overview::summary(&channel, seq);
+            if seq.is_some_and(|seq| unreadable.contains(&seq)) {
+                report.summary += " The leader cannot read it; see docs/operate/damage.md.";
+            }
             report.proxies = proxies.iter().zip(&selections).map(explain).collect();
             report
         })
@@ -115,6 +120,37 @@ impl<N: Net> AdminContext<N> {
             webhook::add(proxy, found, failure.as_ref());
         }
         Ok(report)
+    }
+
+    /// Finds the events that cannot be read, among the one that is asked about and those that wait for a delay.
+    /// The dispatcher reads no payloads, and knows only that it is to try these again later.
+    async fn mark_unreadable(
+        &self,
+        name: &Name,
+        asked: Option<Seq>,
+        live: &mut BTreeMap<ProxyId, Explanation>,
+    ) -> BTreeSet<Seq> {
+        let events = live.values().filter_map(|explanation| explanation.event.as_ref());
+        let delayed = events.filter(|(_, state)| matches!(state, Pending::Waiting(Wait::Delay(_))));
+        let mut unreadable = BTreeSet::new();
+        for seq in BTreeSet::from_iter(delayed.map(|(seq, _)| *seq).chain(asked)) {
+            let key = || {
+                let slot = |machine: &Machine| find_channel(machine, name).ok()?.slot(seq);
+                self.replica().read(slot).map(|slot| slot.key())
+            };
+            let Some(wanted) = key() else { continue };
+            let read = self.replica().payloads(vec![wanted]).await;
+            // It may have been settled and freed meanwhile.
+            if read.iter().any(Result::is_err) && key().is_some() {
+                unreadable.insert(seq);
+            }
+        }
+        for (seq, state) in live.values_mut().filter_map(|explanation| explanation.event.as_mut()) {
+            if unreadable.contains(seq) && matches!(state, Pending::Waiting(_)) {
+                *state = Pending::Waiting(Wait::Unreadable(*seq));
+            }
+        }
+        unreadable
     }
 
     /// Reads the event if a subscription is to be evaluated. The error is a clause that says why

@@ -120,6 +120,9 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
     let mut text = match (seq, channel.slot) {
         (None, _) if next == channel.first_seq => format!("Channel '{name}' has no events yet."),
         (None, _) => format!("The newest event of channel '{name}' is {}.", next - 1),
+        (Some(seq), _) if channel.is_lost => format!(
+            "Event {seq} of channel '{name}' was given up as lost, because no member could read it."
+        ),
         (Some(seq), Some(slot)) => {
             let note = if channel.is_cancelled {
                 " It was cancelled or replaced."

@@ -131,9 +131,14 @@ impl Case<'_> {
     }
 
     fn discarded(&self) -> ProxyExplanation {
-        let other = match self.channel.keeps_no_dead_letters {
-            true => "it failed on a channel that keeps no dead letters",
-            false => "it was lost with a majority of the nodes",
+        if self.channel.is_lost {
+            let reason = "The event was discarded, because no member could read it.";
+            return self.say(EventState::Discarded, "discarded", reason.into());
+        }
+        let other = if self.channel.keeps_no_dead_letters {
+            "it failed on a channel that keeps no dead letters"
+        } else {
+            "it was lost with a majority of the nodes, or given up as damaged"
         };
         let reason = format!(
             "The event was discarded, usually because a limit on pending events was reached: check \

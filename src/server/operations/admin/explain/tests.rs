@@ -47,6 +47,7 @@ impl Facts {
             waiting: 1,
         };
         let channel = ChannelFacts {
+            is_lost: false,
             is_cancelled: false,
             is_superseded: false,
             is_last: false,

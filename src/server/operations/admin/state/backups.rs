@@ -23,7 +23,11 @@ struct Backup {
 pub(crate) enum State {
     /// The snapshot is being built.
     Building,
-    Ready(Arc<BackupFiles>),
+    Ready {
+        files: Arc<BackupFiles>,
+        /// Whether they may have events that were removed before the backup began.
+        has_removed: bool,
+    },
     Failed(Rejection),
 }
 

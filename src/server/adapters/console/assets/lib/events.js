@@ -14,11 +14,12 @@ export function getWithEvents(route, query) {
 
 /** The matching events from `from` up to, but not including, `to`. */
 async function readRange(route, from, to, filter) {
-  const range = { events: [], unreadable: [], filterError: null };
+  const range = { events: [], unreadable: [], lost: [], filterError: null };
   while (from < to) {
     const page = await getWithEvents(route, { from, max: to - from, filter });
     range.events.push(...page.events.filter(({ seq }) => seq < to));
     range.unreadable.push(...(page.unreadable ?? []).filter((seq) => seq < to));
+    range.lost.push(...(page.lost ?? []).filter(({ first }) => first < to));
     range.filterError ??= page.filter_errors?.latest;
     if (page.next <= from) break;
     from = page.next;
@@ -33,7 +34,7 @@ async function readRange(route, from, to, filter) {
 export async function readNewest(channel, { before, filter, max, signal }) {
   const route = path`channels/${channel}/events`;
   const { end, first_retained: first } = await api.get(route, { from: "new", max: 1, filter });
-  const found = { events: [], unreadable: [], filterError: null, first, end };
+  const found = { events: [], unreadable: [], lost: [], filterError: null, first, end };
   let to = Math.min(before ?? end, end);
   let length = max;
   for (let i = 0; i < RANGES_MAX && to > first && found.events.length < max; i++) {
@@ -42,6 +43,7 @@ export async function readNewest(channel, { before, filter, max, signal }) {
     const range = await readRange(route, from, to, filter);
     found.events.push(...range.events.reverse());
     found.unreadable.push(...range.unreadable);
+    found.lost.push(...range.lost);
     found.filterError ??= range.filterError;
     to = from;
     length = Math.min(length * 4, RANGE_MAX);

@@ -48,7 +48,7 @@ function eventTable({ events, older }, { filter, isLive }, panel) {
   });
 }
 
-function remarks({ filterError, unreadable, gap }) {
+function remarks({ filterError, unreadable, lost, gap }) {
   return [
     filterError &&
       note(
@@ -58,6 +58,9 @@ function remarks({ filterError, unreadable, gap }) {
       ),
     unreadable.length > 0 &&
       note("warn", `Damaged and awaiting repair: event ${unreadable.join(", ")}.`),
+    ...lost.map(({ first, last }) =>
+      note("warn", `Events ${first} to ${last} were damaged, and were given up as lost.`),
+    ),
     gap &&
       note(
         "warn",
