@@ -30,12 +30,16 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 /// The time that idle nodes get for their housekeeping, and the time for which they are then measured.
 const REST: Duration = Duration::from_secs(60);
 const MEASURED: Duration = Duration::from_secs(30);
+/// An erasure falls due three times while the nodes are measured.
+const FREQUENT_ERASURE: &str = "erase_within = \"20s\"\n";
+/// One in so many jobs of a backlog becomes a dead letter, so that each page has a survivor.
+const LETTER_ONE_IN: usize = 1000;
 
 /// What fills the nodes, and how it goes away.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "of", rename_all = "snake_case")]
 pub enum Pressure {
-    /// It is purged. The cluster is idle afterwards.
+    /// It is purged. The cluster is idle afterwards, while erasure is often due.
     Backlog,
     /// Its channel is removed. The cluster is idle before that, while it is full.
     History,
@@ -118,10 +122,11 @@ impl Pressure {
                 let status = testbed.admin().status(false).await?.value;
                 let backlog =
                     status.channels.iter().find(|channel| channel.name.as_str() == "backlog");
-                let jobs =
-                    (1..backlog.context("the backlog's channel is gone")?.last_seq).step_by(8000);
+                let jobs = (1..backlog.context("the backlog's channel is gone")?.last_seq)
+                    .step_by(LETTER_ONE_IN);
                 let jobs = Vec::from_iter(jobs.map(|seq| seq.to_string())).join(" ");
-                run(testbed, &format!("jobs give-up backlog backlog-workers {jobs}")).await?;
+                run(testbed, &format!("jobs give-up backlog backlog-workers {jobs} --timeout 120"))
+                    .await?;
                 run(testbed, "proxy purge backlog backlog-workers --yes").await
             }
             Pressure::History => run(testbed, "channel rm history --yes").await,
@@ -177,6 +182,12 @@ impl Inject for Pressure {
 
     async fn end(&self, _: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         if *self == Pressure::Backlog {
+            // Erasure comes last, because its passes would also free space for the other rounds.
+            scene.testbed.add_settings(FREQUENT_ERASURE);
+            for id in Vec::from_iter(scene.testbed.nodes().into_iter().map(|node| node.id)) {
+                scene.testbed.terminate(&[id]).await?;
+                scene.testbed.restart(id).await?;
+            }
             idle(scene).await?;
         }
         Ok(String::new())

@@ -241,6 +241,11 @@ impl Testbed {
         }
     }
 
+    /// Adds lines of TOML to the settings with which nodes start from now on.
+    pub(crate) fn add_settings(&mut self, lines: &str) {
+        self.options.node_config += lines;
+    }
+
     /// Starts a stopped node and does not wait.
     pub fn launch(&mut self, id: u64) -> Result<()> {
         self.launch_at(self.node(id)?.host)

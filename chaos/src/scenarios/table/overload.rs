@@ -57,7 +57,9 @@ pub const ALL: &[Scenario] = &[
         testbed: TestbedNeeds {
             disks: DiskKind::Auto,
             disk_bytes: 1 << 30,
-            config: "memory_bytes_max = \"256MiB\"\nfree_space_floor = \"256MiB\"\n",
+            // Nearly all of a backlog is sealed, so that only the space of its pages can end a shortage.
+            config: "memory_bytes_max = \"256MiB\"\nfree_space_floor = \"256MiB\"\n\
+                     event_records_max = 16384\n",
             ..PLAIN
         },
         seconds: 480,
