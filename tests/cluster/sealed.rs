@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::backup::copies::{back_up, restore_into};
 use crate::bridge::{add, caught_up, until_bridge};
 use crate::filters::steps::{fails, ledger, publish, run, until};
-use crate::support::{Cluster, cluster_beside, secured_cluster};
+use crate::support::{Cluster, both, cluster_beside, secured_cluster};
 use crate::webhooks::receiver::Receiver;
 
 /// The events of [`fill`]. The first [`SEALED`] of them are two pages.
@@ -290,7 +290,15 @@ async fn a_subscriber_that_waits_for_a_member_with_a_damaged_event_says_so() {
     fails(&cluster, "sub default --from 1490 --idle-exit 3", 3, cause).await;
     let waiting = "sub default --from 1490 --until now --idle-exit 5";
     fails(&cluster, waiting, 3, "waiting for a repair").await;
-    until(&cluster, "explain default 1500", json!({"proxies": [{"cause": "unreadable"}]})).await;
+    fails(&cluster, "sub default --from 1500 --idle-exit 10", 3, "waiting for a repair").await;
+    let token = cluster.add_user("worker", &["--consume", "default/away"]).await;
+    let worker = ["sub", "default", "--name", "away", "--idle-exit", "5", "--raw"];
+    let said = both(&cluster.run_as(&token, &worker).await);
+    assert!(said.contains(cause), "{said}");
+    fails(&cluster, "pull default --name away", 0, cause).await;
+    for line in ["explain default 1500", "explain default"] {
+        until(&cluster, line, json!({"proxies": [{"cause": "unreadable"}]})).await;
+    }
     cluster.restart(3).await;
     assert_eq!(run(&cluster, "sub default --from 1490 --until 1510").await.len(), 21);
 }
@@ -324,6 +332,9 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
     assert!(explained["summary"].to_string().contains("given up as lost"), "{explained:#}");
     let gap = format!("the output lacks events {} to {}", lost.start(), lost.end());
     fails(&cluster, "events ls default --max 3000", 1, &gap).await;
+    let first = lost.start();
+    fails(&cluster, &format!("events ls default --from {first}"), 1, &gap).await;
+    fails(&cluster, &format!("sub default --from {first} --max 3"), 1, &gap).await;
     let rest = run(&cluster, &format!("events ls default --from {}", lost.end() + 1)).await;
     assert_eq!(rest[0]["seq"], lost.end() + 1);
     let backup = back_up(&cluster).await;

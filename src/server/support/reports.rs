@@ -1,5 +1,6 @@
 //! What the command line and the HTTP API both derive from the admin service's answers.
 
+mod damage;
 mod forecast;
 mod identities;
 mod search;
@@ -8,11 +9,12 @@ mod until;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadable_event};
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
-pub use self::until::{Until, unreadable_event};
+pub use self::until::Until;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{

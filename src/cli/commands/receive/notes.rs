@@ -11,14 +11,17 @@ use crate::client::SubscribeOptions;
 use crate::commands::losses;
 use crate::commands::proxies::state;
 use crate::server::event_times::now_ms;
-use crate::server::reports::start_warnings;
-use crate::support::connect;
+use crate::server::reports::{find_damage, next_of_proxy, start_warnings};
+use crate::support::{connect, output};
 use crate::types::parse::End;
-use crate::types::{Name, Start};
+use crate::types::{Name, Start, limits};
 use crate::wire::admin::ProxySpec;
 
 /// Time limit for a lookup that only serves a note.
 pub const LOOKUP_MAX: Duration = Duration::from_secs(1);
+/// The same for the question whether an event is damaged, for which the leader may wait for other members.
+const DAMAGE_LOOKUP_MAX: Duration =
+    LOOKUP_MAX.saturating_add(Duration::from_millis(limits::REPAIR_WAIT_MS));
 
 /// Writes a line to stderr.
 pub fn say(line: impl Display) {
@@ -28,6 +31,11 @@ pub fn say(line: impl Display) {
 /// Explains why a fetch returned no events, if the cluster answers promptly.
 pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
     let Ok(admin) = connect::admin(common) else { return };
+    let search = find_damage(&admin, channel, next_of_proxy(name.clone()));
+    if let Ok(Some(damage)) = tokio::time::timeout(DAMAGE_LOOKUP_MAX, search).await {
+        let hint = "see docs/operate/damage.md";
+        return output::warn(&format!("no events for '{name}': {}", damage.message), hint);
+    }
     let Ok(Ok(answer)) = tokio::time::timeout(LOOKUP_MAX, admin.channel(channel)).await else {
         return;
     };

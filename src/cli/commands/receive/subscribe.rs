@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use futures::FutureExt;
+use futures::future::Fuse;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::exec::Limits;
 use super::filter_notes::{EarlierErrors, FilterNotes};
@@ -12,19 +14,22 @@ use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::commands::events::pages::missing_events;
-use crate::server::reports::Until;
+use crate::server::reports::{Until, find_damage, next_of_proxy, next_of_subscriber};
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;
 use crate::support::output::escape;
 use crate::support::{connect, expression};
 use crate::types::parse::End;
-use crate::types::{Name, Seq, SeqRange, Start};
+use crate::types::{Name, Rejection, Seq, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.
 const NO_IDLE_EXIT: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// Events that are printed before they are acknowledged together.
 const PRINT_BATCH: u32 = 64;
+
+/// The silence after which the command asks once whether its next event is damaged.
+const SILENCE_CHECKED: Duration = Duration::from_secs(5);
 
 /// How long an event beyond `--until` is put off while earlier ones are still to come.
 const BEYOND_END_SNOOZE: Duration = Duration::from_secs(1);
@@ -83,7 +88,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         left,
         until: None,
         lacks: None,
-        obstacle: None,
+        damage: None,
     };
     let Some(mut source) = run.attach(&mut shutdown).await? else { return Ok(Exit::Ok) };
     let settler = source.settler();
@@ -134,7 +139,7 @@ struct Run<'a> {
     /// The first events that it should have got, and has missed.
     lacks: Option<SeqRange>,
     /// The last unreadable event of which it has warned.
-    obstacle: Option<String>,
+    damage: Option<String>,
 }
 
 impl Run<'_> {
@@ -192,6 +197,10 @@ impl Run<'_> {
             self.until = shutdown.allow(Duration::ZERO, until).await.transpose()?;
         }
         let mut idle_at = Instant::now() + idle;
+        // With --until, the search for the end finds damage.
+        let next_check = || flags.until.is_none().then(|| Instant::now() + SILENCE_CHECKED);
+        let mut check_at = next_check();
+        let mut check = Fuse::terminated();
         while self.left > 0 {
             let most = self.left.min(at_once.into()) as u32;
             let pause = self.until.as_ref().map(Until::pause);
@@ -204,6 +213,15 @@ impl Run<'_> {
                 }
                 batch = timeout_at(idle_at, source.next(most)) => Some(batch),
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => None,
+                () = sleep_until(check_at.unwrap_or(idle_at)), if check_at.is_some() => {
+                    check_at = None;
+                    check = Box::pin(self.find_damage(source)).fuse();
+                    continue;
+                }
+                damage = &mut check => {
+                    self.note_damage(damage);
+                    continue;
+                }
             };
             self.note_gaps(source).await?;
             let Some(batch) = batch else {
@@ -215,14 +233,16 @@ impl Run<'_> {
                 match shutdown.allow(Duration::ZERO, served).await.transpose()? {
                     Some(false) => idle_at = Instant::now() + idle,
                     Some(true) => {
-                        let checked = shutdown.allow(Duration::ZERO, self.check_silence(source));
-                        return checked.await.unwrap_or(Ok(()));
+                        let damage = shutdown.allow(Duration::ZERO, self.find_damage(source)).await;
+                        return damage.flatten().map_or(Ok(()), |damage| Err(damage.into()));
                     }
                     None => break,
                 }
                 continue;
             };
             let batch = batch?;
+            check_at = next_check();
+            check = Fuse::terminated();
             if self.buffers_suspect(source) {
                 break;
             }
@@ -257,16 +277,41 @@ impl Run<'_> {
 
     async fn resolve(&self, source: &Source, end: End) -> Result<Until, Failure> {
         let admin = connect::admin(self.common)?;
-        let proxy = self.flags.name.clone().or_else(|| source.settler().own_proxy());
-        Ok(Until::resolve(admin, &self.flags.channel, end, &self.options, proxy).await?)
+        Ok(Until::resolve(admin, &self.flags.channel, end, &self.options, self.proxy(source))
+            .await?)
     }
 
-    /// Fails if nothing arrives because the next event cannot be read. A user who may not list the events
-    /// cannot find that out.
-    async fn check_silence(&self, source: &Source) -> Result<(), Failure> {
-        let end = self.until.as_ref().map_or(End::Now, |until| End::Seq(until.last_seq()));
-        let Ok(rest) = self.resolve(source, end).await else { return Ok(()) };
-        rest.find_obstacle(source.position()).await.map_or(Ok(()), |found| Err(found.into()))
+    fn proxy(&self, source: &Source) -> Option<Name> {
+        self.flags.name.clone().or_else(|| source.settler().own_proxy())
+    }
+
+    /// The error for an event that cannot be read, if that is why nothing arrives. The future does not borrow
+    /// the source.
+    fn find_damage(&self, source: &Source) -> impl Future<Output = Option<Rejection>> + use<> {
+        let admin = connect::admin(self.common);
+        let channel = self.flags.channel.clone();
+        let end = self.until.as_ref().and_then(|until| until.last_seq().checked_add(1));
+        let next = match self.proxy(source) {
+            Some(proxy) => Some(next_of_proxy(proxy)),
+            None => next_of_subscriber(&self.options, source.position()),
+        };
+        async move {
+            let mut next = next?;
+            next.end = end;
+            find_damage(&admin.ok()?, &channel, next).await
+        }
+    }
+
+    /// Warns that the run waits for a damaged event, once for each.
+    fn note_damage(&mut self, damage: Option<Rejection>) {
+        if let Some(Rejection { message, .. }) = damage
+            && self.damage.replace(message.clone()).as_ref() != Some(&message)
+        {
+            let cause = escape(&message);
+            notes::say(format_args!(
+                "warning: {cause}; waiting for a repair (docs/operate/damage.md)"
+            ));
+        }
     }
 
     /// Ends the run if it has reached `--until`.
@@ -276,14 +321,8 @@ impl Run<'_> {
         if reached.transpose()? == Some(true) {
             self.left = 0;
         }
-        if let Some(obstacle) = until.obstacle()
-            && self.obstacle.replace(obstacle.message.clone()).as_ref() != Some(&obstacle.message)
-        {
-            notes::say(format_args!(
-                "warning: {}; waiting for a repair",
-                escape(&obstacle.message)
-            ));
-        }
+        let damage = until.obstacle();
+        self.note_damage(damage);
         self.note_gaps(source).await
     }
 

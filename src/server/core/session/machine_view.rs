@@ -45,6 +45,9 @@ impl View for MachineView<'_> {
 
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {
         let Some(channel) = self.0.channel(channel) else { return from };
+        if channel.lost().contains(from) {
+            return from;
+        }
         channel.next_retained(from).unwrap_or(channel.next_seq())
     }
 

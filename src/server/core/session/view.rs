@@ -26,7 +26,8 @@ pub trait View {
     /// This node's own clock.
     fn wall(&self) -> Timestamp;
 
-    /// The first retained event at or after `from`, or the next one.
+    /// The first retained event at or after `from`, or the next one. It is `from` if that was given up as
+    /// lost, so that a subscriber is told of the gap.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;
 
     /// The first retained event accepted at this time or later, in milliseconds since the Unix

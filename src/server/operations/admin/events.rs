@@ -52,7 +52,11 @@ impl<N: Net> AdminContext<N> {
                 return Ok(None);
             }
             let range = channel.start_seq(start)..page.end;
-            let first = range.start;
+            // The range begins after any lost events at the start.
+            let first = match start {
+                Start::Seq(seq) => start.seq_of_last(channel.next_seq()).unwrap_or(seq),
+                _ => range.start,
+            };
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
             if proxy.is_none() {
                 page.lost = channel.lost().within(candidates.passed_from(first));

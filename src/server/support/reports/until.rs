@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use super::unreadable_event;
 use crate::client::{AdminClient, AdminError, Delivery, SubscribeOptions};
 use crate::support::event_times::now_ms;
 use crate::transport::Network;
 use crate::types::parse::End;
-use crate::types::{Code, Name, QosKey, Rejection, Seq, SeqRange, SeqRanges, Side, Start};
+use crate::types::{Name, QosKey, Rejection, Seq, SeqRange, SeqRanges, Side, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent, Target, UnreadableEvent};
 
 /// The silence after which a reader asks. It doubles up to [`PAUSE_MAX`] while nothing arrives.
@@ -156,8 +157,15 @@ impl Until {
             if self.has_met_end || position.is_some_and(|seen| seen >= self.last_seq()) {
                 return Ok(true);
             }
-            if !self.follow(position) {
-                return Ok(false);
+            match (position, self.rest.from) {
+                (Some(seen), Start::Seq(from))
+                    if from > seen && self.rest.from.last_count().is_none() => {}
+                (Some(seen), _) => self.rest.from = Start::Seq(seen.saturating_add(1)),
+                // Such a start has moved since the reader attached.
+                (None, from) if from == Start::New || from.last_count().is_some() => {
+                    return Ok(false);
+                }
+                (None, _) => {}
             }
         }
         let is_empty = self.is_rest_empty().await;
@@ -177,28 +185,6 @@ impl Until {
     /// The error for the next event, if [`Until::is_reached`] has just found that it cannot be read.
     pub fn obstacle(&self) -> Option<Rejection> {
         self.unreadable.as_ref().map(|event| unreadable_event(&self.channel, event))
-    }
-
-    /// The error for one of the reader's next events, if it cannot be read. It takes one request.
-    pub async fn find_obstacle(mut self, position: Option<Seq>) -> Option<Rejection> {
-        if self.rest.proxy.is_none() && !self.follow(position) {
-            return None;
-        }
-        self.rest.end = Some(self.last_seq().saturating_add(1));
-        let page = self.admin.events(&self.channel, &self.rest).await.ok()?.value;
-        page.unreadable.first().map(|event| unreadable_event(&self.channel, event))
-    }
-
-    /// Begins the rest at a plain subscriber's position. Returns false if that is not known.
-    fn follow(&mut self, position: Option<Seq>) -> bool {
-        match (position, self.rest.from) {
-            (Some(seen), Start::Seq(from))
-                if from > seen && self.rest.from.last_count().is_none() => {}
-            (Some(seen), _) => self.rest.from = Start::Seq(seen.saturating_add(1)),
-            // Such a start has moved since the reader attached.
-            (None, from) => return from != Start::New && from.last_count().is_none(),
-        }
-        true
     }
 
     async fn is_rest_empty(&mut self) -> Result<bool, AdminError> {
@@ -262,14 +248,4 @@ async fn shortest_timeout(admin: &AdminClient<Network>, channel: &Name) -> Resul
     let levels = admins.iter().filter(|admin| admin.side == Side::Supplier).map(|admin| &admin.qos);
     let timeouts = levels.chain([&own]).map(|qos| QosKey::TIMEOUT.resolve(&[qos]).unsigned_abs());
     Ok(timeouts.filter(|ms| *ms > 0).min().unwrap_or(0))
-}
-
-/// The error for a retained event that cannot be read.
-pub fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejection {
-    let UnreadableEvent { seq, reason, .. } = event;
-    let message = format!("event {seq} of channel '{channel}' cannot be read: {reason}");
-    Rejection::new(Code::StorageFailed, message).hint(format!(
-        "bring back any member that is down; if none has it, run `aqueduct events give-up-lost {channel}` \
-         (docs/operate/damage.md)"
-    ))
 }

@@ -34,6 +34,9 @@ use crate::transport::Net;
 use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
+/// The most events that one request reads to see whether they are damaged.
+const EVENTS_READ_MAX: usize = 8;
+
 impl<N: Net> AdminContext<N> {
     /// Explains the event `seq`, or else the proxies themselves, for all proxies or only for one.
     pub(crate) async fn explain(
@@ -122,18 +125,17 @@ impl<N: Net> AdminContext<N> {
         Ok(report)
     }
 
-    /// Finds the events that cannot be read, among the one that is asked about and those that wait for a delay.
-    /// The dispatcher reads no payloads, and knows only that it is to try these again later.
+    /// Finds the events that cannot be read, among the one that is asked about and the proxies' oldest. The
+    /// dispatcher reads no payloads, so it does not know.
     async fn mark_unreadable(
         &self,
         name: &Name,
         asked: Option<Seq>,
         live: &mut BTreeMap<ProxyId, Explanation>,
     ) -> BTreeSet<Seq> {
-        let events = live.values().filter_map(|explanation| explanation.event.as_ref());
-        let delayed = events.filter(|(_, state)| matches!(state, Pending::Waiting(Wait::Delay(_))));
+        let oldest = live.values().filter_map(|explanation| Some(explanation.event.as_ref()?.0));
         let mut unreadable = BTreeSet::new();
-        for seq in BTreeSet::from_iter(delayed.map(|(seq, _)| *seq).chain(asked)) {
+        for seq in BTreeSet::from_iter(oldest.chain(asked)).into_iter().take(EVENTS_READ_MAX) {
             let key = || {
                 let slot = |machine: &Machine| find_channel(machine, name).ok()?.slot(seq);
                 self.replica().read(slot).map(|slot| slot.key())
@@ -146,7 +148,7 @@ impl<N: Net> AdminContext<N> {
             }
         }
         for (seq, state) in live.values_mut().filter_map(|explanation| explanation.event.as_mut()) {
-            if unreadable.contains(seq) && matches!(state, Pending::Waiting(_)) {
+            if unreadable.contains(seq) && !matches!(state, Pending::Settling | Pending::Excluded) {
                 *state = Pending::Waiting(Wait::Unreadable(*seq));
             }
         }

@@ -2,7 +2,7 @@
 
 use super::facts::ChannelFacts;
 use super::{Case, add_error, count, duration, time};
-use crate::core::dispatch::{Explanation, Wait};
+use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::types::{ProxyCondition, Seq};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
@@ -16,6 +16,9 @@ impl Case<'_> {
         let mut explanation = match (&live.event, live.blocked) {
             (_, Some(Wait::Resume)) => self.waits("The proxy", Wait::Resume),
             (None, _) => self.idle(live),
+            (Some((_, state @ Pending::Waiting(Wait::Unreadable(_)))), _) => {
+                self.pending_state("The oldest", state)
+            }
             // An obstacle to new deliveries matters only if there is something to deliver.
             (Some(_), Some(wait)) if has_more => self.waits("The proxy", wait),
             (Some((_, state)), _) => self.pending_state("The oldest", state),

@@ -19,6 +19,8 @@ impl Case<'_> {
             (Pending::Excluded | Pending::Waiting(_), Selection::Excluded(found)) => {
                 self.about_to_be_excluded(found)
             }
+            // No command on the job helps, and a dead letter would be damaged too.
+            (Pending::Waiting(Wait::Unreadable(_)), _) => self.pending_state("The event", state),
             _ => self.with_attempts(self.pending_state("The event", state)),
         }
     }
