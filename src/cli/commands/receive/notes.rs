@@ -11,11 +11,12 @@ use crate::client::SubscribeOptions;
 use crate::commands::losses;
 use crate::commands::proxies::state;
 use crate::server::event_times::now_ms;
-use crate::server::reports::{find_damage, next_of_proxy, start_warnings};
+use crate::server::reports::{find_damage, next_of_proxy, start_warnings, unreadable_event};
+use crate::support::connect::Admin;
 use crate::support::{connect, output};
 use crate::types::parse::End;
-use crate::types::{Name, Start, limits};
-use crate::wire::admin::ProxySpec;
+use crate::types::{Name, Rejection, Start, limits};
+use crate::wire::admin::{ProxySpec, UnreadableEvent};
 
 /// Time limit for a lookup that only serves a note.
 pub const LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -28,10 +29,26 @@ pub fn say(line: impl Display) {
     eprintln!("{line}");
 }
 
+/// The error for one of a proxy's next events, if it cannot be read. A user with the right to only this proxy
+/// may not list events, so the explanation of its oldest comes first.
+pub async fn find_damage_of_proxy(
+    admin: &Admin,
+    channel: &Name,
+    proxy: &Name,
+) -> Option<Rejection> {
+    let oldest = admin.explain(channel, None, Some(proxy)).await.ok()?.value.proxies.pop()?;
+    if let Some(seq) = oldest.details.waits_for.filter(|_| oldest.cause == "unreadable") {
+        let event = UnreadableEvent::new(seq, "the leader finds no intact copy".into());
+        return Some(unreadable_event(channel, &event));
+    }
+    oldest.details.pending.filter(|pending| *pending > 1)?;
+    find_damage(admin, channel, next_of_proxy(proxy.clone())).await
+}
+
 /// Explains why a fetch returned no events, if the cluster answers promptly.
 pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
     let Ok(admin) = connect::admin(common) else { return };
-    let search = find_damage(&admin, channel, next_of_proxy(name.clone()));
+    let search = find_damage_of_proxy(&admin, channel, name);
     if let Ok(Some(damage)) = tokio::time::timeout(DAMAGE_LOOKUP_MAX, search).await {
         let hint = "see docs/operate/damage.md";
         return output::warn(&format!("no events for '{name}': {}", damage.message), hint);

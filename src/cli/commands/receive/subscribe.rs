@@ -14,7 +14,7 @@ use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::commands::events::pages::missing_events;
-use crate::server::reports::{Until, find_damage, next_of_proxy, next_of_subscriber};
+use crate::server::reports::{Until, find_damage, next_of_subscriber};
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;
 use crate::support::output::escape;
@@ -291,14 +291,16 @@ impl Run<'_> {
         let admin = connect::admin(self.common);
         let channel = self.flags.channel.clone();
         let end = self.until.as_ref().and_then(|until| until.last_seq().checked_add(1));
-        let next = match self.proxy(source) {
-            Some(proxy) => Some(next_of_proxy(proxy)),
-            None => next_of_subscriber(&self.options, source.position()),
-        };
+        let proxy = self.proxy(source);
+        let next = next_of_subscriber(&self.options, source.position());
         async move {
+            let admin = admin.ok()?;
+            if let Some(proxy) = proxy {
+                return notes::find_damage_of_proxy(&admin, &channel, &proxy).await;
+            }
             let mut next = next?;
             next.end = end;
-            find_damage(&admin.ok()?, &channel, next).await
+            find_damage(&admin, &channel, next).await
         }
     }
 
