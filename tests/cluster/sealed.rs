@@ -379,7 +379,7 @@ async fn a_backup_says_if_a_short_disk_has_left_removed_bodies_in_it() {
     fs::write(cluster.path("node.toml"), settings + "free_space_floor = \"1000TiB\"\n").unwrap();
     cluster.local.nodes[0].kill().await.unwrap();
     cluster.local.nodes[0].restart().await.unwrap();
-    cluster.until("the disk is short", |status| status["nodes"][0]["state"] == "disk short").await;
+    fails(&cluster, "pub default more --timeout 5", 3, "storage_failed").await;
     run(&cluster, "jobs cancel default jobs 500").await;
     let report = run(&cluster, &backup).await.remove(0);
     assert!(has(report["file"].as_str().unwrap().as_ref(), &note(500)));

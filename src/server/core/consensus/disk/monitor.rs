@@ -99,15 +99,29 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         };
         loop {
             self.check_disk(&mut state).await;
-            match self.leads() {
-                true => self.check_cluster(&mut state).await,
-                false => {
-                    state.links.clear();
-                    state.latest.clear();
-                    self.write_block.set(None);
-                }
+            let leads = self.leads();
+            if leads {
+                self.check_cluster(&mut state).await;
+            } else {
+                state.links.clear();
+                state.latest.clear();
+                self.write_block.set(None);
             }
-            self.env.sleep(CHECK_EVERY).await;
+            // A new leader checks at once, or it would accept publishes that its predecessor refused.
+            tokio::select! {
+                biased;
+                () = self.env.sleep(CHECK_EVERY) => {}
+                () = self.until_leading(), if !leads => {}
+            }
+        }
+    }
+
+    async fn until_leading(&self) {
+        let mut metrics = self.raft.server_metrics();
+        while !self.leads() {
+            if metrics.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
         }
     }
 
