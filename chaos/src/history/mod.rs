@@ -90,6 +90,9 @@ pub enum What {
         /// The limit on unsettled deliveries; 0 if unknown.
         #[serde(default)]
         max_in_flight: u32,
+        /// The most deliveries that are on their way to one client or wait there; 0 if unknown.
+        #[serde(default)]
+        credit: u32,
         /// The QoS of the consumer's proxy.
         #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
         qos: QosProperties,

@@ -318,6 +318,7 @@ mod tests {
             max_deliveries,
             ack_wait_ms,
             max_in_flight,
+            credit: 0,
             qos: QosProperties::new(),
         })
     }

@@ -15,16 +15,17 @@
 //!   is back. This counts at most once for each client of the consumer.
 //!
 //! Causes count from the earliest time at which the event can have been sent. That is the latest of
-//! its publish, its start time, and `delivery_lag` before its first delivery was recorded. They
-//! count until `observe_lag` after the repeat, so a violation is reported only after that time.
+//! its publish, its start time, `delivery_lag` before its first delivery was recorded, and the time
+//! at which a client that got it can have had credit for it. So the wait in a backlog is no cause.
+//! Causes count until `observe_lag` after the repeat, so a violation is reported only after that.
 //!
 //! *Limited*: `max_deliveries` limits failed attempts: nacks, expired leases and broken
 //! connections. Other returns (the client detached, it reconnected and had not got the event, its
-//! settlement failed, an exclusive holder was replaced, or the event was unreadable on a damaged
-//! disk) may raise the delivery count above the limit.
-//! So may a nack that the leader had not confirmed when it was replaced.
+//! settlement failed, an exclusive holder was replaced, or a disk was damaged at the time) may
+//! raise the delivery count above the limit. So may a nack that the leader had not confirmed when
+//! it was replaced.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use aqueduct::types::limits;
 
@@ -68,6 +69,7 @@ impl Times {
 struct Consumer {
     max_deliveries: u64,
     ack_wait: u64,
+    credit: u64,
     events: Table<Event>,
     nacks: HashMap<u64, u64>,
     /// When each unconfirmed nack was sent.
@@ -92,7 +94,7 @@ impl Consumer {
     /// The index of a client, which is added if it is new.
     fn client(&mut self, name: &str) -> usize {
         self.clients.iter().position(|client| client.name == name).unwrap_or_else(|| {
-            self.clients.push(Client { name: name.into(), disconnects: Times::default() });
+            self.clients.push(Client { name: name.into(), ..Client::default() });
             self.clients.len() - 1
         })
     }
@@ -100,6 +102,7 @@ impl Consumer {
     fn disconnected(&mut self, record: &Record) {
         let client = self.client(&record.by);
         self.clients[client].disconnects.0.push(record.at);
+        self.clients[client].reads = Reads::default();
     }
 
     /// How often a settlement of the event, or the leader's decision to drop it, may have failed.
@@ -108,10 +111,34 @@ impl Consumer {
     }
 }
 
+#[derive(Default)]
 struct Client {
     name: String,
     /// Times at which it detached or reconnected.
     disconnects: Times,
+    reads: Reads,
+}
+
+/// The deliveries that a client has read on its connection, counted in groups of its credit.
+#[derive(Default)]
+struct Reads {
+    count: u64,
+    /// When it began to read each of the last three groups, the oldest first.
+    began: [u64; 3],
+}
+
+impl Reads {
+    /// Counts a delivery, and returns the earliest time at which the client had credit for it.
+    ///
+    /// That needs room for one group. The second allows for a batch whose credit has been returned
+    /// before it is recorded.
+    fn add(&mut self, at: u64, credit: u64) -> u64 {
+        if self.count.checked_rem(credit) == Some(0) {
+            self.began = [self.began[1], self.began[2], at];
+        }
+        self.count += 1;
+        self.began[0]
+    }
 }
 
 /// The deliveries of one event to one consumer. There are millions, so the fields are small.
@@ -119,6 +146,8 @@ struct Client {
 struct Event {
     /// When it was first delivered: milliseconds since the run began, plus 1.
     first: u32,
+    /// The earliest time at which a client that got it had credit for it, in milliseconds.
+    credited: u32,
     /// The low bits of the last delivery's tenure and fencing token.
     grant: (u32, u32),
     /// The index of the client that got it last.
@@ -161,7 +190,10 @@ struct Cluster {
     faults: Vec<(u64, u64)>,
     /// The number of active faults.
     faulty: u64,
-    damaged: bool,
+    /// The nodes whose data is damaged.
+    damaged: BTreeSet<u64>,
+    /// When damaged data was last removed.
+    cleared_at: Option<u64>,
 }
 
 impl Cluster {
@@ -252,11 +284,15 @@ impl DuplicatesJustified {
         if fencing > consumer.fencing && std::mem::replace(&mut consumer.fencing, fencing) > 0 {
             consumer.moves.0.push(at);
         }
+        let credited = consumer.clients[client].reads.add(at, consumer.credit);
         let slot = consumer.events.slot(seq);
         let before = *slot;
         if before.first == 0 {
             slot.first = u32::try_from(at / 1000 + 1).unwrap_or(u32::MAX);
+            slot.credited = u32::MAX;
         }
+        slot.credited = slot.credited.min(u32::try_from(credited / 1000).unwrap_or(u32::MAX));
+        let credited = u64::from(slot.credited) * 1000;
         slot.grant = (tenure as u32, fencing as u32);
         slot.client = client as u16;
         slot.unmarked |= unmarked;
@@ -275,7 +311,7 @@ impl DuplicatesJustified {
                 at,
                 first,
                 repeats: *repeats,
-                from: self.earliest_send(event, first),
+                from: self.earliest_send(event, first).max(credited),
                 has_tenure: tenure > 0,
             };
             self.count("duplicates");
@@ -313,9 +349,10 @@ impl DuplicatesJustified {
             + consumer.failed_settlements(seq, from, at)
             + lost
             + resent;
-        let unread = (at - from) / (limits::UNREADABLE_RETRY_MS * 1000);
-        let allowed =
-            consumer.max_deliveries + returned + if self.cluster.damaged { unread } else { 0 };
+        let is_damaged = !self.cluster.damaged.is_empty();
+        let damaged_until = if is_damaged { at } else { self.cluster.cleared_at.unwrap_or(0) };
+        let unreadable = damaged_until.saturating_sub(from) / (limits::UNREADABLE_RETRY_MS * 1000);
+        let allowed = consumer.max_deliveries + returned + unreadable;
         if u64::from(delivery) <= allowed {
             return Ok(());
         }
@@ -399,10 +436,11 @@ impl Invariant for DuplicatesJustified {
             What::Publish { event, asks, .. } => {
                 self.publishes.add(*event, Publish { at, asks: *asks });
             }
-            What::Subscribed { consumer, max_deliveries, ack_wait_ms, .. } => {
+            What::Subscribed { consumer, max_deliveries, ack_wait_ms, credit, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
                 consumer.max_deliveries = u64::from(max_deliveries.unwrap_or(0));
                 consumer.ack_wait = ack_wait_ms * 1000;
+                consumer.credit = u64::from(*credit);
             }
             What::Attached { consumer } => entry(&mut self.consumers, consumer).moves.0.push(at),
             What::Detached { consumer, .. } => {
@@ -447,7 +485,10 @@ impl Invariant for DuplicatesJustified {
             }
             What::Node { node, view } => self.cluster.saw(at, *node, view),
             What::Fault { fault, stage, .. } => self.cluster.fault(at, fault, *stage),
-            What::Damaged { .. } => self.cluster.damaged = true,
+            What::Damaged { node, .. } => drop(self.cluster.damaged.insert(*node)),
+            What::Wiped { node } | What::Cleared { node } if self.cluster.damaged.remove(node) => {
+                self.cluster.cleared_at = Some(at);
+            }
             What::Delivered { .. } => self.delivered(record)?,
             _ => {}
         }

@@ -15,11 +15,14 @@
 //! cannot have been delivered.
 //!
 //! No progress is required from a suspend request until the resume is confirmed, or while every
-//! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
-//! time.
+//! waiting event may be scheduled for later, that is, neither the recorder's clock nor an observed
+//! timestamp has reached its start time.
+//!
+//! The time without a client does not count, but clients that come and go do not restart the wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::dates::Dates;
 use super::definitions::Definitions;
 use super::rules::micros;
 use super::{Invariant, Rules};
@@ -46,6 +49,7 @@ pub(super) struct NotStuck {
     healed: bool,
     /// The newest tenure, and when it was first seen.
     tenure: (u64, u64),
+    dates: Dates,
     definitions: Definitions,
     consumers: BTreeMap<String, Consumer>,
     /// Unanswered suspend and resume requests.
@@ -62,6 +66,8 @@ struct Consumer {
     /// 0: not known.
     in_flight_max: u64,
     clients: BTreeSet<String>,
+    /// When its last client left.
+    left_at: u64,
     suspended: bool,
     /// The most events that a status counted as settled without a delivery, as is due.
     excluded: u64,
@@ -82,6 +88,7 @@ impl NotStuck {
             faults: 0,
             healed: false,
             tenure: (0, 0),
+            dates: Dates::new(rules),
             definitions: Definitions::default(),
             consumers: BTreeMap::new(),
             asks: BTreeMap::new(),
@@ -97,6 +104,11 @@ impl NotStuck {
         self.healed = healed;
     }
 
+    /// The cluster's time has reached this date.
+    fn reach(&mut self, date: u64) {
+        self.starts = self.starts.split_off(&(date + 1));
+    }
+
     /// A consumer made progress.
     fn progress(&mut self, at: u64, consumer: &str) {
         entry(&mut self.consumers, consumer).fine = at;
@@ -104,6 +116,9 @@ impl NotStuck {
 
     fn check(&mut self, at: u64, view: &ClusterView) -> Result<(), String> {
         let mut stuck = Vec::new();
+        if let Some(date) = self.dates.of(at) {
+            self.reach(date.saturating_sub(self.dates.tolerance));
+        }
         let unstarted: u64 = self.starts.values().sum();
         for proxy in view.channels.iter().flat_map(|channel| &channel.proxies) {
             let Some(consumer) = self.consumers.get_mut(&proxy.name) else { continue };
@@ -116,8 +131,11 @@ impl NotStuck {
             let excluded = proxy.filtered + errors + if must_expire { proxy.expired } else { 0 };
             let filters = excluded > consumer.excluded;
             consumer.excluded = excluded.max(consumer.excluded);
-            if proxy.pending == 0 || consumer.clients.is_empty() || excused || filters {
+            if proxy.pending == 0 || excused || filters {
                 consumer.fine = at;
+                continue;
+            }
+            if consumer.clients.is_empty() {
                 continue;
             }
             let full = consumer.in_flight_max > 0 && proxy.in_flight >= consumer.in_flight_max;
@@ -164,6 +182,7 @@ impl Invariant for NotStuck {
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
         let at = record.at;
+        self.dates.observe(record);
         self.definitions.observe(at, &record.what);
         match &record.what {
             What::Phase { phase } => self.set_healed(at, *phase >= Phase::Heal),
@@ -185,13 +204,18 @@ impl Invariant for NotStuck {
             }
             What::Attached { consumer } => {
                 let consumer = entry(&mut self.consumers, consumer);
+                if consumer.clients.is_empty() {
+                    let waited = |since| at - consumer.left_at.saturating_sub(since);
+                    consumer.fine = waited(consumer.fine);
+                    consumer.leased_at = waited(consumer.leased_at);
+                }
                 consumer.clients.insert(record.by.clone());
-                consumer.fine = at;
             }
             What::Detached { consumer, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
-                consumer.clients.remove(&record.by);
-                consumer.fine = at;
+                if consumer.clients.remove(&record.by) {
+                    consumer.left_at = at;
+                }
             }
             What::Publish { asks, .. } if asks.start_ms > 0 => {
                 *self.starts.entry(asks.start_us()).or_default() += 1;
@@ -217,7 +241,7 @@ impl Invariant for NotStuck {
                 }
             }
             What::Delivered { consumer, accepted_us, .. } => {
-                self.starts = self.starts.split_off(&(accepted_us + 1));
+                self.reach(*accepted_us);
                 self.progress(at, consumer);
             }
             What::Settled { consumer, outcome: Outcome::Ok(()), .. } => {
@@ -374,6 +398,24 @@ mod tests {
         holds(delayed(), discarded_after(399));
         catches(delayed(), discarded_after(401), "w got nothing");
         catches(one(), discarded_after(399), "w got nothing");
+    }
+
+    #[test]
+    fn clients_that_come_and_go_do_not_restart_the_wait() {
+        let back_after = |ms| healed().detached().wait(ms).attached();
+        catches(one(), waits(back_after(0).wait(1001)), "got nothing for 3001 ms");
+        holds(one(), waits(back_after(9000).wait(999)));
+        catches(one(), waits(back_after(9000).wait(1001)), "got nothing for 3001 ms");
+        catches(one(), waits(healed().by("w/2").attached().detached().wait(1001)), "got nothing");
+    }
+
+    #[test]
+    fn a_start_time_that_the_recorders_clock_has_passed_excuses_nothing() {
+        let delayed = EventQos { start_ms: 105_000, ..EventQos::default() };
+        let early = waits(healed().date(100_000).asking(2, delayed).wait(5_000));
+        holds(one(), early.clone());
+        catches(one(), waits(early.clone().wait(3001)), "got nothing for 3001 ms");
+        holds(one(), waits(early.clock_jumps().wait(3001)));
     }
 
     #[test]

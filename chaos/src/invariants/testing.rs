@@ -161,6 +161,7 @@ impl HistoryBuilder {
             max_deliveries,
             ack_wait_ms,
             max_in_flight,
+            credit: 0,
             qos,
         })
     }

@@ -68,6 +68,7 @@ fn history(events: u64) -> Vec<Record> {
             max_deliveries,
             ack_wait_ms,
             max_in_flight,
+            credit: 0,
             qos: QosProperties::new(),
         };
         recorder.add(SECOND, "setup", what);

@@ -190,6 +190,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
                     max_deliveries: Some(spec.max_deliveries).filter(|max| *max > 0),
                     ack_wait_ms: spec.ack_wait_ms,
                     max_in_flight: spec.max_in_flight,
+                    credit: if spec.mode == Mode::Webhook { 0 } else { spec.credit },
                     qos: spec.qos.clone(),
                 },
             );

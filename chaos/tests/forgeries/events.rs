@@ -108,6 +108,12 @@ pub const FORGERIES: &[Forgery] = &[
     },
     Forgery {
         invariant: "duplicates-justified",
+        run: "leader-kills",
+        says: "(repeat 1;",
+        forge: repeat_an_event_from_a_backlog,
+    },
+    Forgery {
+        invariant: "duplicates-justified",
         run: "lone-supplier",
         says: "neither is marked",
         forge: |run| {
@@ -126,6 +132,18 @@ pub const FORGERIES: &[Forgery] = &[
         run: "leader-kills",
         says: "worker got nothing",
         forge: stop_the_worker,
+    },
+    Forgery {
+        invariant: "not-stuck",
+        run: "leader-kills",
+        says: "worker got nothing",
+        forge: stop_the_worker_while_a_client_comes_and_goes,
+    },
+    Forgery {
+        invariant: "not-stuck",
+        run: "leader-kills",
+        says: "worker got nothing",
+        forge: stop_the_worker_behind_an_overdue_event,
     },
     Forgery {
         invariant: "no-client-starves",
@@ -308,6 +326,17 @@ fn repeat_between_two_kills(run: &mut History) -> Option<()> {
     Some(())
 }
 
+/// An event that was published ten seconds before its delivery arrives twice.
+fn repeat_an_event_from_a_backlog(run: &mut History) -> Option<()> {
+    let delivery = delivery_of_next_publish(run, *run.faults().get(1)? - SECOND / 3)?;
+    let Delivered { event: Some(id), .. } = delivery.what else { return None };
+    let publish = run.next(0, |what| matches!(what, Publish { event, .. } if *event == id))?;
+    run.remove(|record| *record == publish)?;
+    run.insert(Record { at: publish.at.saturating_sub(10 * SECOND), ..publish });
+    run.insert(repeat(&delivery));
+    Some(())
+}
+
 fn repeat_after_the_ack(run: &mut History) -> Option<()> {
     let ack = run.next(0, |what| matches!(what, Settled { verdict: Verdict::Ack, .. }))?;
     let Settled { seqs, .. } = ack.what else { return None };
@@ -329,6 +358,32 @@ fn stop_the_worker(run: &mut History) -> Option<()> {
         ledger.pending += 1;
     }
     run.delay(time, |record| record.by.starts_with(WORKER))
+}
+
+fn stop_the_worker_while_a_client_comes_and_goes(run: &mut History) -> Option<()> {
+    stop_the_worker(run)?;
+    let at = run.began(Phase::Heal)? + 2 * SECOND;
+    let attached = Attached { consumer: WORKER.into() };
+    for what in [attached, Detached { consumer: WORKER.into(), why: "it vanished".into() }] {
+        run.insert(Record { at, by: "another".into(), what });
+    }
+    Some(())
+}
+
+/// The waiting event had a start time, which has passed, and no delivery shows the cluster's time.
+fn stop_the_worker_behind_an_overdue_event(run: &mut History) -> Option<()> {
+    stop_the_worker(run)?;
+    let start_ms = last!(run, Date { unix_us } => *unix_us / 1000)?;
+    let Publish { event: id, .. } = run.next(0, |what| matches!(what, Publish { .. }))?.what else {
+        return None;
+    };
+    last!(run, Publish { event, asks, .. } if *event == id => asks.start_ms = start_ms)?;
+    for record in &mut run.records {
+        if let Delivered { accepted_us, .. } = &mut record.what {
+            *accepted_us = 0;
+        }
+    }
+    Some(())
 }
 
 fn starve_one_client(run: &mut History) -> Option<()> {

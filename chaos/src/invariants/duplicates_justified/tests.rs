@@ -137,6 +137,7 @@ fn catches_more_deliveries_than_allowed() {
         max_deliveries,
         ack_wait_ms,
         max_in_flight,
+        credit: 0,
         qos: QosProperties::new(),
     };
     let first = once().then(subscribed).settle(&[1], Verdict::Nack);
@@ -156,7 +157,28 @@ fn catches_more_deliveries_than_allowed() {
     let counted = confirmed(story.clone()).wait(10).leads(2, 2).redelivered(1, 1, 3);
     catches(one(), counted, "with at most 2 and 0 returns");
     catches(one(), story.then(reconnect()).redelivered(1, 1, 3), "with at most 2 and 0 returns");
-    let back = first.then(reconnect());
+    let back = first.clone().then(reconnect());
     holds(one(), back.clone().redelivered(1, 1, 3));
     catches(one(), back.redelivered(1, 1, 4), "delivery 4, with at most 2 and 1 returns");
+    let damaged = first.then(What::Damaged { node: 2, file: "log".into(), how: "bit flip".into() });
+    holds(one(), damaged.clone().redelivered(1, 1, 3));
+    let later = damaged.then(What::Wiped { node: 2 }).wait(LONG).delivered(2, 2);
+    catches(one(), later.settle(&[2], Verdict::Nack).redelivered(2, 2, 3), "with at most 2");
+}
+
+#[test]
+fn leases_count_from_when_a_client_had_credit() {
+    let backlog = |events: u64| {
+        let mut story = story().subscribed(0).attached().wait(LONG);
+        if let What::Subscribed { ack_wait_ms, credit, .. } = &mut story.records[0].what {
+            *ack_wait_ms = 2_000;
+            *credit = 4;
+        }
+        (1..=events).fold(story, |story, seq| story.delivered(seq, seq))
+    };
+    holds(one(), backlog(8).redelivered(8, 8, 2));
+    catches(one(), backlog(9).redelivered(9, 9, 2), "repeat 1");
+    holds(one(), backlog(9).wait(2_000).redelivered(9, 9, 2));
+    // The other client may have had it since long before.
+    holds(one(), backlog(9).by("w/2").redelivered(9, 9, 2));
 }
