@@ -109,7 +109,7 @@ pub const FORGERIES: &[Forgery] = &[
     Forgery {
         invariant: "duplicates-justified",
         run: "leader-kills",
-        says: "(repeat 1;",
+        says: "(repeat 3;",
         forge: repeat_an_event_from_a_backlog,
     },
     Forgery {
@@ -326,14 +326,15 @@ fn repeat_between_two_kills(run: &mut History) -> Option<()> {
     Some(())
 }
 
-/// An event that was published ten seconds before its delivery arrives twice.
+/// An event that was published ten seconds before its delivery arrives four times.
 fn repeat_an_event_from_a_backlog(run: &mut History) -> Option<()> {
     let delivery = delivery_of_next_publish(run, *run.faults().get(1)? - SECOND / 3)?;
     let Delivered { event: Some(id), .. } = delivery.what else { return None };
     let publish = run.next(0, |what| matches!(what, Publish { event, .. } if *event == id))?;
     run.remove(|record| *record == publish)?;
     run.insert(Record { at: publish.at.saturating_sub(10 * SECOND), ..publish });
-    run.insert(repeat(&delivery));
+    let repeats = std::iter::successors(Some(repeat(&delivery)), |before| Some(repeat(before)));
+    repeats.take(3).for_each(|again| run.insert(again));
     Some(())
 }
 
