@@ -6,16 +6,39 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
+	"runtime"
+	"strings"
 	"time"
 )
 
-const delayMax = 7 * 24 * time.Hour // The limit of the API.
+// The limits of the API.
+const (
+	delayMax           = 7 * 24 * time.Hour
+	stackTraceBytesMax = 4096
+)
 
 // crash is a handler that has not returned.
 type crash struct{ text, stack string }
 
 func (c *crash) Error() string { return c.text }
+
+// stackTrace lists the calls that have led to a deferred function. It has no arguments, because those can be a
+// job's data, and a trace outlasts its job.
+func stackTrace() string {
+	callers := make([]uintptr, 64)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers)])
+	var text strings.Builder
+	for hasMore := true; hasMore; {
+		var frame runtime.Frame
+		frame, hasMore = frames.Next()
+		call := fmt.Sprintf("%s\n\t%s:%d\n", frame.Function, frame.File, frame.Line)
+		if text.Len()+len(call) > stackTraceBytesMax {
+			break
+		}
+		text.WriteString(call)
+	}
+	return text.String()
+}
 
 func (w *worker) process(t *task) {
 	defer t.interrupt(nil)
@@ -122,9 +145,9 @@ func (w *worker) invoke(ctx context.Context, d *Delivery, done chan<- error) {
 	hasReturned := false
 	defer func() {
 		if value := recover(); value != nil {
-			err = &crash{fmt.Sprint("panic: ", value), string(debug.Stack())}
+			err = &crash{fmt.Sprint("panic: ", value), stackTrace()}
 		} else if !hasReturned {
-			err = &crash{"the handler called runtime.Goexit", string(debug.Stack())}
+			err = &crash{"the handler called runtime.Goexit", stackTrace()}
 		}
 		done <- err
 	}()
@@ -176,9 +199,11 @@ func (w *worker) decide(t *task, err, interruption error) verdict {
 
 func (w *worker) backOff(t *task, err error) verdict {
 	fields := w.fields(t, "error", err)
+	failed := verdict{action: "nack", Reason: asReason(err), BackOff: true}
 	if c, ok := err.(*crash); ok {
 		fields = append(fields, "stack", c.stack)
+		failed.StackTrace = c.stack
 	}
 	w.client.log.ErrorContext(t.ctx, "an attempt has failed", fields...)
-	return verdict{action: "nack", Reason: asReason(err), BackOff: true}
+	return failed
 }

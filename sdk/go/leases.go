@@ -5,16 +5,18 @@ package aqueduct
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 )
 
 // verdict is what becomes of an event. Without an action, nothing is sent.
 type verdict struct {
-	action  string
-	DelayMs int64  `json:"delay_ms,omitempty"`
-	Reason  string `json:"reason,omitempty"`
-	BackOff bool   `json:"back_off,omitempty"`
+	action     string
+	DelayMs    int64  `json:"delay_ms,omitempty"`
+	Reason     string `json:"reason,omitempty"`
+	BackOff    bool   `json:"back_off,omitempty"`
+	StackTrace string `json:"stack_trace,omitempty"`
 }
 
 type settled struct {
@@ -43,20 +45,29 @@ func (w *worker) settle(t *task, v verdict) bool {
 		<-w.pullsClosed
 	}
 	t.isEnding.Store(true)
+	e := w.sendVerdict(t, v)
+	// A node before release 0.6.0 does not take it.
+	if e != nil && strings.Contains(e.Message, "unknown field `stack_trace`") {
+		v.StackTrace = ""
+		e = w.sendVerdict(t, v)
+	}
+	if e != nil {
+		w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
+	}
+	return e == nil
+}
+
+func (w *worker) sendVerdict(t *task, v verdict) *Error {
 	// The key is the request up to its tokens, so equal verdicts share one.
 	key := jsonOf(v)
 	if key = key[:len(key)-1]; len(key) > 1 {
 		key = append(key, ',')
 	}
 	key = fmt.Appendf(key, "%q:", v.action)
-	e := w.client.repeat(w.settling, NoLimit, func(ctx context.Context) *Error {
+	return w.client.repeat(w.settling, NoLimit, func(ctx context.Context) *Error {
 		_, e := w.settlements.do(ctx, string(key), t.Token, 1, len(t.Token))
 		return e
 	})
-	if e != nil {
-		w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
-	}
-	return e == nil
 }
 
 func (w *worker) settleRequest(body []byte, answer *settled) request {

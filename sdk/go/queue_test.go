@@ -62,6 +62,27 @@ func TestEachEndingHasItsVerdict(t *testing.T) {
 	equal(t, followUps, map[string]int{"bad result": 1, "large result": 1, "snooze": 1})
 }
 
+func TestAPanicHasAStackTrace(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[string](r, QoS{"max_deliveries": 1})
+	must(q.Enqueue(r.ctx, "a secret", nil))
+	check(q.Work(r.ctx, func(_ context.Context, job *Job[string]) error { panic(job.Data) }, &WorkOptions{UntilEmpty: true}))
+	answer := &traced{}
+	check(r.call(r.ctx, request{method: "GET", path: channelPath(r.name) + "/explain?seq=1", into: answer}).orNil())
+	trace := answer.Proxies[0].StackTrace
+	equal(t, strings.Contains(trace, "TestAPanicHasAStackTrace") && !strings.Contains(trace, "secret"), true)
+}
+
+type traced struct {
+	warned
+	Proxies []struct {
+		StackTrace string `json:"stack_trace"`
+	}
+}
+
+func (t *traced) isOfNode() bool { return t.Proxies != nil }
+
 func TestACancellationReachesTheHandler(t *testing.T) {
 	t.Parallel()
 	r := connect(t)

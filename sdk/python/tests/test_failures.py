@@ -48,6 +48,26 @@ def test_each_dead_letter_has_its_own_error(cluster: Cluster, client: Client, ch
         assert text in reasons[index]
 
 
+def test_a_failure_has_a_stack_trace_without_data(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    def look_up(name: str) -> None:
+        raise KeyError(name)
+
+    def handle(delivery: Delivery) -> None:
+        try:
+            look_up(delivery.data)
+        except KeyError as error:
+            raise ValueError(delivery.data) from error
+
+    client.ensure_proxy(channel, "q", qos={"max_deliveries": 1})
+    client.publish(channel, "a secret")
+    client.work(channel, "q", handle, until_empty=True)
+    trace = cluster.api("GET", f"{channel}/explain?seq=1")["proxies"][0]["stack_trace"]
+    assert trace.index("in look_up") < trace.index("\nKeyError") < trace.index("\nValueError")
+    assert "a secret" not in trace
+
+
 def test_a_suspect_runs_alone(cluster: Cluster, client: Client, channel: str) -> None:
     client.ensure_proxy(channel, "q", qos={"max_deliveries": 2})
     client.publish(channel, "suspect")

@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { equip, openJob, readDelivery } from "./cloud-events.js";
-import { AqueductError, asReason, describe, GiveUp, Retry, Snooze } from "./errors.js";
+import { AqueductError, asReason, describe, GiveUp, Retry, Snooze, stackTrace } from "./errors.js";
 import type { Job } from "./events.js";
 import { GeneratorError } from "./handlers.js";
 import { Watch } from "./interruptions.js";
@@ -213,7 +213,7 @@ export class Attempt {
   #giveUp(thrown: GiveUp): Verdict {
     this.#log(`event ${this.#fields.seq} is given up: ${JSON.stringify(thrown.message)}`);
     this.#report(thrown);
-    return { action: "give_up", reason: asReason(thrown.message) || undefined };
+    return { action: "give_up", reason: asReason(thrown.message) || undefined, stack_trace: stackTrace(thrown) };
   }
 
   #delayMs(thrown: Retry | Snooze): number {
@@ -225,13 +225,13 @@ export class Attempt {
   #fail(thrown: unknown): Verdict {
     this.#log(`${this.#name} has failed`, thrown);
     this.#report(thrown);
-    return this.#backOff(describe(thrown));
+    return this.#backOff(describe(thrown), stackTrace(thrown));
   }
 
-  #backOff(reason: string): Verdict {
+  #backOff(reason: string, stack_trace?: string): Verdict {
     // The leader chooses the delay. An older one takes ours, or without one the proxy's `redelivery_delay`.
     const delay_ms = this.task.source.hasDelays ? 0 : Math.min(1_000 * 2 ** (this.#fields.attempt - 1), BACKOFF_MS_MAX);
-    return { action: "nack", delay_ms, reason, back_off: true };
+    return { action: "nack", delay_ms, reason, back_off: true, stack_trace };
   }
 
   #log(message: string, cause?: unknown): void {

@@ -2,8 +2,9 @@
 
 import { inspect, types } from "node:util";
 
-/** The limit of the API. */
+/** The limits of the API. */
 const REASON_MAX = 1_024;
+const STACK_TRACE_BYTES_MAX = 4_096;
 
 /** An error as a node writes it. */
 export interface Problem {
@@ -96,6 +97,24 @@ export function describe(thrown: unknown): string {
     return asReason([thrown, thrown.cause].filter(isError).join(", caused by "));
   } catch {
     return "an error that cannot be read";
+  }
+}
+
+/**
+ * Where an error and its cause were made. It has no messages, because those can quote a job's data, and a trace
+ * outlasts its job.
+ */
+export function stackTrace(thrown: unknown): string | undefined {
+  function lines({ name, message, stack = "" }: Error): string[] {
+    const afterMessage = stack.slice(stack.indexOf(message) + message.length);
+    return [name, ...afterMessage.split("\n").filter((line) => line.startsWith("    at "))];
+  }
+  try {
+    if (!isError(thrown)) return undefined;
+    const traces = [thrown, thrown.cause].filter(isError).map((error) => lines(error).join("\n"));
+    return Buffer.from(traces.join("\nCaused by ")).subarray(0, STACK_TRACE_BYTES_MAX).toString();
+  } catch {
+    return undefined;
   }
 }
 

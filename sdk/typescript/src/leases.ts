@@ -17,9 +17,9 @@ import { every, nextTurn, now } from "./timers.js";
 /** What is to become of an event. */
 export type Verdict =
   | { action: "ack" | "release" }
-  | { action: "nack"; delay_ms: number; reason: string; back_off?: true }
+  | { action: "nack"; delay_ms: number; reason: string; back_off?: true; stack_trace?: string }
   | { action: "snooze"; delay_ms: number }
-  | { action: "give_up"; reason?: string };
+  | { action: "give_up"; reason?: string; stack_trace?: string };
 
 /** An event whose lease is renewed. */
 export interface Lease extends Interruptible {
@@ -319,6 +319,8 @@ export class Leases {
     };
     const verdict = JSON.parse(key) as Verdict;
     let outcome = await attempt(verdict);
+    if ("stack_trace" in verdict && "problem" in outcome && lacksField(outcome.problem, "stack_trace"))
+      outcome = await attempt({ ...verdict, stack_trace: undefined });
     if ("delay_ms" in verdict && "problem" in outcome && isFromOlderNode(outcome.problem))
       outcome = await attempt(this.#forOlderNode(verdict));
     if ("value" in outcome) finishEach(parts, outcome.value.results);

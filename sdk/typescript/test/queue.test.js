@@ -382,3 +382,14 @@ testIn([CLUSTER], "a worker drains a full quota, also after jobs have failed for
   assert.deepEqual(await queue.backlog(), { ready: 0, leased: 0, delayed: 0 });
   await api("DELETE", `/v1/quotas/${name}`);
 });
+
+testIn([CLUSTER], "a failure has a stack trace without data", async ({ client, name }) => {
+  const queue = client.queue(name, { qos: { max_deliveries: 1 } });
+  await queue.enqueue("a secret\n    at the start of a line");
+  await queue.work(function lookUp(job) {
+    throw new RangeError(job.data);
+  }, drain);
+  const [{ stack_trace }] = (await api("GET", `${name}/explain?seq=1`)).proxies;
+  assert.match(stack_trace, /^RangeError\n +at .*lookUp/);
+  assert.doesNotMatch(stack_trace, /secret|start of a line/);
+});

@@ -17,6 +17,7 @@ from ._handlers import Handler
 from ._leases import ACK, Leases, Verdict
 from ._nodes import log
 from ._results import JobName
+from ._stack_trace import stack_trace
 from ._telemetry import JobSpan, error_scope, is_in_use, report
 
 BACKOFF_MAX = 60
@@ -154,15 +155,16 @@ class Job:
         if isinstance(error, Snooze):
             return Verdict("snooze", _delay_ms(error.after, seq))
         self.span.fail(error, describe_error(error))
+        trace = stack_trace(error)
         if isinstance(error, GiveUp):
             self.log(ERROR, error, "event %d is given up: %r", seq, str(error))
-            return Verdict("give_up", reason=_reason(str(error)) or None)
+            return Verdict("give_up", reason=_reason(str(error)) or None, stack_trace=trace)
         if isinstance(error, Retry):
             cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
             reason = "the handler asked for a retry" if cause is None else describe_error(cause)
-            return Verdict("nack", _delay_ms(error.after, seq), reason)
+            return Verdict("nack", _delay_ms(error.after, seq), reason, stack_trace=trace)
         self.log(ERROR, error, "delivery %d of event %d has failed", self.delivery.delivery, seq)
-        return self.failed(describe_error(error))
+        return self.failed(describe_error(error))._replace(stack_trace=trace)
 
     def failed(self, reason: str) -> Verdict:
         # Without a delay of ours, an older leader applies the proxy's `redelivery_delay`.

@@ -33,6 +33,7 @@ class Verdict(NamedTuple):
     reason: str | None = None
     back_off: bool | None = None
     """Whether the leader chooses the delay. One of release 0.3.0 takes `delay_ms`."""
+    stack_trace: str | None = None
 
 
 ACK = Verdict("ack")
@@ -343,9 +344,10 @@ class Leases:
         try:
             answer = self._call_until_stopped(self._request(action, tokens, options))
         except AqueductError as error:
-            if "back_off" in options and is_unknown_field(error, "back_off"):
-                older = {name: value for name, value in options.items() if name != "back_off"}
-                return self._send(action, tokens, older)
+            for newer in ("back_off", "stack_trace"):
+                if newer in options and is_unknown_field(error, newer):
+                    older = {name: value for name, value in options.items() if name != newer}
+                    return self._send(action, tokens, older)
             if action == "snooze" and is_unknown_field(error, "snooze"):
                 self._warn_of_older("a snooze counts as a failed attempt")
                 return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})
