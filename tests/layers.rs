@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 /// Bottom first. A module may use modules of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["planted", "log", "runtime", "console"],
+    &["planted", "log", "runtime"],
     &["types"],
     &[
+        "console",
         "fairness",
         "env",
         "filter",
@@ -23,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
     &["pager"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
-    &["session", "interface"],
+    &["session", "interface", "actions"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],
     &["admin"],
     &["node"],

@@ -5,6 +5,7 @@
 use clap::{Command, CommandFactory};
 
 use crate::args::Cli;
+use crate::types::advice;
 
 /// Each heading with its commands, in the order of the help.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -29,7 +30,7 @@ pub fn command() -> Command {
         GROUPS.iter().map(|(heading, names)| group(&root, heading, names)).collect();
     // The line between groups has a space, because scripts read the list up to an empty line.
     let groups = groups.join(" \n");
-    let more = "`aqueduct help COMMAND` shows a command's examples and options.";
+    let more = concat!(advice!(help), " shows a command's examples and options.");
     // clap has no groups of commands. Hiding its own list also takes <COMMAND> out of the usage.
     root.mut_subcommands(|command| examples_first(command).hide(true))
         .override_usage("aqueduct [OPTIONS] <COMMAND>")

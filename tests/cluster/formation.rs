@@ -123,7 +123,7 @@ async fn without_a_majority_of_disks_nobody_is_ready_until_a_recovery() {
     hosts[..2].iter_mut().for_each(|host| host.start(&flags));
     for host in &hosts[..2] {
         host.waits(&format!("waiting for {survivor} (")).await;
-        host.waits("`aqueduct recover`").await;
+        host.waits("`aqueduct recover DIR`").await;
     }
     hosts[2].start(&flags);
     hosts[2].waits("the majority is lost").await;
@@ -132,7 +132,7 @@ async fn without_a_majority_of_disks_nobody_is_ready_until_a_recovery() {
         assert!(!host.volume().exists(), "it has stored no cluster");
     }
     for host in &hosts {
-        host.waits("`aqueduct recover`").await;
+        host.waits("`aqueduct recover DIR`").await;
     }
 
     hosts[2].kill().await;

@@ -1,4 +1,4 @@
-//! Forecasts of losses, `apply` in one step, `loss_protection`, and the right `read`.
+//! Forecasts of losses, `apply` in one step, `loss_protection`, and the rights `read` and `append`.
 
 use std::fs;
 use std::process::Stdio;
@@ -56,6 +56,8 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
         ("qos unset c --proxy p max_events_per_consumer", json!([["pending", "c", 15]])),
         ("filter set c n=1 --proxy p", json!([["pending", "c", 20]])),
         ("proxy seek c p --from 41", json!([["pending", "c", 10]])),
+        ("proxy purge c p", json!([["pending", "c", 20]])),
+        ("proxy purge fast p --filter n=1", json!([["pending", "fast", 3]])),
         ("proxy rm c p", json!([["pending", "c", 20]])),
         ("proxy rm fast p", json!([["pending", "fast", 3]])),
         ("channel rm c", json!([["pending", "c", 20], ["history", "c", 30]])),
@@ -66,7 +68,12 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
     ] {
         assert_eq!(losses(&json(&cluster, &format!("{line} --dry-run")).await), expected, "{line}");
     }
+    let seek = json(&cluster, "proxy seek c p --from all --dry-run").await;
+    let repeats = seek["warnings"][0]["message"].as_str().unwrap();
+    assert!(repeats.contains("adds 30 earlier events") && repeats.contains("run again"), "{seek}");
     let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let purge = http.json("POST", "/v1/channels/c/proxies/p/purge", json!({"dry_run": true})).await;
+    assert_eq!(losses(&purge.json(200)), json!([["pending", "c", 20]]));
     let answer = http.json("DELETE", "/v1/channels/c/proxies/p", json!({"dry_run": true})).await;
     assert!(format!("{answer:?}").contains("drops 20 events pending"), "{answer:?}");
     assert_eq!(pending(&cluster, "c").await, json!([20]));
@@ -173,6 +180,8 @@ async fn loss_protection_refuses_every_way_to_lose_events() {
     {
         run(&cluster, line, 0).await;
     }
+    // Nobody knows how many events wait for an import.
+    run(&cluster, "bridge add in --to 127.0.0.1:9 --import c --timeout 5", 0).await;
     fs::write(cluster.path("off.toml"), "[channels.c]\nqos = { history_events = 1 }\n").unwrap();
     for line in [
         "qos set c history_age=14",
@@ -183,6 +192,9 @@ async fn loss_protection_refuses_every_way_to_lose_events() {
         "quota set q --channels c --max-bytes 1",
         "proxy rm c p",
         "proxy purge c p",
+        "proxy purge c p --dry-run",
+        "qos set c history_events=9",
+        "bridge rm in",
         "channel rm c",
         "apply off.toml --yes",
     ] {
@@ -190,10 +202,95 @@ async fn loss_protection_refuses_every_way_to_lose_events() {
         assert!(refused.contains("loss_protection=false"), "{line}: {refused}");
     }
     run(&cluster, "qos validate c history_age=14", 1).await;
-    run(&cluster, "qos set c ack_wait=1m history_events=9", 0).await;
+    run(&cluster, "qos set c history_events=20000", 0).await;
     assert_eq!(pending(&cluster, "c").await, json!([9]));
-    run(&cluster, "qos unset c loss_protection", 0).await;
-    run(&cluster, "channel rm c", 0).await;
+    fs::write(cluster.path("lift.toml"), "[channels.c]\nqos = { history_events = 20000 }\n")
+        .unwrap();
+    let stopped = run(&cluster, "apply lift.toml", 1).await;
+    assert!(stopped.contains("lifts the loss_protection of channel 'c'"), "{stopped}");
+    run(&cluster, "apply lift.toml --yes", 0).await;
+    run(&cluster, "proxy purge c p", 0).await;
+}
+
+#[tokio::test]
+async fn one_file_creates_a_protected_channel_with_its_quota() {
+    let cluster = secured_cluster(1, "").await;
+    let file = "[channels.c]\nqos = { loss_protection = true }\n[quotas.q]\nchannels = ['c']\nmax_bytes = '1MiB'\n";
+    fs::write(cluster.path("new.toml"), file).unwrap();
+    run(&cluster, "apply new.toml", 0).await;
+    run(&cluster, "apply new.toml --check", 0).await;
+}
+
+#[tokio::test]
+async fn a_dry_run_names_no_channel_that_its_caller_may_not_see() {
+    let cluster = secured_cluster(1, "").await;
+    for line in ["channel create mine", "proxy create mine p", "channel create secret"] {
+        run(&cluster, line, 0).await;
+    }
+    let user = cluster.add_user("u", &["--manage", "mine", "--consume", "mine"]).await;
+    for check in ["qos set mine --dry-run", "qos validate mine"] {
+        let answer = async |target| {
+            let line = format!("{check} --proxy p dead_letter_channel={target}");
+            run_as(&cluster, &user, &line, 3).await.replace(target, "")
+        };
+        assert_eq!(answer("secret").await, answer("absent").await, "{check}");
+    }
+}
+
+#[tokio::test]
+async fn an_appender_adds_events_and_takes_none_away() {
+    let cluster = secured_cluster(1, "").await;
+    for line in [
+        "channel create c",
+        "channel create last --qos keep_last=true",
+        "channel create latest --qos on_same_subject=keep_latest",
+        "channel create ring --qos max_queue_length=1,reject_new_events=false",
+        "channel create lossy",
+        "proxy create lossy p --qos max_events_per_consumer=1",
+        "proxy create c p",
+        "pub c x --id first",
+        "pub last x --subject s",
+    ] {
+        run(&cluster, line, 0).await;
+    }
+    // The node keeps the connection from before the new right.
+    let partner = cluster.add_user("partner", &["--publish", "default"]).await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr).token(&partner);
+    assert!(http.json("POST", "/v1/channels/default/events", json!(1)).await.status < 300);
+    run(&cluster, "user set partner --append *", 0).await;
+    for line in ["pub c y --subject s", "pub last y"] {
+        run_as(&cluster, &partner, line, 0).await;
+    }
+    let event =
+        json!({"specversion": "1.0", "source": "/", "type": "t", "id": "1", "subject": "s"});
+    for (channel, is_taken) in
+        [("c", true), ("last", false), ("latest", false), ("ring", false), ("lossy", false)]
+    {
+        let batch = http
+            .json("POST", &format!("/v1/channels/{channel}/events/batch"), json!([event]))
+            .await;
+        let transaction = json!({"publish": [{"channel": channel, "event": event}]});
+        for answer in [batch, http.json("POST", "/v1/transactions", transaction).await] {
+            let is_refused = format!("{answer:?}").contains("`append` is not enough");
+            assert_eq!((answer.status < 300, is_refused), (is_taken, !is_taken), "{answer:?}");
+        }
+    }
+    for line in [
+        "pub last y --subject s",
+        "jobs cancel c p 1",
+        "jobs cancel c p --id first",
+        "subjects cancel last s",
+        "cron set c nightly @daily",
+        "events ls c",
+    ] {
+        run_as(&cluster, &partner, line, 3).await;
+    }
+    assert_eq!(json(&cluster, "proxy show c p").await["skipped"], 0);
+    assert!(run(&cluster, "export", 0).await.contains("append = [\"*\"]"));
+    run(&cluster, "user set partner --publish last", 0).await;
+    run_as(&cluster, &partner, "pub last y --subject s", 0).await;
+    run(&cluster, "user set partner --append none", 0).await;
+    run_as(&cluster, &partner, "pub c y", 3).await;
 }
 
 #[tokio::test]

@@ -52,8 +52,9 @@ async fn every_operation_is_allowed_to_exactly_those_in_its_row() {
 
 #[test]
 fn every_operation_that_changes_something_has_a_record() {
-    // The first two are announced as `node.joined`. The others go with `Remove` and `CloseConnection`.
-    let steps = ["Join", "Promote", "Leave", "CloseNodeConnection"];
+    // The first two are announced as `node.joined`. The next two go with `Remove` and `CloseConnection`, and
+    // the last is a part of a settlement.
+    let steps = ["Join", "Promote", "Leave", "CloseNodeConnection", "RecordStackTrace"];
     for (operation, arguments, _) in operations::table() {
         let request = json!({ operation: arguments });
         let request: AdminServiceRequest = serde_json::from_value(request).expect(operation);

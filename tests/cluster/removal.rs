@@ -142,6 +142,26 @@ async fn a_dead_letter_that_arrives_during_the_question_is_not_dropped() {
 }
 
 #[tokio::test]
+async fn every_question_names_its_object_and_its_consequence() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    for line in ["channel create c", "proxy create c sqs", "pub c x --count 7"] {
+        must(&cluster, line).await;
+    }
+    for (line, consequence) in [
+        ("proxy purge c sqs", "never delivered"),
+        ("proxy seek c sqs --from all", "delivered again"),
+        ("proxy rm c sqs", "never delivered"),
+        ("filter set c n=1 --proxy sqs", "drop the pending events"),
+        ("channel rm c", "delete its events"),
+    ] {
+        let screen = both(&at_terminal(&cluster, line, "n").await);
+        let question = screen.lines().find(|line| line.contains("[y/N]")).unwrap_or_default();
+        assert!(question.contains("channel 'c'") && question.contains(consequence), "{screen}");
+    }
+}
+
+#[tokio::test]
 async fn deletion_protection_holds_for_the_command_line_http_and_sqs() {
     let cluster = with_backlog().await;
     must(&cluster, "qos set c deletion_protection=true").await;

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use crate::backup::copies::{back_up, restore_into};
 use crate::bridge::{add, caught_up, until_bridge};
 use crate::filters::steps::{fails, ledger, publish, run, until};
-use crate::support::{Cluster, both, cluster_beside, secured_cluster};
+use crate::http::client::Http;
+use crate::support::{CLIENT_TOKEN, Cluster, both, cluster_beside, secured_cluster};
 use crate::webhooks::receiver::Receiver;
 
 /// The events of [`fill`]. The first [`SEALED`] of them are two pages.
@@ -384,6 +385,17 @@ async fn a_backup_says_if_a_short_disk_has_left_removed_bodies_in_it() {
     let report = run(&cluster, &backup).await.remove(0);
     assert!(has(report["file"].as_str().unwrap().as_ref(), &note(500)));
     assert_eq!(report["may_have_removed_events"], true);
+}
+
+#[tokio::test]
+async fn the_first_page_of_sealed_waiting_jobs_is_not_empty() {
+    let cluster = sealing_cluster("").await;
+    run(&cluster, "proxy create default jobs").await;
+    run(&cluster, "pub default --count 8000 --size 8 --quiet").await;
+    until_sealed(&cluster, 7 * 1024).await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr).token(CLIENT_TOKEN);
+    let page = http.get("/v1/channels/default/proxies/jobs/jobs?state=waiting&from=3000").await;
+    assert_eq!(page.json(200)["jobs"][0]["seq"], 3000);
 }
 
 #[tokio::test]

@@ -136,3 +136,33 @@ browserTest("the policy refuses markup, even if a page should try to insert it",
   await until(() => tab.faults.some((fault) => fault.includes("TrustedHTML")));
   tab.faults.length = 0;
 });
+
+browserTest("a search goes on until it is stopped, and a history is entered at a time", async (open) => {
+  await api("PUT", "channels/long", { qos: { history_events: 100_000 } });
+  const event = { specversion: "1.0", source: "/shop", type: "tick" };
+  const batch = (from) => Array.from({ length: 1000 }, (_, index) => ({ ...event, id: `e${from + index}` }));
+  for (let from = 1; from <= 20_000; from += 1000) await api("POST", "channels/long/events/batch", batch(from));
+
+  // The last range is held back, so that the search is seen under way.
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  const tab = await open("channels/long/events", {});
+  await tab.page.route(/events\?from=1&until=/, (route) => released.then(() => route.continue()));
+  await tab.page.getByLabel("Filter", { exact: true }).fill("id = 'e7'");
+  await tab.find("button", "Try").click();
+  await tab.page.getByText(/^Searched [\d,]+ of 20,000 events$/).waitFor();
+  await tab.find("button", "Stop").click();
+  await tab.page.getByText(/Older events were not searched/).waitFor();
+  release();
+  await tab.find("button", "Try").click();
+  await until(() => tab.keys("Events"), ["7"]);
+
+  await tab.open("channels/long/events");
+  await until(async () => (await tab.keys("Events"))[0], "20000");
+  await tab.page.getByLabel("Time", { exact: true }).fill("2020-01-01T00:00");
+  await tab.find("button", "Go to local time").click();
+  await tab.find("region", "Event 1").waitFor();
+  await until(async () => (await tab.keys("Events"))[0], "11");
+  await tab.find("link", "Newer").click();
+  await until(async () => (await tab.keys("Events"))[0], "61");
+});

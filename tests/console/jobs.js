@@ -118,13 +118,13 @@ browserTest("a running job shows its own progress as text, and a missing channel
   const event = { specversion: "1.0", source: "/shop", type: "export" };
   await api("POST", "channels/exports/events/batch", ["a/b?", "reused"].map((id) => ({ ...event, id })));
   const tab = await open(proxy);
-  await tab.page.getByText("No jobs").waitFor();
+  await tab.find("button", "2 waiting").waitFor();
   const refused = [];
   const record = (answer) => answer.status() >= 400 && refused.push(answer.url());
   tab.page.on("response", record);
   await pull(proxy);
   await pull(proxy);
-  await until(() => tab.keys("Jobs"), ["1", "2"]);
+  await tab.find("button", "2 running").waitFor();
   tab.page.off("response", record);
   assert.deepEqual(refused, []);
 
@@ -140,6 +140,38 @@ browserTest("a running job shows its own progress as text, and a missing channel
   await until(shown, [`Progress: ${JSON.stringify({ step: ERROR })}`]);
   await report("reused", 2, 0);
   await until(async () => (await shown())[1], "Progress: 0");
+  await report("reused", 2, { done: 3, total: 4 });
+  await until(() => tab.find("progressbar", "Progress of job 2").getAttribute("aria-valuenow"), "75");
+});
+
+browserTest("each state has its list and count, and a dead job shows its stack trace and is replayed", async (open) => {
+  const proxy = await queue("lists", ["one", "two", "three", "four"]);
+  const settle = async (verdict, more) => api("POST", `${proxy}/settle`, { [verdict]: [(await pull(proxy)).token], ...more });
+  await settle("ack");
+  await settle("give_up", { reason: "no such user", stack_trace: `at send\n${ERROR}` });
+  const tab = await open("channels");
+  await tab.row("lists").getByText(/^(no worker|failing)$/).waitFor();
+  await tab.open(proxy);
+  await until(() => tab.keys("Jobs"), ["3", "4"]);
+  for (const [list, keys] of [["2 waiting", ["3", "4"]], ["1 finished", ["1"]], ["1 dead", ["2"]]]) {
+    await tab.find("button", list).click();
+    await until(() => tab.keys("Jobs"), keys);
+  }
+  await tab.find("button", "Stack trace").click();
+  assert.equal(await tab.find("dialog").locator("pre").textContent(), `at send\n${ERROR}`);
+  await tab.answer("Close");
+  await tab.find("button", "Replay").click();
+  await tab.find("dialog").getByText("Replay job 2 of lists/mail?").waitFor();
+  await tab.answer("Replay");
+  await tab.find("button", "3 waiting").waitFor();
+});
+
+browserTest("the page of a full channel says so, and what to do", async (open) => {
+  await queue("crowded", ["one"]);
+  await api("PATCH", "channels/crowded/qos", { max_queue_length: 1 });
+  const tab = await open("channels/crowded");
+  await tab.page.locator("main").getByText(/has reached max_queue_length. Start or repair/).waitFor();
+  assert.match((await api("GET", "channels/crowded/explain")).summary, /It is full, so publishes are refused/);
 });
 
 browserTest("only the dead letters with a chosen reason are dropped", async (open) => {

@@ -135,6 +135,13 @@ impl TypePattern {
         matches(of) || of.qualified().is_some_and(matches)
     }
 
+    /// Whether it matches every type that `other` does.
+    #[doc(hidden)]
+    pub fn covers(&self, other: &TypePattern) -> bool {
+        // A `*` in `other` is matched only by a `*`.
+        glob(&self.domain, &other.domain) && glob(&self.kind, &other.kind)
+    }
+
     /// The single type that the pattern names, if it has no wildcard.
     pub fn exact(&self) -> Option<EventType> {
         let exact = !self.domain.contains('*') && !self.kind.contains('*');

@@ -24,6 +24,8 @@ pub enum LossKind {
     Webhook,
     /// A `dead_letter_channel` or a schedule that goes on after a user has lost the right to set it.
     Route,
+    /// The `loss_protection` or `deletion_protection` of a channel.
+    Protection,
     /// A kind that a later release has added.
     #[serde(other)]
     Other,
@@ -87,7 +89,10 @@ impl ExpectedLoss {
         message: String,
         step: usize,
     ) -> ExpectedLoss {
-        let exact = matches!(kind, LossKind::Workers | LossKind::Webhook | LossKind::Route);
+        let exact = matches!(
+            kind,
+            LossKind::Workers | LossKind::Webhook | LossKind::Route | LossKind::Protection
+        );
         let events = exact.then_some(0);
         let channel = channel.cloned();
         ExpectedLoss { kind, channel, name: name.cloned(), events, exact, message, step }

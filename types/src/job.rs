@@ -1,4 +1,4 @@
-//! Jobs: the pending events of a proxy that are running, wait for a retry, or wait for their start time.
+//! Jobs: the events of a proxy, by what its workers have done with them.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,10 @@ pub enum JobState {
     Retrying,
     /// It waits for its start time.
     Delayed,
+    /// It is due, and waits for its first delivery. It is listed only on request.
+    Waiting,
+    /// It was acknowledged. It is listed only on request, and then the newest comes first.
+    Finished,
 }
 
 impl JobState {
@@ -26,6 +30,8 @@ impl JobState {
             JobState::Running => "running",
             JobState::Retrying => "retrying",
             JobState::Delayed => "delayed",
+            JobState::Waiting => "waiting",
+            JobState::Finished => "finished",
         }
     }
 }
@@ -41,7 +47,7 @@ pub struct JobReport {
     pub state: JobState,
     /// The worker that has it, or had it last.
     pub worker: Option<String>,
-    /// Milliseconds since the event was accepted.
+    /// Milliseconds since the event was accepted; 0 if it is no longer retained.
     pub age_ms: u64,
     /// Milliseconds since its worker got it.
     pub running_ms: Option<u64>,
@@ -60,6 +66,13 @@ pub struct JobReport {
     /// Its worker has finished it, but a full channel has refused the events that it publishes.
     #[serde(default)]
     pub waits_for_room: bool,
+    /// The beginning of what a running job has last reported to the channel `CHANNEL.results`. It needs
+    /// `identify`, and the right to read that channel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<String>,
+    /// That progress from 0 to 100, if it states a share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress_percent: Option<u8>,
     /// Empty unless the query has `identify`. In JSON its fields appear next to those above.
     #[serde(flatten)]
     pub identity: EventIdentity,
@@ -87,7 +100,7 @@ pub struct EventIdentity {
 pub struct JobQuery {
     /// Only jobs in this state.
     pub state: Option<JobState>,
-    /// The first sequence.
+    /// The first sequence. For finished jobs it is the highest, and 0 means the newest.
     pub from: Seq,
     /// The size of the page, from 1 to [`JOBS_PER_REQUEST_MAX`](super::limits::JOBS_PER_REQUEST_MAX).
     pub max: u64,
@@ -107,6 +120,9 @@ impl Default for JobQuery {
 #[non_exhaustive]
 pub struct JobPage {
     pub activity: ProxyActivity,
+    /// The number of jobs that the proxy has acknowledged. A leader before release 0.6.0 does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished: Option<u64>,
     /// The jobs, by sequence. There may be few or none although more follow.
     pub jobs: Vec<JobReport>,
     /// The `from` of the next page, unless this is the last.
@@ -119,7 +135,8 @@ pub struct JobPage {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ProxyCondition {
-    /// A worker has had a job for over a minute, and for longer than the proxy's `ack_wait`.
+    /// A worker has had a job for over a minute, and for longer than the proxy's `ack_wait`, and the job
+    /// has reported no progress in the last 30 minutes.
     Stuck,
     /// A job has failed three times, all due jobs have failed, or nothing has succeeded since a
     /// failure in the last minute whose job is still pending or a dead letter.
@@ -158,6 +175,12 @@ pub struct ProxyActivity {
     pub retrying: u64,
     /// The jobs that wait for their start time.
     pub delayed: u64,
+    /// The jobs that are due, and wait for their first delivery. A leader before release 0.6.0 does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    /// The workers that have a job, or ask for one. A leader before release 0.6.0 does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u64>,
     /// The attempts that have failed. It begins at 0 after a seek.
     pub failed_attempts: u64,
     /// Milliseconds since the oldest pending event was accepted or reached its start time; 0 if none has.

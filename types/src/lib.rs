@@ -7,6 +7,9 @@
 //! Constructors and parsers validate their input, so later code need not check it again.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+#[macro_use]
+mod advice;
+
 mod access_key;
 mod address;
 mod backoff;
@@ -49,6 +52,8 @@ mod webhook;
 
 pub use access_key::AccessKey;
 pub use address::Recipients;
+#[doc(hidden)]
+pub use advice::fill_advice;
 pub use backoff::RedeliveryDelays;
 pub use bridge::{BridgeSpec, Direction, Leg, PinnedClusters};
 pub use bridge_update::{BridgeUpdate, LegUpdate, ProxyUpdate};
@@ -101,6 +106,7 @@ pub use webhook::{
 /// What the other packages of Aqueduct share with this one. It may change in any release.
 #[doc(hidden)]
 pub mod unstable {
+    pub use crate::advice::{ADVICE, Advice};
     pub use crate::cloud_event::attributes::is_reserved_attribute;
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;

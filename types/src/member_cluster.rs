@@ -229,8 +229,8 @@ impl MemberCluster {
             format!("member cluster '{}' is cluster {known}, not cluster {other}", self.name);
         Rejection::new(Code::ClusterChanged, message).hint(format!(
             "a cluster that was restored or recreated resends events it has already sent: let it \
-             in with `aqueduct clusters reseed {}`",
-            self.name
+             in with {}",
+            crate::advice::fill_advice(advice_text!(clusters_reseed), &[&self.name])
         ))
     }
 }

@@ -166,7 +166,7 @@ impl Rejection {
         let (code, advice) = match resource {
             QuotaResource::Bytes => (
                 Code::ChannelFull,
-                "consume or purge events, drop dead letters, cancel last values",
+                "consume or purge pending events, drop dead letters, cancel last values",
             ),
             QuotaResource::EventsPerS => (Code::Overloaded, "publish more slowly"),
             _ => (Code::NotAllowed, "remove some that nobody uses"),
@@ -175,7 +175,10 @@ impl Rejection {
             code,
             format!("{REFUSAL_PREFIX}{name}' has reached its max_{resource} of {max}"),
         )
-        .hint(format!("{advice}, or ask an operator for more; `aqueduct quota ls` shows the use"))
+        .hint(format!(
+            "{advice}, or ask an operator for more; {} shows the use",
+            advice_text!(quota_ls)
+        ))
     }
 
     /// The name of the quota that has refused the request, if one has.

@@ -11,12 +11,13 @@ use sha2::{Digest, Sha256};
 pub use self::proxies::{ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet};
 use super::{ChannelSet, Name, Timestamp, TokenDigest, limits};
 
-/// A right on a channel. None implies another, except that `consume` allows all that `read` does.
+/// A right on a channel. None implies another, except that `consume` allows all that `read` does, and
+/// `publish` all that `append` does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Right {
-    /// Publishing events.
+    /// Publishing events, and cancelling or replacing those of any publisher.
     Publish,
     /// Receiving, reading and settling events.
     Consume,
@@ -24,11 +25,14 @@ pub enum Right {
     Manage,
     /// Browsing and streaming events, and reading last values. It covers no proxy and no dead letter.
     Read,
+    /// Publishing events, where that cancels, replaces and discards none.
+    Append,
 }
 
 impl Right {
     /// All rights.
-    pub const ALL: &[Right] = &[Right::Publish, Right::Consume, Right::Manage, Right::Read];
+    pub const ALL: &[Right] =
+        &[Right::Publish, Right::Consume, Right::Manage, Right::Read, Right::Append];
 }
 
 impl fmt::Display for Right {
@@ -38,6 +42,7 @@ impl fmt::Display for Right {
             Right::Consume => "consume",
             Right::Manage => "manage",
             Right::Read => "read",
+            Right::Append => "append",
         })
     }
 }
@@ -87,6 +92,9 @@ pub struct Rights {
     /// The channels with [`Right::Read`]. JSON leaves it out if it is empty.
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub read: ChannelSet,
+    /// The channels with [`Right::Append`]. JSON leaves it out if it is empty.
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub append: ChannelSet,
 }
 
 impl Rights {
@@ -97,6 +105,7 @@ impl Rights {
             Right::Consume => &self.consume,
             Right::Manage => &self.manage,
             Right::Read => &self.read,
+            Right::Append => &self.append,
         }
     }
 

@@ -126,6 +126,9 @@ pub struct ProxyPurge {
     /// Do not ask for confirmation.
     #[arg(long, short)]
     pub yes: bool,
+    /// Show what would be lost, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Args)]

@@ -6,21 +6,22 @@ use super::ProxyName;
 use super::dead::range;
 use crate::types::{JobState, Seq, SeqRange};
 
-/// A job is a pending event that is running, waits for a retry, or waits for its start time.
+/// A job is an event that a proxy's workers are to process.
 #[derive(Debug, Subcommand)]
 pub enum Jobs {
-    /// List the jobs of a proxy, oldest first, with their ids, workers and last errors
+    /// List the jobs of a proxy, oldest first, with their ids, workers, progress and last errors
     #[command(after_help = "Example:
   aqueduct jobs ls orders billing --state retrying")]
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
         of: ProxyName,
-        /// Only jobs in this state: running, retrying or delayed.
+        /// Only jobs in this state: waiting, delayed, running, retrying or finished, of which the newest
+        /// come first [default: running, retrying and delayed].
         #[arg(long, value_parser = state)]
         state: Option<JobState>,
         /// First sequence to list.
-        #[arg(long, value_name = "SEQ", default_value_t = 1)]
+        #[arg(long, value_name = "SEQ", default_value_t = 0, hide_default_value = true)]
         from: Seq,
         /// Maximum number of jobs to list.
         #[arg(long, alias = "limit", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
@@ -93,10 +94,18 @@ pub struct JobSelection {
 }
 
 fn state(text: &str) -> Result<JobState, String> {
-    [JobState::Running, JobState::Retrying, JobState::Delayed]
-        .into_iter()
-        .find(|state| state.as_str().eq_ignore_ascii_case(text.trim()))
-        .ok_or_else(|| "use running, retrying or delayed".into())
+    [
+        JobState::Waiting,
+        JobState::Delayed,
+        JobState::Running,
+        JobState::Retrying,
+        JobState::Finished,
+    ]
+    .into_iter()
+    .find(|state| state.as_str().eq_ignore_ascii_case(text.trim()))
+    .ok_or_else(|| {
+        "use waiting, delayed, running, retrying or finished; `dead ls` lists dead jobs".into()
+    })
 }
 
 fn range_not_id(text: &str) -> Result<SeqRange, String> {

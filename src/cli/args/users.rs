@@ -128,9 +128,13 @@ Clients take the two values as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")]
 /// The flags that say what a user may do.
 #[derive(Debug, Clone, Args)]
 pub struct UserRights {
-    /// Channels it may publish to, or `none`. `*` matches any text; repeatable, or with commas.
+    /// Channels it may publish to, and in which it may cancel or replace anybody's events; or `none`.
+    /// `*` matches any text; repeatable, or with commas.
     #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
     pub publish: Vec<ChannelSet>,
+    /// Channels that it may only add events to, as a third party should; written as for --publish.
+    #[arg(long, value_name = "PATTERN", value_parser = patterns::<ChannelSet>)]
+    pub append: Vec<ChannelSet>,
     /// Channels whose events it may receive, read and settle; written as for --publish. CHANNEL/PROXY
     /// allows only that proxy.
     #[arg(long, value_name = "PATTERN", value_parser = patterns::<ConsumeSet>)]

@@ -5,17 +5,17 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::losses::Review;
-use crate::wire::admin::AdminServiceRequest as Request;
 
 use super::existing::{self, Existing};
 use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
+use crate::server::actions;
 use crate::server::reports::{filters_of, other_qos, other_subscription};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
-use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, TypePattern};
+use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, TypePattern, advice};
 use crate::wire::admin::{
     AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,
 };
@@ -31,15 +31,10 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
             let dry_run = matches!(command, Admin::Remove { dry_run: true, .. });
             let AdminName { channel, name, .. } = of;
             let admin = connect::admin(common)?;
-            let request = Request::RemoveAdmin {
-                channel: channel.clone(),
-                side: of.side(),
-                name: name.clone(),
-            };
-            if !(Review { common, yes, dry_run }).allows(&admin, request).await? {
+            let action = actions::remove_admin(&admin, channel, of.side(), name).await?;
+            let Some(answer) = (Review { common, yes, dry_run }).run(action).await? else {
                 return Ok(Exit::Ok);
-            }
-            let answer = admin.remove_admin(channel, of.side(), name).await?;
+            };
             output::result(common.output, &answer, |a| {
                 let (what, members) = (level(of.side()), members(of.side()));
                 let count = a.value.admin.proxies;
@@ -90,9 +85,9 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
                 what: format!("{} '{name}'", level(side)),
                 report,
                 changed_by: if in_qos.is_some() {
-                    "qos set"
+                    advice!(qos_set)
                 } else {
-                    "admin subscribe` or `aqueduct filter set"
+                    concat!(advice!(admin_subscribe), " or ", advice!(filter_of_admin))
                 },
                 difference: in_qos.or_else(|| other_subscription(&wanted, &found.types, filter)),
                 code: Code::AdminExists,
@@ -148,15 +143,9 @@ pub async fn change_types(
     remove: &[TypePattern],
 ) -> Result<(), Failure> {
     let admin = connect::admin(review.common)?;
-    let request =
-        Request::Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() };
-    if review.allows(&admin, request).await? {
-        output::result(
-            review.common.output,
-            &admin.subscribe(&target, add, remove).await?,
-            subscribed,
-        );
-    }
+    let action = actions::change_types(&admin, &target, add, remove).await?;
+    let Some(answer) = review.run(action).await? else { return Ok(()) };
+    output::result(review.common.output, &answer, subscribed);
     Ok(())
 }
 

@@ -11,12 +11,12 @@ use super::existing::{self, Existing};
 use super::filter::report::lookup_bridges;
 use super::losses::Review;
 use crate::args::{Bridge, BridgeAdd, BridgeSet, Common};
-use crate::server::reports::{DroppedEvents, bridge_warnings, details_of_bridges};
+use crate::server::actions;
+use crate::server::reports::{bridge_warnings, details_of_bridges};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{Code, Name, Rejection};
-use crate::wire::admin::AdminServiceRequest as Request;
+use crate::types::{Code, Name, Rejection, advice};
 use crate::wire::admin::{
     Answer, BridgeChange, BridgeDetailList, BridgeFilters, BridgeReport, LegFilter,
 };
@@ -59,7 +59,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
             // The state in the answer may still be the one from before the reseed.
             let answer = admin.change_bridge(name, BridgeChange::Reseed).await?;
             output::result(common.output, &answer, |_| {
-                format!("reseeded bridge {name}; `aqueduct bridge ls` shows its state")
+                format!("reseeded bridge {name}; {} shows its state", advice!(bridge_ls))
             });
         }
         Bridge::Rm { name, yes, dry_run } => {
@@ -82,7 +82,7 @@ async fn add(admin: &Admin, common: &Common, flags: &BridgeAdd) -> Result<(), Fa
             report,
             difference: comparison::difference(&spec, &found.value, &filters),
             code: Code::BridgeExists,
-            changed_by: "bridge set",
+            changed_by: advice!(bridge_set),
         };
         return existing.accept(common.output);
     }
@@ -93,7 +93,7 @@ async fn add(admin: &Admin, common: &Common, flags: &BridgeAdd) -> Result<(), Fa
     let mut document = json!(answer);
     complete(&mut document, &answer.value, &BridgeDetailList::default(), &filters);
     output::result(common.output, &document, |_| {
-        format!("added bridge {name}; `aqueduct bridge ls` shows its state")
+        format!("added bridge {name}; {} shows its state", advice!(bridge_ls))
     });
     Ok(())
 }
@@ -102,14 +102,12 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
     let name = &flags.name;
     let before = find(admin, name).await?.value;
     let update = definition::bridge_update(flags, &before)?;
-    let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
-    let details = details_of_bridges(admin).await?;
-    let dropped = DroppedEvents::of(&before, &details, &is_removed);
-    let request = Request::UpdateBridge { name: name.clone(), update: update.clone() };
-    if !(Review { common, yes: flags.yes, dry_run: flags.dry_run }).allows(admin, request).await? {
+    let action = actions::update_bridge(admin, name, &update).await?;
+    let Some((answer, dropped)) =
+        (Review { common, yes: flags.yes, dry_run: flags.dry_run }).run(action).await?
+    else {
         return Ok(());
-    }
-    let answer = admin.update_bridge(name, &update).await?;
+    };
     warn(admin, name, update.servers.as_ref().unwrap_or(&before.servers), update.token.is_some())
         .await;
     let mut document = json!(answer);
@@ -124,11 +122,8 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
 /// Removes a bridge. The JSON has its last report.
 async fn remove(admin: &Admin, review: Review<'_>, name: &Name) -> Result<(), Failure> {
     let bridge = BridgeReport { state: "removed".into(), ..find(admin, name).await?.value };
-    let dropped = DroppedEvents::of(&bridge, &details_of_bridges(admin).await?, &|_, _| true);
-    if !review.allows(admin, Request::RemoveBridge { name: name.clone() }).await? {
-        return Ok(());
-    }
-    let answer = admin.remove_bridge(name).await?;
+    let action = actions::remove_bridge(admin, name).await?;
+    let Some((answer, dropped)) = review.run(action).await? else { return Ok(()) };
     let mut document = json!(answer);
     output::merge(&mut document, &bridge);
     document["dropped"] = json!(dropped);
@@ -143,7 +138,7 @@ async fn find(admin: &Admin, name: &Name) -> Result<Answer<BridgeReport>, Failur
         admin.bridges().await?;
     let value = value.bridges.into_iter().find(|bridge| bridge.name == *name).ok_or_else(|| {
         Rejection::new(Code::UnknownBridge, format!("there is no bridge '{name}'"))
-            .hint("list them with `aqueduct bridge ls`")
+            .hint(concat!("list them with ", advice!(bridge_ls)))
     })?;
     Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
 }

@@ -8,14 +8,14 @@ use super::existing::{self, Existing};
 use super::filter::report::own_filters;
 use super::losses::Review;
 use super::qos::brief;
-use crate::wire::admin::AdminServiceRequest as Request;
 
 use crate::args::{Channel, ChannelCreate, Common};
+use crate::server::actions;
 use crate::server::reports::{filters_of, if_supported, other_qos};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, output, values};
-use crate::types::{Code, EventType, Level, QosKey, QosSetting};
+use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
     RecordsReport, Target,
@@ -35,7 +35,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
                     report: serde_json::json!(found),
                     difference: other_qos(&qos, &[&found.value.qos]),
                     code: Code::ChannelExists,
-                    changed_by: "qos set",
+                    changed_by: advice!(qos_set),
                 };
                 return existing.accept(common.output).map(|()| Exit::Ok);
             }
@@ -79,11 +79,12 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
         Channel::Rm { name, yes, dry_run } => {
-            let request = Request::RemoveChannel { name: name.clone() };
-            if !(Review { common, yes: *yes, dry_run: *dry_run }).allows(&admin, request).await? {
+            let action = actions::remove_channel(&admin, name).await?;
+            let Some(answer) =
+                (Review { common, yes: *yes, dry_run: *dry_run }).run(action).await?
+            else {
                 return Ok(Exit::Ok);
-            }
-            let answer = admin.remove_channel(name).await?;
+            };
             output::result(common.output, &answer, |a| format!("removed channel {}", a.value.name));
         }
     }
@@ -241,9 +242,11 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
     }
     table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
     if channel.proxies.is_empty() {
-        text.push_str(
-            "consumers    no durable ones; `aqueduct sub CHANNEL --name NAME` creates one\n",
-        );
+        text.push_str(concat!(
+            "consumers    no durable ones; ",
+            advice!(proxy_create),
+            " creates one\n"
+        ));
     } else {
         text.push_str(&format!("\n{table}"));
     }

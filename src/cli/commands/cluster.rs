@@ -6,18 +6,20 @@ use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
-use crate::types::NodeId;
+use crate::types::{NodeId, advice};
 use crate::wire::admin::{Answer, MemberEntry, Members, TimeChange, Transferred};
 
-const INIT: &str = "\
-To create a cluster, start its first node with --bootstrap:
-  aqueduct node --data-dir DIR --bootstrap
-Restarting that node on the same directory does not create another cluster.";
+const INIT: &str = concat!(
+    "To create a cluster, start its first node with ",
+    advice!(node_bootstrap),
+    ".\nRestarting that node on the same directory does not create another cluster."
+);
 
-const JOIN: &str = "\
-A node joins when it is started with the peer address of any member:
-  aqueduct node --data-dir DIR --join HOST:PEER_PORT
-It receives the log as a learner and becomes a voter when it has caught up.";
+const JOIN: &str = concat!(
+    "A node joins when it is started with the peer address of any member: ",
+    advice!(node_join),
+    ".\nIt receives the log as a learner and becomes a voter when it has caught up."
+);
 
 /// How long `init` and `join` try to reach an existing cluster, in seconds.
 const PROBE_TIMEOUT_S: f64 = 2.0;
@@ -65,7 +67,7 @@ async fn set_time(common: &Common, yes: bool) -> Result<(), Failure> {
     let planned = admin.set_time(true).await?.value;
     eprintln!("{}", time_effects(&planned));
     if confirm::is_wanted(yes) {
-        confirm::ask("Set the time?", "the time was not set").await?;
+        confirm::ask("Set the cluster's time, with those effects?", "the time was not set").await?;
     }
     let answer = admin.set_time(false).await?;
     output::result(common.output, &answer, |answer| {

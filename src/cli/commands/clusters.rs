@@ -16,7 +16,7 @@ use crate::support::interrupt::Interrupts;
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::token::{self, write_line};
 use crate::support::{connect, output};
-use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest};
+use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest, advice};
 use crate::wire::admin::{
     Answer, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
 };
@@ -66,7 +66,8 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |_| {
                 format!(
                     "removed {name}: its own token, if any, is revoked. Its proxies keep their events; \
-                     to remove them, run this for each channel that it consumed from:\n  aqueduct admin rm CHANNEL cluster.{name}"
+                     to remove them, run this for each channel that it consumed from:\n  {}",
+                    advice!(admin_rm, "CHANNEL", format_args!("cluster.{name}"))
                 )
             });
         }
@@ -119,9 +120,7 @@ async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, 
             () = interrupts.any() => false,
         };
         if !relay {
-            eprintln!(
-                "warning: --relay was not confirmed: run `aqueduct clusters set {name} --relay`"
-            );
+            eprintln!("warning: --relay was not confirmed: run {}", advice!(clusters_relay, name));
         }
     }
     let shown = Added { name, publish, consume, relay, token };
@@ -172,15 +171,15 @@ async fn compare(admin: &Admin, flags: &ClusterAdd) -> Result<Option<Existing>, 
             ("--relay", relay != flags.relay.unwrap_or(false)),
         ]),
         code: Code::ClusterExists,
-        changed_by: "clusters set",
+        changed_by: advice!(clusters_set),
     }))
 }
 
 /// Shows the token of a member that may or may not have been added.
 fn show_unconfirmed(format: Format, Added { name, token, .. }: &Added, error: AdminError) {
     let failure = Failure::from(error).hint(format!(
-        "if `aqueduct clusters ls` now shows a new member {name}, the token is valid; \
-         otherwise add it again"
+        "if {} now shows a new member {name}, the token is valid; otherwise add it again",
+        advice!(clusters_ls)
     ));
     let text = match format {
         Format::Table => {
@@ -241,7 +240,7 @@ const SILENT_AFTER_MS: u64 = 20_000;
 fn table(answer: &Answer<ClusterList>, details: &MemberDetailList) -> String {
     let clusters = &answer.value.clusters;
     if clusters.is_empty() {
-        return "no other clusters; `aqueduct clusters add NAME` registers one".into();
+        return concat!("no other clusters; ", advice!(clusters_add), " registers one").into();
     }
     let headings =
         ["cluster", "id", "leader", "nodes", "version", "last seen", "bridges", "refused"];

@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 use crate::args::{Common, Cron, CronSet};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::Event;
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
+use crate::types::{Event, advice};
 use crate::wire::admin::{Answer, ScheduleReport, ScheduleSpec};
 
 /// One schedule, as the HTTP API shows it.
@@ -109,7 +109,7 @@ fn reason(schedule: &ScheduleReport) -> Option<&str> {
 
 fn list_text(schedules: &[ScheduleReport]) -> String {
     if schedules.is_empty() {
-        return "no schedules; `aqueduct cron set` creates one".into();
+        return concat!("no schedules; ", advice!(cron_set), " creates one").into();
     }
     let mut table = output::table(&[
         "channel",

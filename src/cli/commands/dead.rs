@@ -72,8 +72,10 @@ async fn confirm_drop(admin: &Admin, selection: &DeadLetterSelection) -> Result<
         format!("up to {}", output::count(named.count().min(ledger.kept)))
     };
     let kept = output::count(ledger.kept);
-    let question =
-        format!("dead letters in {}: {kept}. Drop {which} of them?", ledger.dead_channel);
+    let question = format!(
+        "dead letters in {}: {kept}. A dropped one can never be replayed. Drop {which} of them?",
+        ledger.dead_channel
+    );
     confirm::ask(&question, "nothing was dropped").await?;
     Ok(through)
 }

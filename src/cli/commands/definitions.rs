@@ -51,6 +51,9 @@ use crate::types::{ChannelSet, ClusterId, Name, Timestamp, limits};
 /// The requests that are in flight at a time. The rest of the limit is for the client's own probes.
 const IN_FLIGHT: usize = limits::ADMIN_REQUESTS_MAX - 2;
 
+/// The most warnings that the question before `apply` repeats.
+const STAKES_MAX: usize = 10;
+
 /// Runs `export`.
 pub async fn export(common: &Common, flags: &DefinitionScope) -> Result<Exit, Failure> {
     let scope = scope(flags);
@@ -159,16 +162,22 @@ fn scope(flags: &DefinitionScope) -> Scope {
 
 /// Asks before any change with a warning, and fails if nobody can answer.
 async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
-    let mut losses = changes
-        .iter()
-        .filter_map(|change| Some(format!("{}: {}", change.key, change.warnings().next()?)));
+    // A token that becomes valid again must not be lost among many losses.
+    let mut changes = changes.to_vec();
+    changes.sort_by_key(|change| change.reuse.is_none());
+    let losses = changes.iter().flat_map(|change| {
+        change.warnings().map(move |warning| format!("{}: {warning}", change.key))
+    });
     // An empty file is often the output of a command that failed.
     let emptied = is_file_empty.then(|| "the file is empty, so --prune keeps nothing".to_string());
-    let Some(first) = emptied.or_else(|| losses.next()) else { return Ok(()) };
-    let stake = match losses.count() {
-        0 => first,
-        more => format!("{first} (and {more} more with a warning)"),
-    };
+    let mut stakes = Vec::from_iter(emptied.into_iter().chain(losses));
+    if stakes.is_empty() {
+        return Ok(());
+    }
+    let more = stakes.len().saturating_sub(STAKES_MAX);
+    stakes.truncate(STAKES_MAX);
+    stakes.extend((more > 0).then(|| format!("and {more} more warnings")));
+    let stake = stakes.join(";\n");
     if confirm::is_wanted(false) {
         return confirm::ask(&format!("{stake}. Apply the file?"), "nothing was changed").await;
     }

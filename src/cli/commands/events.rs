@@ -13,7 +13,7 @@ use super::receive::{OutputFormat, say};
 use crate::args::{Common, EventOutput, EventSelection, Events, EventsLs, EventsShow, Format};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
-use crate::types::{Name, Seq, Start};
+use crate::types::{Name, Seq, Start, advice};
 use crate::wire::admin::{EventPage, EventQuery};
 
 /// Runs an `events` command.
@@ -57,7 +57,7 @@ fn not_selected(channel: &Name, seq: Seq, page: &EventPage) -> Failure {
         None => "--proxy, --type or --filter excludes it".into(),
     };
     Failure::from(anyhow::anyhow!("event {seq} is retained, but {why}"))
-        .hint(format!("leave the option out, or run `aqueduct explain {channel} {seq}`"))
+        .hint(format!("leave the option out, or run {}", advice!(explain_event, channel, seq)))
 }
 
 fn query(selection: &EventSelection, from: Start) -> Result<EventQuery, Failure> {

@@ -32,7 +32,7 @@ impl Existing {
         let Existing { what, mut report, difference, code, changed_by } = self;
         if let Some(difference) = difference {
             let message = format!("{what} exists with other settings: {difference}");
-            let hint = format!("change it with `aqueduct {changed_by}`");
+            let hint = format!("change it with {changed_by}");
             return Err(Rejection::new(code, message).hint(hint).into());
         }
         if format == Format::Table {

@@ -30,6 +30,9 @@ fn to_text(report: &ExplainReport) -> String {
             condition => condition.as_str(),
         };
         text.push_str(&format!("\n\n{}: {state}\n  {reason}", proxy.name));
+        for line in proxy.details.stack_trace.iter().flat_map(|trace| trace.lines()) {
+            text.push_str(&format!("\n    {}", output::escape(&line.replace('\t', "  "))));
+        }
         if let Some(last) =
             proxy.details.webhook.as_ref().and_then(|webhook| webhook.last_answer.as_ref())
         {

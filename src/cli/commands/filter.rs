@@ -5,9 +5,9 @@ mod test;
 
 use self::report::{error_text, errors_text};
 use super::losses::Review;
-use crate::wire::admin::AdminServiceRequest as Request;
 
 use crate::args::{Common, Filter, FilterTarget};
+use crate::server::actions;
 use crate::server::reports::filters_of;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
@@ -44,9 +44,11 @@ async fn change(
             .hint("add --proxy NAME, --admin NAME or --supplier-admin NAME")
     })?;
     let admin = connect::admin(review.common)?;
-    let request = Request::SetFilter { target: target.clone(), filter: filter.map(String::from) };
-    if filter.is_none() || review.allows(&admin, request).await? {
-        let answer = admin.set_filter(&target, filter).await?;
+    let answer = match filter {
+        Some(filter) => review.run(actions::set_filter(&admin, &target, filter).await?).await?,
+        None => Some(admin.set_filter(&target, None).await?),
+    };
+    if let Some(answer) = answer {
         output::result(review.common.output, &answer, |answer| changed(&answer.value));
     }
     Ok(())

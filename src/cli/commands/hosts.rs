@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::args::{Common, Hosts};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::HostState;
+use crate::types::{HostState, advice};
 use crate::wire::admin::HostEntry;
 
 /// Runs a `hosts` command.
@@ -26,7 +26,7 @@ pub async fn run(common: &Common, command: &Hosts) -> Result<Exit, Failure> {
         }
         Hosts::Drain { name } => {
             output::result(common.output, &admin.drain_host(name).await?, |_| {
-                format!("{name} is drained: its weight is 0 until `aqueduct hosts resume {name}`")
+                format!("{name} is drained: its weight is 0 until {}", advice!(hosts_resume, name))
             });
         }
         Hosts::Resume { name } => {
@@ -46,7 +46,7 @@ pub async fn run(common: &Common, command: &Hosts) -> Result<Exit, Failure> {
 
 fn table(hosts: &[HostEntry]) -> String {
     if hosts.is_empty() {
-        return "no hosts; a host joins a pool by running `aqueduct agent --pool POOL`".into();
+        return concat!("no hosts; a host joins a pool by running ", advice!(agent)).into();
     }
     let mut table =
         output::table(&["host", "pool", "state", "weight", "cpu", "memory", "disk", "report age"]);

@@ -7,7 +7,8 @@ use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::{
-    EventIdentity, JobPage, JobQuery, JobState, Outcome, Seq, SeqRange, SeqRanges, limits,
+    EventIdentity, JobPage, JobQuery, JobReport, JobState, Outcome, Seq, SeqRange, SeqRanges,
+    advice, limits,
 };
 use crate::wire::admin::{Answer, JobStage, JobsCancelled, JobsChanged};
 
@@ -131,7 +132,8 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
         ["seq", "state", "worker", "age", "running for", "attempts", "next try", "last error"];
     let mut table = output::table(&headings);
     for job in &page.jobs {
-        let no_wait = if job.state == JobState::Running { "-" } else { "now" };
+        let no_wait =
+            if matches!(job.state, JobState::Running | JobState::Finished) { "-" } else { "now" };
         let remark = if job.waits_for_room {
             " (output full)"
         } else if job.suspect {
@@ -143,15 +145,28 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
             job.seq.to_string(),
             format!("{}{remark}", job.state.as_str()),
             job.worker.as_deref().unwrap_or("-").into(),
-            seconds(job.age_ms),
+            if job.state == JobState::Finished && job.age_ms == 0 {
+                "-".into()
+            } else {
+                seconds(job.age_ms)
+            },
             job.running_ms.map_or("-".into(), seconds),
             // `job.attempts` also counts snoozes and releases, which use up no attempt.
-            (u64::from(job.failed_attempts) + u64::from(job.state == JobState::Running))
-                .to_string(),
+            match job.state {
+                JobState::Finished => "-".into(),
+                state => (u64::from(job.failed_attempts) + u64::from(state == JobState::Running))
+                    .to_string(),
+            },
             job.next_try_us.map_or(no_wait.into(), |us| output::time(us / 1000)),
             job.last_error.as_deref().unwrap_or("-").into(),
         ]);
     }
+    let progress = Vec::from_iter(page.jobs.iter().map(progress_text));
+    table.insert_optional_column(
+        2,
+        "progress",
+        &Vec::from_iter(progress.iter().map(Option::as_deref)),
+    );
     add_identities(&mut table, page.jobs.iter().map(|job| &job.identity));
     let activity = &page.activity;
     let mut text = if page.jobs.is_empty() { String::new() } else { format!("{table}\n") };
@@ -164,13 +179,29 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
         output::count(activity.retrying),
         output::count(activity.delayed),
     );
+    if let (Some(waiting), Some(finished)) = (activity.waiting, page.finished)
+        && waiting + finished > 0
+    {
+        let [waiting, finished] = [waiting, finished].map(output::count);
+        text += &format!(", {waiting} waiting, {finished} finished");
+    }
     if activity.oldest_due_ms > 0 {
         text += &format!("; the oldest event has been due for {}", seconds(activity.oldest_due_ms));
+    }
+    if page.jobs.is_empty() && activity.waiting > Some(0) {
+        text += "\n--state waiting lists the jobs that wait for a worker";
     }
     if let Some(next) = page.next {
         text += &format!("\n--from {next} continues the list");
     }
     text
+}
+
+/// A bar if the progress states a share, and what the job has reported.
+fn progress_text(job: &JobReport) -> Option<String> {
+    let text = job.progress.as_ref()?;
+    let bar = |percent: u8| format!("[{:<10}] ", "#".repeat(usize::from(percent / 10)));
+    Some(job.progress_percent.map(bar).unwrap_or_default() + text)
 }
 
 /// Adds columns for id, type and key after the first one, as far as any row has them.
@@ -201,8 +232,8 @@ fn changed_text(changed: &JobsChanged, verb: &str, note: &str) -> String {
 
 fn cancelled_text(of: &ProxyName, cancelled: &JobsCancelled) -> String {
     if cancelled.jobs.is_empty() {
-        let explain = format!("aqueduct explain {} --id ID", of.channel);
-        return format!("no job with this id is pending; `{explain}` says what became of it");
+        let explain = advice!(explain_id, of.channel);
+        return format!("no job with this id is pending; {explain} says what became of it");
     }
     let lines = cancelled.jobs.iter().map(|job| match (job.was, job.outcome) {
         (JobStage::Waiting, _) => format!("{}: cancelled while it was waiting", job.seq),

@@ -3,12 +3,10 @@
 use serde_json::json;
 
 use crate::args::Common;
-use crate::server::reports::forecast_one;
-use crate::support::connect::Admin;
+use crate::server::actions::{Action, Preview};
 use crate::support::exit::Failure;
 use crate::support::{confirm, output};
 use crate::types::{Forecast, ForecastWarning};
-use crate::wire::admin::AdminServiceRequest as Request;
 
 /// The flags of a command that can lose something.
 #[derive(Clone, Copy)]
@@ -19,22 +17,34 @@ pub struct Review<'a> {
 }
 
 impl Review<'_> {
+    /// Carries an action out, unless this is a dry run.
+    pub async fn run<T>(self, action: Action<'_, T>) -> Result<Option<T>, Failure> {
+        Ok(if self.allows(action.preview).await? { Some(action.result.await?) } else { None })
+    }
+
     /// Returns whether the command is to go on. A request that will be refused does, to report that itself.
-    pub async fn allows(self, admin: &Admin, request: Request) -> Result<bool, Failure> {
-        let forecast = forecast_one(admin, request).await?;
+    async fn allows(self, preview: Preview) -> Result<bool, Failure> {
+        let Preview { forecast, question, is_always_asked } = preview;
         match forecast.refusal {
             Some((_, refusal)) if self.dry_run => return Err(refusal.into()),
             Some(_) => return Ok(true),
             None => warn(&forecast.warnings),
         }
         if self.dry_run {
-            let document = json!({"dry_run": true, "losses": forecast.losses});
+            let warnings = Vec::from_iter(
+                forecast
+                    .warnings
+                    .iter()
+                    .map(|warning| json!({"message": warning.message, "hint": warning.hint})),
+            );
+            let document =
+                json!({"dry_run": true, "losses": forecast.losses, "warnings": warnings});
             output::result(self.common.output, &document, |_| dry_run_text(&forecast));
             return Ok(false);
         }
         forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));
-        if !forecast.losses.is_empty() && confirm::is_wanted(self.yes) {
-            confirm::ask("Make the change?", "nothing was changed").await?;
+        if (is_always_asked || !forecast.losses.is_empty()) && confirm::is_wanted(self.yes) {
+            confirm::ask(&question, "nothing was changed").await?;
         }
         Ok(true)
     }

@@ -8,12 +8,12 @@ use serde::Serialize;
 use self::show::show;
 use super::admins::change_types;
 use super::losses::{self, Review};
-use crate::wire::admin::AdminServiceRequest as Request;
 
 use super::filter::report::{filter_lines, own_filters, proxy_fields};
 use super::qos::brief;
 use super::{repair, webhook};
 use crate::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
+use crate::server::actions;
 use crate::server::reports::{
     FilterFields, backlogs_of, filters_of, filters_of_proxy, start_warnings, state_text,
 };
@@ -37,11 +37,10 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
             let dry_run = matches!(command, Proxy::Remove { dry_run: true, .. });
             let ProxyName { channel, name } = of;
             let admin = connect::admin(common)?;
-            let request = Request::RemoveProxy { channel: channel.clone(), proxy: name.clone() };
-            if !(Review { common, yes, dry_run }).allows(&admin, request).await? {
+            let action = actions::remove_proxy(&admin, channel, name).await?;
+            let Some(answer) = (Review { common, yes, dry_run }).run(action).await? else {
                 return Ok(Exit::Ok);
-            }
-            let answer = admin.remove_proxy(channel, name).await?;
+            };
             output::result(common.output, &answer, |_| {
                 format!("removed proxy {name} of channel {channel}")
             });

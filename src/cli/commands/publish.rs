@@ -27,7 +27,7 @@ use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Pu
 use crate::server::qos_warnings;
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
-use crate::types::{EventBytes, limits};
+use crate::types::{EventBytes, advice, limits};
 
 /// Maximum number of events passed to the lane in one call.
 const CHUNK: usize = 512;
@@ -67,9 +67,10 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     }
     if !publisher.channel_interest() && !keeps_last(common, flags).await {
         eprintln!(
-            "warning: channel '{0}' has no consumers; events are kept only within its \
-            history limits (see `aqueduct channel show {0}`)",
-            flags.channel
+            "warning: channel '{}' has no consumers; events are kept only within its history limits \
+             (see {})",
+            flags.channel,
+            advice!(channel_show, flags.channel)
         );
     }
     note_best_effort(&publisher);

@@ -4,11 +4,11 @@ use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
 use super::losses::{self, Review};
-use crate::wire::admin::AdminServiceRequest as Request;
 
 use crate::args::{Common, Qos};
+use crate::server::actions;
 use crate::server::qos_warnings;
-use crate::server::reports::{PropertyList, forecast_one};
+use crate::server::reports::PropertyList;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, values};
 use crate::types::{
@@ -31,11 +31,12 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let spec = values::qos_spec(target.level(), changes)?;
             let settings: Vec<_> = changes.iter().map(QosEntry::setting).collect();
             let admin = connect::admin(common)?;
-            let request = Request::SetQos { target: target.clone(), wish: spec.clone() };
-            if !(Review { common, yes: *yes, dry_run: *dry_run }).allows(&admin, request).await? {
+            let action = actions::set_qos(&admin, &target, &spec).await?;
+            let Some((answer, cut)) =
+                (Review { common, yes: *yes, dry_run: *dry_run }).run(action).await?
+            else {
                 return Ok(Exit::Ok);
-            }
-            let (answer, cut) = admin.change_qos_as_text(&target, &spec).await?;
+            };
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
             warn_of(&admin, &target, &settings).await;
         }
@@ -43,8 +44,8 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let spec: QosSpec = settings.iter().cloned().collect();
             let admin = connect::admin(common)?;
             let answer = admin.validate_qos(&target.target(), &spec).await?;
-            let request = Request::SetQos { target: target.target(), wish: spec.clone() };
-            let forecast = forecast_one(&admin, request).await?;
+            let forecast =
+                actions::set_qos(&admin, &target.target(), &spec).await?.preview.forecast;
             let answer = Validation::of(answer, &spec, &forecast);
             output::result(common.output, &answer, |a| validation_text(&a.value));
             forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));

@@ -2,10 +2,10 @@
 
 use super::losses::Review;
 use crate::args::{Common, Quota, QuotaLimit, QuotaSet};
+use crate::server::actions;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, patterns};
-use crate::types::{QuotaResource, QuotaSpec};
-use crate::wire::admin::AdminServiceRequest as Request;
+use crate::types::{QuotaResource, QuotaSpec, advice};
 use crate::wire::admin::QuotaReport;
 
 /// Runs a `quota` command.
@@ -23,14 +23,12 @@ pub async fn run(common: &Common, command: &Quota) -> Result<Exit, Failure> {
                 );
             }
             let spec = changed(old.map(|quota| quota.spec).unwrap_or_default(), flags);
-            let request = Request::SetQuota { name: flags.name.clone(), spec: spec.clone() };
-            if !(Review { common, yes: flags.yes, dry_run: flags.dry_run })
-                .allows(&admin, request)
-                .await?
-            {
+            let action = actions::set_quota(&admin, &flags.name, &spec).await?;
+            let Some(answer) =
+                (Review { common, yes: flags.yes, dry_run: flags.dry_run }).run(action).await?
+            else {
                 return Ok(Exit::Ok);
-            }
-            let answer = admin.set_quota(&flags.name, &spec).await?;
+            };
             output::result(common.output, &answer, |answer| {
                 table(std::slice::from_ref(&answer.value))
             });
@@ -81,8 +79,7 @@ fn warn_of_excess(quota: &QuotaReport) {
 
 fn table(quotas: &[QuotaReport]) -> String {
     if quotas.is_empty() {
-        return "no quotas; an operator sets one with `aqueduct quota set NAME --channels PATTERN`"
-            .into();
+        return concat!("no quotas; an operator sets one with ", advice!(quota_set)).into();
     }
     let mut table = output::table(&[
         "quota",

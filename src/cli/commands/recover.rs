@@ -13,7 +13,7 @@ use crate::server::consensus::offline::{
 use crate::server::storage::{self, Identity, StorageError};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, advice};
 
 /// Runs `recover`.
 pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
@@ -140,7 +140,7 @@ pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
     for webhook in &outgoing.webhooks {
         let names = format!("{} {}", webhook.channel, webhook.proxy);
         let state = if webhook.paused {
-            format!("paused until `aqueduct proxy resume {names}`")
+            format!("paused until {}", advice!(proxy_resume, webhook.channel, webhook.proxy))
         } else {
             "posts as soon as the node starts".into()
         };
@@ -151,9 +151,13 @@ pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
     for bridge in &outgoing.bridges {
         let name = &bridge.name;
         let state = if bridge.paused {
-            format!("paused until `aqueduct bridge reseed {name}` and `bridge resume {name}`")
+            format!(
+                "paused until {} and {}",
+                advice!(bridge_reseed, name),
+                advice!(bridge_resume, name)
+            )
         } else {
-            format!("starts in the original's place after `aqueduct bridge reseed {name}`")
+            format!("starts in the original's place after {}", advice!(bridge_reseed, name))
         };
         let servers = bridge.servers.join(",");
         lines.push(format!("bridge    {name} to {}: {state}", output::escape(&servers)));
@@ -161,7 +165,7 @@ pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
     for schedule in &outgoing.schedules {
         let names = format!("{} {}", schedule.channel, schedule.name);
         let state = if schedule.paused {
-            format!("paused until `aqueduct cron resume {names}`")
+            format!("paused until {}", advice!(cron_resume, schedule.channel, schedule.name))
         } else {
             "continues when the node starts, and may repeat its latest time".into()
         };

@@ -20,7 +20,7 @@ use crate::client::AdminError;
 use crate::support::connect::{self, Admin};
 use crate::support::exit::Failure;
 use crate::support::output;
-use crate::types::{CloudDefaults, Code, Event, Name, QosKey, Value};
+use crate::types::{CloudDefaults, Code, Event, Name, QosKey, Value, advice};
 use crate::wire::admin::Target;
 
 /// The field with the time of an event's first acceptance, in microseconds since the Unix epoch.
@@ -159,9 +159,10 @@ impl LastValues {
                     .then(|| format!("has a newer value: event {} of {}", last.seq, rfc3339(since)))
             }
             (Some(last), None) => Some(format!(
-                "has a value that may be newer: event {}; to compare their times, save the events \
-                 with `aqueduct events ls --for-rescue`",
-                last.seq
+                "has a value that may be newer: event {}; to compare their times, save the \
+                 events with {}",
+                last.seq,
+                advice!(events_for_rescue)
             )),
             (None, Some(_)) => None,
             (None, None) => {

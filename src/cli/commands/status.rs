@@ -13,6 +13,7 @@ use crate::args::{Common, Format, Status};
 use crate::server::node::{DISK_FULL, DISK_SHORT};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
+use crate::types::advice;
 use crate::wire::admin::{
     Answer, Audit, ClusterStatus, StatusReport, StretchedTiming, TroubledProxy,
 };
@@ -90,8 +91,9 @@ fn largest_channel(status: &ClusterStatus) -> Option<String> {
         output::bytes(channel.pending_bytes),
     );
     let hint = format!(
-        "enlarge the disk, let consumers settle what is pending, or keep less history with \
-         `aqueduct qos set {name} history_bytes=SIZE`; see docs/operate/disk-full.md"
+        "enlarge the disk, let consumers settle what is pending, or keep less history with {}; \
+         see docs/operate/disk-full.md",
+        advice!(limit_history_bytes, name)
     );
     Some(warning(&message, &hint))
 }
@@ -101,13 +103,13 @@ fn troubled_proxies(report: &StatusReport) -> String {
     for TroubledProxy { channel, proxy, activity, .. } in &report.troubled_proxies {
         let message =
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
-        let hint = format!("`aqueduct explain {channel} --proxy {proxy}` says why");
+        let hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
         text += &warning(&message, &hint);
     }
     let omitted = report.troubled_proxy_count.saturating_sub(report.troubled_proxies.len() as u64);
     if omitted > 0 {
         let message = format!("more proxies are stuck, failing or abandoned: {omitted}");
-        text += &warning(&message, "`aqueduct proxy ls CHANNEL` lists a channel's conditions");
+        text += &warning(&message, concat!(advice!(proxy_ls), " lists a channel's conditions"));
     }
     text
 }
@@ -118,7 +120,7 @@ fn stalled_schedules(report: &StatusReport) -> String {
         stalled.schedules.iter().map(|stall| warning(&stall.to_string(), &stall.hint)).collect();
     if stalled.omitted > 0 {
         let message = format!("more schedules do not fire: {}", stalled.omitted);
-        text += &warning(&message, "`aqueduct cron ls` lists all");
+        text += &warning(&message, concat!(advice!(cron_ls), " lists all"));
     }
     text
 }

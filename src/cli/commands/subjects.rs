@@ -7,6 +7,7 @@ use super::events::pages::Pages;
 use crate::args::{Common, SubjectName, Subjects, SubjectsGet, SubjectsLs};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
+use crate::types::advice;
 use crate::wire::admin::{EventQuery, SubjectCancelled};
 
 /// Runs a `subjects` command.
@@ -52,7 +53,7 @@ async fn get(common: &Common, flags: &SubjectsGet) -> Result<(), Failure> {
         let error = anyhow::anyhow!("channel '{channel}' has no event of this subject{which}");
         let failure = Failure { code: "not_found".into(), ..Failure::from(error) };
         return Err(failure
-            .hint(format!("--wait waits for one; `aqueduct subjects ls {channel}` lists all")));
+            .hint(format!("--wait waits for one; {} lists all", advice!(subjects_ls, channel))));
     }
     Printer { common, flags: &flags.format, channel, single: true }.print(page).map(drop)
 }

@@ -10,11 +10,11 @@ use futures::FutureExt;
 use super::existing::{self, Existing};
 use super::losses::Review;
 use crate::args::{Common, RoleChoice, User, UserRights};
+use crate::server::actions;
 use crate::support::exit::{Exit, Failure};
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::{confirm, connect, output, patterns};
-use crate::types::{self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole};
-use crate::wire::admin::AdminServiceRequest as Request;
+use crate::types::{self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole, advice};
 use crate::wire::admin::{Answer, UserChange, UserReport};
 
 /// Runs a `user` command.
@@ -63,6 +63,7 @@ async fn add(
     rights.consume_proxies = change.consume_proxies.unwrap_or_default();
     rights.manage = change.manage.unwrap_or_default();
     rights.read = change.read.unwrap_or_default();
+    rights.append = change.append.unwrap_or_default();
     rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
         (change.role.flatten(), change.max_connections.flatten());
@@ -71,8 +72,7 @@ async fn add(
         if let Some(user) = users.iter().find(|user| user.name == *name) {
             compare(user, &rights).accept(common.output)?;
             if token_out.is_some_and(|path| !path.exists()) {
-                let hint =
-                    format!("`aqueduct user rotate {name} --token-out FILE` makes a new token");
+                let hint = format!("{} makes a new token", advice!(user_rotate_to_file, name));
                 output::warn("no token was written, because the cluster does not keep it", &hint);
             }
             return Ok(Exit::Ok);
@@ -101,13 +101,14 @@ fn compare(user: &UserReport, asked: &Rights) -> Existing {
             ("--publish", has.publish != asked.publish),
             ("--consume", has.consume_set() != asked.consume_set()),
             ("--manage", has.manage != asked.manage),
+            ("--append", has.append != asked.append),
             ("--read", has.read != asked.read),
             ("--host", has.hosts != asked.hosts),
             ("--role", has.role != asked.role),
             ("--max-connections", has.max_connections != asked.max_connections),
         ]),
         code: Code::BadRequest,
-        changed_by: "user set",
+        changed_by: advice!(user_set),
     }
 }
 
@@ -129,17 +130,12 @@ async fn set(review: Review<'_>, name: &Name, flags: &UserRights) -> Result<(), 
     let change = change(flags);
     if change == UserChange::default() {
         return Err(Failure::usage("there is nothing to change").hint(
-            "give --publish, --consume, --manage, --read, --host, --role or --max-connections",
+            "give --publish, --append, --consume, --manage, --read, --host, --role or --max-connections",
         ));
     }
     let admin = connect::admin(common)?;
-    if !review
-        .allows(&admin, Request::ChangeUser { name: name.clone(), change: change.clone() })
-        .await?
-    {
-        return Ok(());
-    }
-    let answer = admin.change_user(name, &change).await?;
+    let action = actions::change_user(&admin, name, &change).await?;
+    let Some(answer) = review.run(action).await? else { return Ok(()) };
     output::result(common.output, &answer, |answer| show::sentence(&answer.value));
     warn_if_open(common);
     Ok(())
@@ -148,19 +144,11 @@ async fn set(review: Review<'_>, name: &Name, flags: &UserRights) -> Result<(), 
 async fn remove(review: Review<'_>, name: &Name) -> Result<(), Failure> {
     let common = review.common;
     let admin = connect::admin(common)?;
-    // The question follows in any case.
-    if !(Review { yes: true, ..review })
-        .allows(&admin, Request::RemoveUser { name: name.clone() })
-        .await?
-    {
-        return Ok(());
+    let action = actions::remove_user(&admin, name).await?;
+    if confirm::is_wanted(review.yes) && action.preview.forecast.refusal.is_none() {
+        eprintln!("{}", show::sentence(&find(common, name).await?.value));
     }
-    if confirm::is_wanted(review.yes) {
-        let user = show::sentence(&find(common, name).await?.value);
-        let question = format!("{user}\nRemove this user, and close its connections?");
-        confirm::ask(&question, "the user was not removed").await?;
-    }
-    let answer = admin.remove_user(name).await?;
+    let Some(answer) = review.run(action).await? else { return Ok(()) };
     output::result(common.output, &answer, |_| {
         format!("removed {name} and revoked its token; the proxies that it created stay")
     });
@@ -177,7 +165,8 @@ async fn find(common: &Common, name: &Name) -> Result<Answer<UserReport>, Failur
             }
             _ => format!("there is no user '{name}'"),
         };
-        Rejection::new(Code::BadRequest, message).hint("`aqueduct user ls` lists the users")
+        Rejection::new(Code::BadRequest, message)
+            .hint(concat!(advice!(user_ls), " lists the users"))
     })?;
     Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
 }
@@ -199,6 +188,7 @@ fn change(flags: &UserRights) -> UserChange {
     }
     change.manage = union(&flags.manage);
     change.read = union(&flags.read);
+    change.append = union(&flags.append);
     change.hosts = union(&flags.host);
     change.role = flags.role.map(|role| match role {
         RoleChoice::Monitor => Some(UserRole::Monitor),

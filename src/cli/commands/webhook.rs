@@ -11,7 +11,7 @@ use crate::args::{Common, NewWebhook, ProxyName, Webhook, WebhookSet};
 use crate::server::access::new_webhook_secret;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{Name, WebhookUrl};
+use crate::types::{Name, WebhookUrl, advice};
 use crate::wire::admin::{ProxySpec, WebhookChange, WebhookSpec};
 
 /// Runs a `webhook` command.
@@ -23,7 +23,8 @@ pub async fn run(common: &Common, command: &Webhook) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |_| {
                 format!(
                     "removed the webhook of proxy {name} of channel {channel}; the proxy keeps \
-                     its events until they are consumed or `aqueduct proxy rm` removes it"
+                     its events until they are consumed or {} removes it",
+                    advice!(proxy_rm)
                 )
             });
         }

@@ -14,6 +14,7 @@ use crate::support::connect::{self, Admin};
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Interrupts;
 use crate::support::{confirm, output};
+use crate::types::advice;
 use crate::types::{Name, NodeId, Qos, QosKey};
 use crate::wire::admin::{Audit, ClusterStatus, NodeReport, Role};
 
@@ -49,8 +50,8 @@ pub async fn run(common: &Common, flags: &args::Drill) -> Result<Exit, Failure> 
     let admin = connect::admin(common)?;
     let status = admin.status(false).await?.value;
     if let Err(why) = spare_leader(&status) {
-        let failure =
-            Failure::from(anyhow::anyhow!("{why}")).hint("`aqueduct status` shows the nodes");
+        let failure = Failure::from(anyhow::anyhow!("{why}"))
+            .hint(concat!(advice!(status), " shows the nodes"));
         return Err(Failure { exit: Exit::Refused, code: "no_spare_node".into(), ..failure });
     }
     if confirm::is_wanted(flags.yes) {
@@ -77,7 +78,7 @@ pub async fn run(common: &Common, flags: &args::Drill) -> Result<Exit, Failure> 
         };
     client.close();
     if let Err(error) = drill.admin.remove_channel(&channel).await {
-        let hint = format!("run `aqueduct channel rm {channel}`");
+        let hint = format!("run {}", advice!(channel_rm, channel));
         output::warn(&format!("the drill's channel was not removed: {error}"), &hint);
     }
     let exit = outcome?;

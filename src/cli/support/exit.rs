@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::output::{Format, escape};
 use crate::client::AdminError;
-use crate::types::{Code, Rejection, SettingError};
+use crate::types::{Code, Rejection, SettingError, advice};
 
 /// A command's exit code. The numbers are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,10 +88,14 @@ impl Failure {
             code: "unreachable".into(),
             message: message.into(),
             pointer: None,
-            hint: "check --servers (or AQUEDUCT_SERVERS) and that a majority of the nodes runs; \
-                   `aqueduct status --stale` needs no majority, and \
-                   `aqueduct demo --keep` starts a local cluster to experiment with"
-                .into(),
+            hint: concat!(
+                "check --servers (or AQUEDUCT_SERVERS) and that a majority of the nodes runs; ",
+                advice!(status_stale),
+                " needs no majority, and ",
+                advice!(demo),
+                " starts a local cluster to experiment with"
+            )
+            .into(),
             retryable: true,
         }
     }
@@ -148,7 +152,8 @@ impl From<AdminError> for Failure {
                 code: "unknown".into(),
                 message: error.to_string(),
                 pointer: None,
-                hint: "check with `aqueduct status` whether the change took effect".into(),
+                hint: concat!("check with ", advice!(status), " whether the change took effect")
+                    .into(),
                 retryable: false,
             },
         }

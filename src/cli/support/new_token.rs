@@ -15,7 +15,7 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Interrupts;
 use crate::support::output::{self, escape};
 use crate::support::token;
-use crate::types::{Name, TokenDigest};
+use crate::types::{Name, TokenDigest, advice, fill_advice};
 use crate::wire::admin::Answer;
 
 /// Whose token it is, with the words that differ between the two kinds.
@@ -23,8 +23,8 @@ pub struct Holder {
     make: fn([u8; 32]) -> (String, TokenDigest),
     recognize: fn(&str) -> Option<TokenDigest>,
     noun: &'static str,
-    /// The command that has `rotate`.
-    command: &'static str,
+    /// The advice that makes another token.
+    rotation: &'static str,
     /// The flag that takes the token's file.
     flag: &'static str,
 }
@@ -34,14 +34,14 @@ impl Holder {
         make: TokenDigest::of_new_user,
         recognize: TokenDigest::of_user,
         noun: "user",
-        command: "user",
+        rotation: advice!(user_rotate),
         flag: "--token-file",
     };
     pub const MEMBER: Holder = Holder {
         make: TokenDigest::of_new,
         recognize: TokenDigest::of,
         noun: "member cluster",
-        command: "clusters",
+        rotation: advice!(clusters_rotate),
         flag: "`bridge set --peer-token-file`",
     };
 }
@@ -96,8 +96,8 @@ impl<'a> NewToken<'a> {
         let Err(error) = written else { return Ok(exit) };
         // Not as a `Failure`, whose JSON would go to the stdout that has just failed.
         eprintln!(
-            "error: cannot write to stdout: {error}; `aqueduct {} rotate {}` makes another token",
-            self.holder.command, self.name
+            "error: cannot write to stdout: {error}; {} makes another token",
+            fill_advice(self.holder.rotation, &[&self.name])
         );
         Ok(if exit == Exit::Ok { Exit::CheckFailed } else { exit })
     }
@@ -128,10 +128,11 @@ impl<'a> NewToken<'a> {
 
     /// Leaves the file as it is, because the token in it may be the only valid one.
     fn show_unconfirmed(&self, format: Format, error: AdminError) -> io::Result<()> {
-        let failure = Failure::from(error).hint(
-            "save this token to a file: it is valid if `aqueduct user whoami --token-file FILE` \
-             accepts it; otherwise repeat the command",
-        );
+        let failure = Failure::from(error).hint(concat!(
+            "save this token to a file: it is valid if ",
+            advice!(whoami_with),
+            " accepts it; otherwise repeat the command"
+        ));
         if format == Format::Table {
             failure.print(format);
             return token::write_line(&self.text);

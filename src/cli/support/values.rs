@@ -11,7 +11,7 @@ use crate::server::event_times::{UNIX_SECONDS, now_ms};
 use crate::server::qos_warnings;
 use crate::types::parse::{self, End, ParseError};
 use crate::types::{
-    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, limits,
+    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, advice, limits,
 };
 use crate::wire::admin::QosSpec;
 
@@ -25,7 +25,7 @@ const CLIENT_PORT: u16 = 7400;
 const PERIOD_FACTOR: i64 = 1 << 32;
 
 /// The hint for errors about properties.
-const PROPERTIES_HINT: &str = "`aqueduct qos properties` lists names, levels and values";
+const PROPERTIES_HINT: &str = concat!(advice!(qos_properties), " lists names, levels and values");
 
 /// Parses `PROPERTY=VALUE`; the value `inherit` unsets the property.
 pub fn property_change(text: &str) -> Result<QosEntry, String> {
@@ -265,11 +265,12 @@ pub fn lease(text: &str) -> Result<Duration, String> {
     let length = Duration::from_secs_f64(seconds(text).map_err(|why| why.to_string())?);
     match length <= Duration::from_millis(limits::LEASE_MS_MAX) {
         true => Ok(length),
-        false => {
-            Err("a lease lasts at most 12h, and a bare number is seconds; renew the lease with \
-                      `aqueduct touch` for longer work"
-                .into())
-        }
+        false => Err(concat!(
+            "a lease lasts at most 12h, and a bare number is seconds; renew the lease with ",
+            advice!(touch),
+            " for longer work"
+        )
+        .into()),
     }
 }
 

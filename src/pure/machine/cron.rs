@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::state_hash::{self, HashKind};
 use super::{Channel, Machine, ProtocolLevel, Proxy, Publish, is_of_bridge};
-use crate::types::{ChannelId, Code, LaneId, Name, Rejection, Seq, Timestamp};
+use crate::types::{ChannelId, Code, LaneId, Name, Rejection, Seq, Timestamp, advice};
 
 /// All schedules, by channel and name.
 pub(super) type Schedules = BTreeMap<(ChannelId, Name), Schedule>;
@@ -187,5 +187,5 @@ impl Machine {
 
 pub fn unknown_schedule(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("the channel has no schedule '{name}'"))
-        .hint("`aqueduct cron ls` lists the schedules")
+        .hint(concat!(advice!(cron_ls), " lists the schedules"))
 }

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Machine;
 use super::capacity::commonest_prefix;
-use crate::types::{Code, HOSTS_MAX, HostState, Name, Rejection, Timestamp, is_host_of_node};
+use crate::types::{
+    Code, HOSTS_MAX, HostState, Name, Rejection, Timestamp, advice, is_host_of_node,
+};
 
 /// What a leader last found out about a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +76,7 @@ impl Machine {
             let most = commonest_prefix(self.hosts.keys());
             let message = format!("the cluster has {HOSTS_MAX} hosts, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("remove those that are gone with `aqueduct hosts forget`"));
+                .hint(concat!("remove those that are gone with ", advice!(hosts_forget))));
         }
         Ok(())
     }
@@ -100,6 +102,9 @@ impl Machine {
 /// The rejection for a name that no agent has reported.
 pub fn unknown_host(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("there is no host '{name}' with an agent")).hint(
-        "`aqueduct hosts ls` lists the hosts; nodes are in no pool, and cannot be drained or forgotten",
+        concat!(
+            advice!(hosts_ls),
+            " lists the hosts; nodes are in no pool, and cannot be drained or forgotten"
+        ),
     )
 }

@@ -78,6 +78,7 @@ mod reply;
 mod restored;
 mod shared;
 mod snapshot;
+mod stack_traces;
 mod state;
 mod state_hash;
 mod subjects;
@@ -133,6 +134,7 @@ pub use reply::{
     Cancellation, DeadLetterEffect, DeadLetterRun, PublishRun, Published, Reply, Settled,
 };
 pub use snapshot::SnapshotError;
+pub use stack_traces::StackTrace;
 pub use state::Machine;
 pub use time::TimeOffset;
 pub use transaction::{
@@ -140,5 +142,7 @@ pub use transaction::{
 };
 pub use transient::SEQUENCE_BLOCK;
 pub use unwanted::Unwanted;
-pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
+pub use users::{
+    LaterRightsChange, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
+};
 pub use webhooks::{WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::state_hash::{self, HashKind};
 use super::{Channel, Machine, ProtocolLevel, Publish, events, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, limits,
+    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, advice, limits,
 };
 
 /// The definitions by name.
@@ -332,5 +332,5 @@ impl Machine {
 /// The rejection for a name that no quota has.
 pub fn unknown_quota(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("there is no quota '{name}'"))
-        .hint("list them with `aqueduct quota ls`")
+        .hint(concat!("list them with ", advice!(quota_ls)))
 }

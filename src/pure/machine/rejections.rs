@@ -1,7 +1,7 @@
 //! Rejections that several commands and queries of the machine share.
 
 use super::Channel;
-use crate::types::{Code, Name, Rejection, Side};
+use crate::types::{Code, Name, Rejection, Side, advice};
 
 pub(super) fn unknown_channel() -> Rejection {
     Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
@@ -11,13 +11,13 @@ pub(super) fn unknown_channel() -> Rejection {
 /// The rejection for a name that no channel has.
 pub fn no_such_channel(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
-        .hint("list them with `aqueduct channel ls`")
+        .hint(concat!("list them with ", advice!(channel_ls)))
 }
 
 pub(super) fn keeps_no_last_events(name: &Name) -> Rejection {
     let message = format!("channel '{name}' does not keep the last event of each subject");
     Rejection::new(Code::BadRequest, message)
-        .hint(format!("`aqueduct qos set {name} keep_last=true` keeps them from then on"))
+        .hint(format!("{} keeps them from then on", advice!(keep_last, name)))
 }
 
 pub(super) fn unknown_admin(channel: &Channel, side: Side, name: &Name) -> Rejection {
@@ -36,9 +36,11 @@ pub(super) fn unknown_lane() -> Rejection {
 }
 
 pub fn unknown_user(name: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("there is no user '{name}'")).hint(
-        "look at `aqueduct user ls`; `root` is the nodes' client token, and cannot be changed here",
-    )
+    Rejection::new(Code::BadRequest, format!("there is no user '{name}'")).hint(concat!(
+        "look at ",
+        advice!(user_ls),
+        "; `root` is the nodes' client token, and cannot be changed here"
+    ))
 }
 
 /// The rejection of an event for which the channel has no room.
@@ -51,7 +53,7 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
         false => format!("{} of {} pending bytes", pending.bytes, admission.max_queue_bytes),
     };
     Rejection::new(Code::ChannelFull, format!("channel '{name}' is full: {full}"))
-        .hint("resend when its consumers have caught up, or delete proxies that nobody uses")
+        .hint(concat!("resend when its consumers have caught up, or raise the limit; if nobody uses one of its proxies, run ", advice!(proxy_rm)))
 }
 
 /// The rejection of an attempt to supply `@system`.
@@ -76,12 +78,12 @@ pub fn no_system_channel() -> Rejection {
 
 pub fn no_webhook(proxy: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("proxy '{proxy}' has no webhook"))
-        .hint("`aqueduct webhook set` with `--url` gives it one")
+        .hint(concat!(advice!(webhook_url), " gives it one"))
 }
 
 /// The rejection for an access key that does not exist. It does not quote the id, which may be a secret
 /// that was given by mistake.
 pub fn unknown_access_key() -> Rejection {
     Rejection::new(Code::BadRequest, "there is no such access key")
-        .hint("`aqueduct user key ls` lists the keys with their users")
+        .hint(concat!(advice!(user_key_ls), " lists the keys with their users"))
 }

@@ -53,6 +53,8 @@ pub struct Machine {
     pub(super) spared: BTreeMap<ProxyId, u64>,
     /// The running and the latest move tasks, oldest first.
     pub(super) move_tasks: Arc<Vec<MoveTask>>,
+    /// The one that was reported last comes last.
+    pub(super) stack_traces: Arc<Vec<super::StackTrace>>,
     pub(super) level: ProtocolLevel,
     /// Derived. The machine for best-effort events opens no lanes, and counts none.
     pub(super) lane_counts: LaneCounts,
@@ -103,6 +105,7 @@ impl Machine {
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
             move_tasks: Arc::default(),
+            stack_traces: Arc::default(),
             level: ProtocolLevel::V12,
             lane_counts: LaneCounts::default(),
             names: BTreeMap::new(),
@@ -355,6 +358,7 @@ impl Machine {
             .chain(webhooks)
             .chain(self.schedule_terms())
             .chain(self.quota_terms())
+            .chain(self.stack_trace_terms())
             .chain(self.time_offset_terms())
             .chain(clusters)
             .chain(member_extras)

@@ -75,6 +75,7 @@ pub(super) enum HashKind {
     SealedPage = 101,
     PageCopy = 102,
     Lost = 103,
+    StackTrace = 104,
 }
 
 /// The most words in a numeric term.

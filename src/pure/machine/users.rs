@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ChannelSet, Name, Rights, TokenDigest, User, UserRole};
+use crate::types::{ChannelSet, Name, ProxySet, Rights, TokenDigest, User, UserRole};
 
 /// Users per cluster. One more is refused with `not_allowed`.
 pub const USERS_MAX: usize = 1024;
@@ -36,6 +36,15 @@ impl RightsChange {
         rights.max_connections = change.max_connections.unwrap_or(rights.max_connections);
         rights
     }
+}
+
+/// A change to the kinds of rights that [`RightsChange`] lacks, because its encoding cannot grow.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaterRightsChange {
+    pub hosts: Option<ChannelSet>,
+    pub proxies: Option<ProxySet>,
+    pub read: Option<ChannelSet>,
+    pub append: Option<ChannelSet>,
 }
 
 /// All users.

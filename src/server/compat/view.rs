@@ -114,6 +114,11 @@ impl<T: View> Current for T {
     fn consumer_limit(&self, channel: ChannelId) -> Option<ConsumerLimitView> {
         self.places(channel)
     }
+
+    /// The released trait came before the right `append`.
+    fn check_append(&self, _: ChannelId, _: bool) -> Result<(), Rejection> {
+        Ok(())
+    }
 }
 
 impl View for Machine {

@@ -11,7 +11,7 @@ use crate::core::consensus::{Member, Replica};
 use crate::support::env::TokioRuntime;
 use crate::support::log::warn;
 use crate::transport::Network;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, advice};
 
 /// How long an election may take before the other voters are asked, and the pause between rounds.
 const ASK_AFTER: Duration = Duration::from_secs(2);
@@ -42,8 +42,9 @@ pub async fn explain_outages(
             };
             if let Some(evidence) = replica.refused_candidate() {
                 why += &format!(
-                    ". Also, {evidence}, so neither votes for the other. If no majority that agrees \
-                     can be started, run `aqueduct recover` on the node whose data is to stay"
+                    ". Also, {evidence}, so neither votes for the other. If no majority that \
+                     agrees can be started, run {} on the node whose data is to stay",
+                    advice!(recover)
                 );
             }
             if why != said && leadership.peek().leader.is_none() {
@@ -90,9 +91,10 @@ fn explain(cluster: ClusterId, own: &Member, voters: &[(Member, Peer)]) -> Strin
     let lost = list(&|(_, peer)| matches!(peer, Peer::Empty(_)));
     if 2 * lost.len() > voters.len() {
         return format!(
-            "the majority is lost, because there is no data at {}. Keep this node's data, even if \
-             `status` shows none. Bring the disks back, or stop this node and run `aqueduct recover` on it",
-            lost.join(" and ")
+            "the majority is lost, because there is no data at {}. Keep this node's data, even \
+             if `status` shows none. Bring the disks back, or stop this node and run {} on it",
+            lost.join(" and "),
+            advice!(recover)
         );
     }
     match list(&|answer| !is_there(answer)) {
@@ -115,7 +117,7 @@ mod tests {
             ("lf", "node 2 leads, but does not reach this node at p:1"),
             ("", "no leader has reached this node at p:1"),
             ("ee", "no data at node 2 at p:2 and node 3 at p:3"),
-            ("e", "`aqueduct recover`"),
+            ("e", "`aqueduct recover DIR`"),
             ("e-", "lacks node 2 at p:2 and node 3"),
             ("eef-", "lacks node 2"),
             ("fx", "lacks node 3 at p:3"),

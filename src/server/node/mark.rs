@@ -16,7 +16,7 @@ use crate::support::env::Runtime;
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::support::log::error;
 use crate::transport::Listener;
-use crate::types::{Code, Rejection};
+use crate::types::{Code, Rejection, advice};
 
 /// How much of a file is shown.
 const BYTES_MAX: u64 = 400;
@@ -49,9 +49,9 @@ impl Mark {
         let file = self.file();
         match self {
             Mark::Copy => format!(
-                "this node is a copy of {evidence}. To make a separate cluster of it, stop it and run \
-                 `aqueduct recover {dir} --as-copy`. Recover only one of the copies, and join empty \
-                 nodes to it"
+                "this node is a copy of {evidence}. To make a separate cluster of it, stop it \
+                 and run {}. Recover only one of the copies, and join empty nodes to it",
+                advice!(recover_as_copy, dir)
             ),
             Mark::SecondCluster => format!(
                 "this node seems to have lost its disk, and serves no second cluster: {evidence}. Move \

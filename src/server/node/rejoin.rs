@@ -25,7 +25,7 @@ use crate::support::env::Runtime;
 use crate::support::log::{info, warn};
 use crate::support::planted::{Bug, planted};
 use crate::transport::Network;
-use crate::types::NodeId;
+use crate::types::{NodeId, advice};
 use crate::wire::admin::{Answer, ClusterInfo, Members};
 
 /// Longest wait for one member's answer.
@@ -33,8 +33,13 @@ const ASK_MAX: Duration = Duration::from_secs(5);
 /// Pause before the members are asked again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How an operator ends a quarantine.
-pub const BY_HAND: &str = "To replace it by hand, run `aqueduct cluster remove ID`, move its data away, and start it \
-     empty. If no majority is left, run `aqueduct recover` on one node instead";
+pub const BY_HAND: &str = concat!(
+    "To replace it by hand, run ",
+    advice!(cluster_remove),
+    ", move its data away, and start it empty. If no majority is left, run ",
+    advice!(recover),
+    " on one node instead"
+);
 
 /// Asks the members at `servers` (peer addresses) until the removal of this node is committed.
 /// Returns the peer addresses of the remaining members.

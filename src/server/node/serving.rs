@@ -381,6 +381,11 @@ impl RunningNode {
         self.services.admin_context.clone().record_last_hour()
     }
 
+    /// Finds out which long jobs report progress. Never completes.
+    pub fn run_progress_watch(&self) -> impl Future<Output = ()> + use<> {
+        self.services.admin_context.clone().watch_progress()
+    }
+
     /// Warns while the cluster's time and this node's clock disagree. Never completes.
     pub fn run_clock_watch(&self) -> impl Future<Output = ()> + use<> {
         super::clock::watch(self.services.admin_context.clone())

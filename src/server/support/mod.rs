@@ -1,5 +1,6 @@
 //! What all layers use besides each other: disks, clocks, certificates, metrics and reports.
 
+pub mod actions;
 pub mod env;
 pub(crate) mod event_content;
 pub mod event_times;

@@ -10,6 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadable_event};
+pub(super) use self::forecast::estimate;
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub(crate) use self::search::id_filter;
@@ -19,7 +20,7 @@ use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
     Code, Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, Qos, QosKey,
-    Subscription,
+    Subscription, advice,
 };
 use crate::wire::admin::{
     Answer, BacklogList, BridgeDetailList, BridgeReport, ChannelFilters, ProxyFilter,
@@ -166,7 +167,7 @@ pub async fn bridge_warnings(admin: &AdminClient<Network>, name: &Name) -> Vec<(
     match if_supported(admin.check_bridge(name).await) {
         Ok(check) => check.unwrap_or_default().warnings,
         Err(error) => {
-            let hint = format!("`aqueduct bridge show {name}` shows its state");
+            let hint = format!("{} shows its state", advice!(bridge_show, name));
             vec![(format!("the bridge was not checked: {error}"), hint)]
         }
     }

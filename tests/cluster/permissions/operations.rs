@@ -106,6 +106,11 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("RetryWaitingJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("StartJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("GiveUpLost", orders(json!({"from": 1, "dry_run": true})), MANAGE),
+        (
+            "RecordStackTrace",
+            orders(json!({"proxy": "missing", "seqs": [1], "text": "x"})),
+            CONSUME,
+        ),
         ("Identities", orders(json!({"seqs": [1]})), VIEW),
         ("GiveUpJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), PUBLISH_OR_MANAGE),

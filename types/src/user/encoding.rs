@@ -22,6 +22,8 @@ struct Text {
     consume_proxies: ProxySet,
     #[serde(skip_serializing_if = "ChannelSet::is_empty")]
     read: ChannelSet,
+    #[serde(skip_serializing_if = "ChannelSet::is_empty")]
+    append: ChannelSet,
 }
 
 type Binary = (ChannelSet, ChannelSet, ChannelSet, Option<UserRole>, Last);
@@ -33,6 +35,7 @@ enum Last {
     WithHosts(Option<u32>, ChannelSet),
     WithProxies(Option<u32>, ChannelSet, ProxySet),
     WithRead(Option<u32>, ChannelSet, ProxySet, ChannelSet),
+    WithAppend(Option<u32>, ChannelSet, ProxySet, ChannelSet, ChannelSet),
 }
 
 impl Serialize for Rights {
@@ -46,6 +49,7 @@ impl Serialize for Rights {
             hosts,
             consume_proxies,
             read,
+            append,
         } = self.clone();
         if to.is_human_readable() {
             return Text {
@@ -57,10 +61,13 @@ impl Serialize for Rights {
                 hosts,
                 consume_proxies,
                 read,
+                append,
             }
             .serialize(to);
         }
-        let last = if !read.is_empty() {
+        let last = if !append.is_empty() {
+            Last::WithAppend(max_connections, hosts, consume_proxies, read, append)
+        } else if !read.is_empty() {
             Last::WithRead(max_connections, hosts, consume_proxies, read)
         } else if !consume_proxies.is_empty() {
             Last::WithProxies(max_connections, hosts, consume_proxies)
@@ -85,6 +92,7 @@ impl<'de> Deserialize<'de> for Rights {
                 hosts,
                 consume_proxies,
                 read,
+                append,
             } = Text::deserialize(from)?;
             return Ok(Rights {
                 publish,
@@ -95,6 +103,7 @@ impl<'de> Deserialize<'de> for Rights {
                 hosts,
                 consume_proxies,
                 read,
+                append,
             });
         }
         let (publish, consume, manage, role, last) = Binary::deserialize(from)?;
@@ -108,6 +117,9 @@ impl<'de> Deserialize<'de> for Rights {
             }
             Last::WithRead(max_connections, hosts, consume_proxies, read) => {
                 Rights { max_connections, hosts, consume_proxies, read, ..first }
+            }
+            Last::WithAppend(max_connections, hosts, consume_proxies, read, append) => {
+                Rights { max_connections, hosts, consume_proxies, read, append, ..first }
             }
         })
     }

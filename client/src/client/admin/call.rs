@@ -22,7 +22,7 @@ use crate::client::search::Search;
 use crate::client::tls_failures::{Attempt, TlsFailures};
 use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
-use crate::types::{Code, Rejection, limits};
+use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response};
 use crate::wire::{Hello, Service, Welcome, newest_version};
 
@@ -202,7 +202,7 @@ impl<N: Net> AdminClient<N> {
         if is_agent && matches!(request, AdminServiceRequest::Leave {}) {
             let message = format!("{addr} is an agent, so it is unknown which node would leave");
             let rejection = Rejection::new(Code::BadRequest, message)
-                .hint("use the node's own address, or `aqueduct cluster remove ID`");
+                .hint(concat!("use the node's own address, or ", advice!(cluster_remove)));
             return Err(Failed::Final(AdminError::Refused(rejection)));
         }
         request.check_version(&addr, version).map(|()| service).map_err(|rejection| {
@@ -233,7 +233,7 @@ impl<N: Net> AdminClient<N> {
             let left = deadline.saturating_duration_since(Instant::now());
             let (service, limit) = (&connection.service, Instant::now() + DIAL_MAX.min(left / 2));
             if !kind.changes()
-                || matches!(service.send(limit, service.probe.clone()).await, Some(Ok(_)))
+                || matches!(service.send(limit, (*service.probe).clone()).await, Some(Ok(_)))
             {
                 return Ok(connection);
             }

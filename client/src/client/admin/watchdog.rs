@@ -32,7 +32,7 @@ const CHANGE_GRACE: Duration = Duration::from_secs(3);
 pub(super) struct Watched {
     pub service: AdminServiceClient,
     /// A request that the node answers by itself, for every caller.
-    pub probe: AdminServiceRequest,
+    pub probe: Box<AdminServiceRequest>,
     activity: Arc<Activity>,
     /// Its sender is dropped when the node hangs.
     alive: watch::Receiver<()>,
@@ -73,7 +73,7 @@ impl Watched {
                 () = hung => {}
             }
         });
-        Watched { service, probe, activity, alive }
+        Watched { service, probe: Box::new(probe), activity, alive }
     }
 
     /// Whether a request of this kind should use the connection. A follow-up has no other.

@@ -6,16 +6,21 @@ use rustls::{CertificateError, Error, OtherError};
 
 use super::{Certificate, Trust, algorithm, date};
 use crate::transport::TlsError;
+use crate::types::advice;
 
 /// The most names of a certificate that an error lists.
 const NAMES_SHOWN: usize = 8;
 
-const USE_KEYS: &str = "issue the chain again with keys of RSA (2048 bits or more), ECDSA P-256 or \
-                        P-384, or Ed25519, as `aqueduct cert init` does";
+const USE_KEYS: &str = concat!(
+    "issue the chain again with keys of RSA (2048 bits or more), ECDSA P-256 or P-384, or \
+     Ed25519, as ",
+    advice!(cert_init),
+    " does"
+);
 const USE_SIGNATURES: &str = "have it signed by a key of ECDSA P-256 or P-384 with SHA-256 or \
                               SHA-384, of RSA with SHA-256 to SHA-512, or of Ed25519";
-const ISSUE_AGAIN: &str = "issue an X.509 v3 certificate that is not a CA's, as `aqueduct cert \
-                           init` does";
+const ISSUE_AGAIN: &str =
+    concat!("issue an X.509 v3 certificate that is not a CA's, as ", advice!(cert_init), " does");
 
 /// The errors that rustls passes on only by their name, with the problem and the hint of each.
 const BY_NAME: &[(&str, &str, &str)] = &[
@@ -81,8 +86,11 @@ pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice:
         ),
         E::NotValidForNameContext { expected, presented } => (
             format!("is not valid for {}: it names {}", expected.to_str(), listed(presented)),
-            "connect by a name that it has, or issue one with this name (`aqueduct cert init DIR \
-             --host NAME`)",
+            concat!(
+                "connect by a name that it has, or issue one with this name (",
+                advice!(cert_init_host),
+                ")"
+            ),
         ),
         E::InvalidPurposeContext { required: rustls::ExtendedKeyPurpose::ClientAuth, .. } => (
             "lacks the extended key usage clientAuth, which nodes need to connect to each other"

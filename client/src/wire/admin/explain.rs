@@ -162,6 +162,9 @@ pub struct ExplainDetails {
     /// The reason of the event's last failure, or of the proxy's. It needs the right `consume`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
+    /// The stack trace of the event's last failure that had one. It is a user's text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack_trace: Option<String>,
     /// The condition of the proxy, and the totals of its jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub activity: Option<ProxyActivity>,

@@ -290,12 +290,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
     priv fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport> = AddUser {
-        kind: Idempotent, on: Leader, since: of_user(Some(&rights.consume_proxies), Some(&rights.read)), needs: Operator
+        kind: Idempotent, on: Leader, since: of_user(Some(&rights.consume_proxies), Some(&rights.read), Some(&rights.append)), needs: Operator
     }
 
     /// Changes a user's rights. If they become narrower, the user's connections are closed.
     pub fn change_user(&name: Name, &change: UserChange) -> Answer<UserReport> = ChangeUser {
-        kind: Idempotent, on: Leader, since: of_user(change.consume_proxies.as_ref(), change.read.as_ref()), needs: Operator
+        kind: Idempotent, on: Leader, since: of_user(change.consume_proxies.as_ref(), change.read.as_ref(), change.append.as_ref()), needs: Operator
     }
 
     /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
@@ -521,9 +521,9 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
         kind: Read, on: Leader, since: Some((15, "the report of a balancer")), needs: Monitor
     }
 
-    /// Lists one page of a proxy's running, retrying and delayed events.
+    /// Lists one page of a proxy's jobs: by default those that are running, retrying or delayed.
     pub fn jobs(&channel: Name, &proxy: Name, query: JobQuery) -> Answer<JobPage> = Jobs {
-        kind: Read, on: Leader, since: JOBS, needs: View(channel)
+        kind: Read, on: Leader, since: of_jobs(query), needs: View(channel)
     }
 
     /// Ends the leases of jobs, or their waits for a retry. No failure is counted.
@@ -726,5 +726,11 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     #[doc(hidden)]
     pub fn backup_has_removed(backup: u64) -> bool = BackupHasRemoved {
         kind: FollowUp, on: Receiver, since: Some((18, "the check for removed events in a backup")), needs: Operator
+    }
+
+    /// Records the stack trace with which these jobs have just failed.
+    #[doc(hidden)]
+    pub fn record_stack_trace(&channel: Name, &proxy: Name, seqs: Vec<Seq>, text: String) -> () = RecordStackTrace {
+        kind: Idempotent, on: Leader, since: Some((18, "a stack trace")), needs: Need::to_read(channel, Some(proxy))
     }
 }}}

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ComparedValues, NodeDifference, NodeReport};
-use crate::types::{ClusterId, Name, NodeId, ProxyActivity, Seq};
+use crate::types::{ClusterId, Name, NodeId, ProxyActivity, ProxyCondition, Seq};
 
 /// The first protocol version with `overview` and `nodes`.
 pub const OVERVIEW_SINCE: u16 = 13;
@@ -227,6 +227,12 @@ pub struct ChannelSummary {
     pub replay_allowance_bytes: u64,
     /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
+    /// The worst condition of its proxies. Absent without any, and from a node before release 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<ProxyCondition>,
+    /// The workers that have one of its jobs or ask for one, summed over its proxies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u64>,
     #[serde(flatten)]
     pub counts: ChannelCounts,
 }
@@ -242,6 +248,8 @@ impl ChannelSummary {
             max_queue_bytes: 0,
             replay_allowance_bytes: 0,
             last_seq: 0,
+            condition: None,
+            workers: None,
             counts,
         }
     }

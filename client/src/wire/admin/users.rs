@@ -106,6 +106,9 @@ pub struct UserChange {
     /// Replaces the patterns of the right `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read: Option<ChannelSet>,
+    /// Replaces the patterns of the right `append`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub append: Option<ChannelSet>,
 }
 
 /// Reads a field that is present as `Some`, even if it is `null`.

@@ -3,7 +3,9 @@
 
 use super::{AdminServiceRequest as Request, HOSTS_SINCE, OVERVIEW_SINCE, QosSpec, SYSTEM_SINCE};
 use crate::types::unstable::QosEntry;
-use crate::types::{BridgeSpec, ChannelSet, Code, ProxySet, QosKey, Rejection, Subscription};
+use crate::types::{
+    BridgeSpec, ChannelSet, Code, JobQuery, JobState, ProxySet, QosKey, Rejection, Subscription,
+};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
 /// The version that a request needs and the feature that needs it, unless any will do.
@@ -45,13 +47,28 @@ pub(super) fn of_bridge(spec: &BridgeSpec) -> Since {
 }
 
 /// An older node would ignore these rights.
-pub(super) fn of_user(proxies: Option<&ProxySet>, read: Option<&ChannelSet>) -> Since {
-    if read.is_some_and(|channels| !channels.is_empty()) {
+pub(super) fn of_user(
+    proxies: Option<&ProxySet>,
+    read: Option<&ChannelSet>,
+    append: Option<&ChannelSet>,
+) -> Since {
+    if append.is_some_and(|channels| !channels.is_empty()) {
+        Some((18, "the right `append`"))
+    } else if read.is_some_and(|channels| !channels.is_empty()) {
         Some((17, "the right `read`"))
     } else if proxies.is_some_and(|proxies| !proxies.is_empty()) {
         Some((16, "a right on a proxy"))
     } else {
         USERS
+    }
+}
+
+pub(super) fn of_jobs(query: &JobQuery) -> Since {
+    match query.state {
+        Some(JobState::Waiting | JobState::Finished) => {
+            Some((18, "a list of waiting or finished jobs"))
+        }
+        _ => JOBS,
     }
 }
 

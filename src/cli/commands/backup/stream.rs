@@ -9,6 +9,7 @@ use std::path::Path;
 use anyhow::Context;
 
 use crate::support::exit::Failure;
+use crate::types::advice;
 
 /// An open stream, and what messages call it.
 pub struct Stream {
@@ -19,8 +20,11 @@ pub struct Stream {
 /// The stream that `backup` is to write; `None` if `path` is for a file or a directory. Waits for the
 /// reader of a named pipe.
 pub async fn output(path: &Path) -> Result<Option<Stream>, Failure> {
-    let advice =
-        "redirect it (`aqueduct backup - > FILE`), and run `docker` or `kubectl` without -t";
+    let advice = concat!(
+        "redirect it (",
+        advice!(backup_to_stdout),
+        "), and run `docker` or `kubectl` without -t"
+    );
     if let Some(stdout) = standard(path, io::stdout().as_fd())? {
         send_stdout_to_stderr()?;
         return unless_terminal("stdout".into(), stdout, advice);
@@ -37,8 +41,11 @@ pub async fn output(path: &Path) -> Result<Option<Stream>, Failure> {
 
 /// The stream that `restore` is to read; `None` if `path` is for a file.
 pub fn input(path: &Path) -> Result<Option<Stream>, Failure> {
-    let advice = "redirect it (`aqueduct restore - < FILE`), and run `docker` or `kubectl` with -i \
-                  and without -t";
+    let advice = concat!(
+        "redirect it (",
+        advice!(restore_from_stdin),
+        "), and run `docker` or `kubectl` with -i and without -t"
+    );
     if let Some(stdin) = standard(path, io::stdin().as_fd())? {
         return unless_terminal("stdin".into(), stdin, advice);
     }

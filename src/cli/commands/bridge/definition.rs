@@ -7,7 +7,7 @@ use crate::support::exit::Failure;
 use crate::support::{expression, token, values};
 use crate::types::{
     BridgeSpec, BridgeUpdate, Direction, Leg, LegUpdate, Level, Name, QosKey, Subscription,
-    TypePattern,
+    TypePattern, advice,
 };
 use crate::wire::admin::BridgeReport;
 
@@ -94,8 +94,10 @@ pub fn bridge_update(flags: &BridgeSet, now: &BridgeReport) -> Result<BridgeUpda
     update.known_as = flags.known_as.clone();
     update.standby_for = flags.standby_for.clone();
     if update == BridgeUpdate::default() {
-        return Err(Failure::usage("there is nothing to change")
-            .hint("give a flag, such as --to or --export; `aqueduct help bridge set` lists them"));
+        return Err(Failure::usage("there is nothing to change").hint(format!(
+            "give a flag, such as --to or --export; {} lists them",
+            advice!(help, "bridge set")
+        )));
     }
     Ok(update)
 }

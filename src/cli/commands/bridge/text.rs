@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::commands::filter::report::errors_text;
 use crate::server::reports::DroppedEvents;
 use crate::support::output;
-use crate::types::{Direction, Name};
+use crate::types::{Direction, Name, advice};
 use crate::wire::admin::{BridgeDetails, BridgeFilters, BridgeReport, LegFilter};
 
 /// Formats bridges as a table.
@@ -132,7 +132,7 @@ fn filter_error_line(leg: &LegFilter) -> Option<String> {
         Some(errors) if errors.count > 0 => errors_text(errors),
         _ if leg.filter.is_none() && leg.admin_filter.is_none() => return None,
         Some(_) => "none".into(),
-        None => format!("run `aqueduct filter ls {}` at the other cluster", leg.remote),
+        None => format!("run {} at the other cluster", advice!(filter_ls, leg.remote)),
     };
     Some(format!("\nfilter errors of the {} '{}': {errors}", leg.way, leg.local))
 }
@@ -152,8 +152,8 @@ pub fn removals(dropped: &[DroppedEvents], left_at_peer: &[String]) -> String {
     for proxy in left_at_peer {
         let (channel, proxy) = proxy.split_once('/').unwrap_or((proxy, ""));
         text.push_str(&format!(
-            "\nthe other cluster may still keep events for it; there, run\n  \
-             aqueduct proxy rm {channel} {proxy}"
+            "\nthe other cluster may still keep events for it; there, run\n  {}",
+            advice!(proxy_rm, channel, proxy)
         ));
     }
     text
@@ -178,7 +178,7 @@ mod tests {
         });
         let text = removals(&legs, &["default/hq".into()]);
         assert!(text.contains("the export of") && !text.contains("the import of"), "{text}");
-        assert!(text.ends_with("aqueduct proxy rm default hq"), "{text}");
+        assert!(text.contains("`aqueduct proxy rm default hq`"), "{text}");
         assert!(removals(&legs, &["default2/hq".into()]).contains("the import of"));
     }
 }

@@ -7,7 +7,9 @@ use super::model::{Cluster, Definition, Key, Kind, Scope, Settings};
 use super::parse::File;
 use super::plan::{Change, Plan};
 use super::source::Fault;
-use crate::types::{Code, Direction, Name, QosKey, QuotaResource, Rejection, Right, UserRole};
+use crate::types::{
+    Code, Direction, Name, QosKey, QuotaResource, Rejection, Right, UserRole, advice,
+};
 
 pub fn scope(file: &File, scope: &Scope) -> Result<(), Fault> {
     let Some(key) = file.definitions.keys().find(|key| !scope.has(key)) else { return Ok(()) };
@@ -41,7 +43,7 @@ fn rights(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
     let Change { key, old, new, .. } = change;
     let lacks = |what: &str| {
         let message = format!("user '{}' needs {what} to {} it", cluster.caller, change.action());
-        Err(refusal(&message, "ask an operator; `aqueduct user whoami` shows your rights"))
+        Err(refusal(&message, concat!("ask an operator; ", advice!(whoami), " shows your rights")))
     };
     let Some(channel) = &key.channel else {
         return if cluster.is_operator() { Ok(()) } else { lacks("the role `operator`") };

@@ -40,7 +40,8 @@ pub fn user(old: &Rights, new: &Rights) -> UserChange {
     change.manage = Some(new.manage.clone());
     change.role = Some(new.role);
     change.max_connections = Some(new.max_connections);
-    // Older clusters do not know these three.
+    // Older clusters do not know these four.
+    change.append = (old.append != new.append).then(|| new.append.clone());
     change.read = (old.read != new.read).then(|| new.read.clone());
     change.hosts = (old.hosts != new.hosts).then(|| new.hosts.clone());
     change.consume_proxies =

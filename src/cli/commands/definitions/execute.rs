@@ -40,6 +40,7 @@ pub async fn all<'a>(
         failure: None,
     };
     run.expect(order.first.iter().chain(&order.steps).chain(&order.last).flatten());
+    run.expect(order.protections.iter());
     run.stages(order.first).await;
     for step in order.steps {
         if !order.has_steps || !run.step(&step, accepted.clone()).await {
@@ -50,6 +51,7 @@ pub async fn all<'a>(
         }
     }
     run.stages(order.last).await;
+    run.stages(vec![order.protections]).await;
     let is_done = |progress: &Progress| progress.jobs_left == 0 && progress.has_changed;
     let done: Vec<&Change> = changes
         .iter()

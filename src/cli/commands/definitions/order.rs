@@ -27,6 +27,8 @@ pub struct Order {
     pub steps: Vec<Vec<Job>>,
     /// Users, member clusters, new and removed bridges, and the removals that wait for those.
     pub last: Vec<Stage>,
+    /// Turns on the `loss_protection` of new channels, which would refuse their own limits and quotas.
+    pub protections: Stage,
     /// Whether the leader knows steps of several requests.
     pub has_steps: bool,
 }
@@ -67,13 +69,28 @@ impl Order {
                 requests: requests::of(change, secrets, cluster.quotas.is_some()),
             });
         }
+        let protections = first.iter_mut().filter_map(defer_protection).collect();
         let steps = split(changes, together);
         let mut first = by_stage(changes, first);
         if !first.is_empty() || steps.len() > 1 {
             first.insert(0, raised_quotas(changes));
         }
-        Order { first, steps, last: by_stage(changes, last), has_steps: cluster.makes_forecasts }
+        Order {
+            first,
+            steps,
+            last: by_stage(changes, last),
+            protections,
+            has_steps: cluster.makes_forecasts,
+        }
     }
+}
+
+/// Takes `loss_protection` out of the creation of a channel, and returns the job that sets it.
+fn defer_protection(job: &mut Job) -> Option<Job> {
+    let Some(Request::CreateChannel { name, qos }) = job.requests.first_mut() else { return None };
+    let wish = [qos.remove_entry(QosKey::LOSS_PROTECTION.definition().name)?].into();
+    let request = Request::SetQos { target: Target::Channel { channel: name.clone() }, wish };
+    Some(Job { change: job.change, requests: vec![request] })
 }
 
 fn by_stage(changes: &[Change], jobs: Vec<Job>) -> Vec<Stage> {

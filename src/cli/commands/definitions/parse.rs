@@ -17,7 +17,7 @@ use crate::support::values;
 use crate::types::{
     BridgeSpec, ChannelSet, ConsumeSet, Direction, Domain, Event, Leg, Level, Name, Qos, QosKey,
     QuotaSpec, Rejection, Rights, Side, Subscription, TypePattern, UserRole, Value, WebhookMode,
-    WebhookUrl, parse,
+    WebhookUrl, advice, parse,
 };
 use crate::wire::admin::ScheduleSpec;
 
@@ -164,6 +164,7 @@ impl File {
     fn user(&mut self, key: &Key, entry: Entry<'_>) -> Result<Rights, Fault> {
         let names = [
             "publish",
+            "append",
             "consume",
             "manage",
             "read",
@@ -172,7 +173,7 @@ impl File {
             "max_connections",
             "token_file",
         ];
-        let [publish, consume, manage, read, hosts, role, max_connections, token_file] =
+        let [publish, append, consume, manage, read, hosts, role, max_connections, token_file] =
             entry.fields(names)?;
         self.secret_files.extend(path(key, token_file)?);
         let consume = ConsumeSet::from_iter(consume.list(ConsumeSet::from_str)?);
@@ -182,6 +183,7 @@ impl File {
         rights.consume_proxies = consume.proxies;
         rights.manage = channel_set(manage)?;
         rights.read = channel_set(read)?;
+        rights.append = channel_set(append)?;
         rights.hosts = channel_set(hosts)?;
         rights.role =
             role.choice(&[("monitor", UserRole::Monitor), ("operator", UserRole::Operator)])?;
@@ -267,7 +269,7 @@ impl File {
     }
 
     fn qos(&mut self, level: Level, table: Entry<'_>) -> Result<Qos, Fault> {
-        const HINT: &str = "`aqueduct qos properties` lists names, levels and values";
+        const HINT: &str = concat!(advice!(qos_properties), " lists names, levels and values");
         let mut entries: Vec<QosEntry> = Vec::new();
         for entry in table.entries()? {
             let key = QosKey::from_str(entry.name).map_err(|why| {

@@ -96,6 +96,7 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
         Definition::User(rights) => {
             out.text("role", &rights.role.map(|role| role.to_string()).unwrap_or_default());
             out.channels("publish", &rights.publish);
+            out.channels("append", &rights.append);
             out.list("consume", &Vec::from_iter(rights.consume_set().patterns()));
             out.channels("manage", &rights.manage);
             out.channels("read", &rights.read);

@@ -3,6 +3,7 @@
 
 use super::model::{Cluster, Definition, Kind};
 use super::parse::File;
+use crate::types::advice;
 
 /// Says what cannot be compared. For a caller that could not change it anyway, it counts as equal.
 pub fn set_aside(file: &File, cluster: &mut Cluster) -> Vec<String> {
@@ -12,10 +13,7 @@ pub fn set_aside(file: &File, cluster: &mut Cluster) -> Vec<String> {
         let Some(present) = cluster.definitions.get_mut(key) else { continue };
         match (present, wanted) {
             _ if key.kind == Kind::Bridge && file.secret_files.contains_key(key) => notes.push(format!(
-                "the token_file of {key} is read only when that is created; `aqueduct bridge set {} \
-                 --peer-token-file FILE` replaces its token",
-                key.name
-            )),
+                "the token_file of {key} is read only when that is created; {} replaces its token", advice!(bridge_set_token, key.name))),
             (Definition::Schedule(old), Definition::Schedule(new))
                 if only_looks && old.event.is_none() && new.event.is_some() =>
             {

@@ -17,8 +17,10 @@ pub async fn give_up(common: &Common, flags: &EventsGiveUpLost) -> Result<(), Fa
     search(&admin, channel, (1, None), true, &mut lost).await?;
     if !flags.dry_run && lost.events > 0 {
         if confirm::is_wanted(flags.yes) {
-            let question =
-                format!("no member can read {}. Give up for good?", describe(channel, &lost));
+            let question = format!(
+                "no member can read {}. Record that as lost, so that no consumer ever gets it?",
+                describe(channel, &lost)
+            );
             confirm::ask(&question, "no event was given up").await?;
         }
         // The leader reads them again, because a copy may have turned up.

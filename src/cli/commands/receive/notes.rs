@@ -15,7 +15,7 @@ use crate::server::reports::{find_damage, next_of_proxy, start_warnings, unreada
 use crate::support::connect::Admin;
 use crate::support::{connect, output};
 use crate::types::parse::End;
-use crate::types::{Name, Rejection, Start, limits};
+use crate::types::{Name, Rejection, Start, advice, limits};
 use crate::wire::admin::{ProxySpec, UnreadableEvent};
 
 /// Time limit for a lookup that only serves a note.
@@ -127,8 +127,9 @@ impl NewConsumerNote {
             && list.value.webhooks.iter().any(|webhook| webhook.proxy == *name)
         {
             say(format_args!(
-                "warning: the webhook of '{name}' does not get the events that you acknowledge here; to \
-                 only look, run `aqueduct events ls {channel} --proxy {name}`"
+                "warning: the webhook of '{name}' does not get the events that you acknowledge \
+                 here; to only look, run {}",
+                advice!(events_pending, channel, name)
             ));
         }
         NewConsumerNote(is_new.then(|| name.clone()), start)
@@ -169,8 +170,9 @@ impl NewConsumerNote {
             };
             let kept = if best_effort { "kept in its leader's memory" } else { "kept" };
             say(format_args!(
-                "note: '{name}' is a new durable consumer of channel '{channel}', {begins}; events are {kept} \
-                 for it until `aqueduct proxy rm {channel} {name}`"
+                "note: '{name}' is a new durable consumer of channel '{channel}', {begins}; \
+                 events are {kept} for it until {}",
+                advice!(proxy_rm, channel, name)
             ));
         }
         if best_effort {

@@ -8,7 +8,7 @@ use crate::args::{Common, Format, Nack, Token};
 use crate::client::{self, Client, Settlements, Verdict};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{Code, Rejection, limits};
+use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::LEASES_SINCE;
 
 /// The failure when settlements were sent and no confirmation came.
@@ -108,8 +108,11 @@ async fn settle(
     done: &str,
 ) -> Result<Exit, Failure> {
     let token: client::DeliveryToken = flags.token.parse().map_err(|e: client::TokenError| {
-        Failure::usage(output::escape(&e.to_string()))
-            .hint("copy it from what `aqueduct pull CHANNEL --name NAME --ack manual` prints")
+        Failure::usage(output::escape(&e.to_string())).hint(concat!(
+            "copy it from what ",
+            advice!(pull_manual),
+            " prints"
+        ))
     })?;
     check_token_owner(common, flags, token).await?;
     let client: Client = connect::client(common).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::commands::receive::rfc3339;
 use crate::support::output::{self, escape};
-use crate::types::{Right, Rights, UserRole};
+use crate::types::{Right, Rights, UserRole, advice};
 use crate::wire::admin::{CallerReport, UserReport};
 
 /// The rights that are shown even if nobody has them.
@@ -13,7 +13,7 @@ const COMMON_RIGHTS: &[Right] = &[Right::Publish, Right::Consume, Right::Manage]
 /// The table of `user ls`.
 pub fn table(users: &[UserReport]) -> String {
     if users.is_empty() {
-        return "no users besides root; `aqueduct user add NAME` adds one".into();
+        return concat!("no users besides root; ", advice!(user_add), " adds one").into();
     }
     let mut table = output::table(&["user", "role", "publish", "consume", "manage"]);
     for UserReport { name, rights, .. } in users {
@@ -26,6 +26,7 @@ pub fn table(users: &[UserReport]) -> String {
         let cells: Vec<_> = users.iter().map(cell).collect();
         table.add_optional_column(heading, &cells.iter().map(Option::as_deref).collect::<Vec<_>>());
     };
+    add_column("append", |user| granted(&user.rights, Right::Append));
     add_column("read", |user| granted(&user.rights, Right::Read));
     add_column("hosts", |user| hosts(&user.rights));
     add_column("max connections", |user| Some(user.rights.max_connections?.to_string()));
@@ -53,7 +54,9 @@ fn lines(name: &str, rights: &Rights) -> String {
         };
         text.push_str(&format!("{right:<13}{channels}\n"));
     }
-    text.extend(granted(rights, Right::Read).map(|read| format!("read         {read}\n")));
+    for right in [Right::Append, Right::Read] {
+        text.extend(granted(rights, right).map(|channels| format!("{right:<13}{channels}\n")));
+    }
     text.extend(hosts(rights).map(|hosts| format!("hosts        {hosts}\n")));
     let limit =
         rights.max_connections.map(|most| format!("connections  {most} to a node at most\n"));
@@ -64,6 +67,7 @@ fn lines(name: &str, rights: &Rights) -> String {
 pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
     let verbs = [
         ("publish to", granted(rights, Right::Publish)),
+        ("append to", granted(rights, Right::Append)),
         ("consume from", granted(rights, Right::Consume)),
         ("manage", granted(rights, Right::Manage)),
         ("read", granted(rights, Right::Read)),
@@ -75,7 +79,7 @@ pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
         Some(UserRole::Operator) => parts = vec!["do everything (operator)".into()],
         Some(role) => parts.push(format!("read the cluster's state ({role})")),
         None if parts.is_empty() => {
-            parts.push("do nothing: `aqueduct user set` grants rights".into())
+            parts.push(concat!("do nothing: ", advice!(user_set), " grants rights").into())
         }
         None => {}
     }

@@ -12,7 +12,7 @@ use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Interrupts;
 use crate::support::{output, token};
-use crate::types::WebhookSecret;
+use crate::types::{WebhookSecret, advice};
 
 /// The most that is read of a secret file. White space around the secret counts.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -67,7 +67,8 @@ pub async fn finish(
     let Err(error) = written else { return Ok(exit) };
     // Not as a `Failure`, whose JSON would go to the stdout that has just failed.
     eprintln!(
-        "error: cannot write to stdout: {error}; `aqueduct webhook set --new-secret` makes another secret"
+        "error: cannot write to stdout: {error}; {} makes another secret",
+        advice!(webhook_new_secret)
     );
     Ok(if exit == Exit::Ok { Exit::CheckFailed } else { exit })
 }

@@ -1,14 +1,16 @@
 //! Counts a proxy's jobs, and decides its condition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::list::recorded_failures;
-use crate::dispatch::proxy::window::State;
+use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::{Dispatcher, StateView};
-use crate::types::{ProxyActivity, ProxyCondition, ProxyId, Timestamp};
+use crate::types::{ProxyActivity, ProxyCondition, ProxyId, Seq, Timestamp, limits};
 
 /// The time after which a job is stuck, a proxy is abandoned, and a failure is no longer recent.
 const RECENT_MS: u64 = 60_000;
+/// For this long after it has reported progress, a job is not stuck. It is a queue's default time limit.
+const PROGRESS_MS: u64 = 30 * 60_000;
 /// For this long after a success, a single failure does not make a proxy failing.
 const SUCCESS_MS: u64 = 5_000;
 /// A job that has failed so often makes its proxy failing.
@@ -24,6 +26,8 @@ pub struct RecentWork {
     pub began: Timestamp,
     times: BTreeMap<ProxyId, WorkTimes>,
     due: BTreeMap<ProxyId, DueEvents>,
+    /// When jobs that run for long have last reported progress.
+    progress: BTreeMap<(ProxyId, Seq), Timestamp>,
     pruned: Timestamp,
 }
 
@@ -58,11 +62,17 @@ impl RecentWork {
         self.times.get(&proxy).map_or(Timestamp(0), |times| times.succeeded)
     }
 
+    /// Whether a job that began at `since` has reported progress in the last `ms`.
+    fn has_progress(&self, job: (ProxyId, Seq), since: Timestamp, ms: u64, now: Timestamp) -> bool {
+        self.progress.get(&job).is_some_and(|at| *at >= since && now.millis_since(*at) <= ms)
+    }
+
     fn prune(&mut self, now: Timestamp) {
         if now.millis_since(self.pruned) > RECENT_MS {
             self.pruned = now;
             self.times.retain(|_, times| now.millis_since(times.active) <= RECENT_MS);
             self.due.retain(|_, due| now.millis_since(due.counted) < CACHE_MS);
+            self.progress.retain(|_, at| now.millis_since(*at) <= PROGRESS_MS);
         }
     }
 }
@@ -72,6 +82,8 @@ impl RecentWork {
 struct Facts {
     activity: ProxyActivity,
     ack_wait_ms: u64,
+    /// The longest time for which a job without recent progress has run.
+    longest_silent_ms: u64,
     /// The pending events that wait for no start time.
     due: u64,
     /// Those of them that have failed, and the most failures of one.
@@ -93,7 +105,7 @@ impl Facts {
     }
 
     fn condition(&self) -> ProxyCondition {
-        let ProxyActivity { running, oldest_due_ms, longest_running_ms, .. } = self.activity;
+        let ProxyActivity { running, oldest_due_ms, .. } = self.activity;
         // A failure does not count once its job was cancelled, purged or has expired.
         let failed_last = (self.failed > 0 || self.was_last_attempt)
             && self
@@ -102,7 +114,7 @@ impl Facts {
         // A second attempt that is running may well succeed.
         let all_failed = running == 0 && self.failed >= self.due.max(1);
         let unattended_ms = oldest_due_ms.min(self.since_work_ms);
-        if longest_running_ms > RECENT_MS.max(self.ack_wait_ms) {
+        if self.longest_silent_ms > RECENT_MS.max(self.ack_wait_ms) {
             ProxyCondition::Stuck
         } else if failed_last || all_failed || self.most_failures >= REPEATED_FAILURES {
             ProxyCondition::Failing
@@ -128,7 +140,9 @@ impl Dispatcher {
             if pending > 0 { self.due_events(view, proxy, now)? } else { DueEvents::default() };
         let times = self.recent_work.times.get(&proxy).copied().unwrap_or_default();
         let failures = self.failed_attempts(proxy);
-        let mut receivers = self.queues.get(&proxy).into_iter().flat_map(|queue| queue.receivers());
+        let receivers = self.queues.get(&proxy).into_iter().flat_map(|queue| queue.receivers());
+        let asking = receivers.filter_map(|key| self.consumers.demand(key));
+        let mut workers = BTreeSet::from_iter(asking.map(|((_, worker), _)| worker));
         let mut facts = Facts {
             ack_wait_ms: definition.service.ack_wait_ms,
             due: pending.saturating_sub(due.unstarted),
@@ -138,7 +152,7 @@ impl Dispatcher {
             since_work_ms: now.millis_since(times.active.max(self.recent_work.began)),
             lacks_demand: !definition.is_suspended
                 && !view.is_of_paused_bridge(proxy)
-                && !receivers.any(|key| self.consumers.wants(key)),
+                && workers.is_empty(),
             ..Facts::default()
         };
         facts.activity.waiting_for_room = self.full_outputs(proxy, now).len() as u64;
@@ -151,6 +165,10 @@ impl Dispatcher {
             if let State::InFlight { since, .. } = entry.state {
                 facts.activity.running += 1;
                 earliest = earliest.min(since);
+                workers.insert(entry.worker);
+                if !self.recent_work.has_progress((proxy, entry.seq), since, PROGRESS_MS, now) {
+                    facts.longest_silent_ms = facts.longest_silent_ms.max(now.millis_since(since));
+                }
             } else {
                 facts.activity.retrying += 1;
             }
@@ -159,9 +177,31 @@ impl Dispatcher {
             facts.count_failures(recorded_failures(view, proxy, seq, now));
             facts.activity.retrying += 1;
         }
+        let ProxyActivity { running, retrying, .. } = facts.activity;
+        facts.activity.waiting = Some(facts.due.saturating_sub(running + retrying));
+        facts.activity.workers = Some(workers.len() as u64);
         facts.activity.longest_running_ms = now.millis_since(earliest);
         facts.activity.condition = facts.condition();
         Some(facts.activity)
+    }
+
+    /// The running jobs that may soon be called stuck, unless they have reported progress. Without
+    /// `includes_old`, only those that have run for less than two minutes.
+    pub fn silent_jobs(&self, proxy: ProxyId, includes_old: bool, now: Timestamp) -> Vec<Seq> {
+        let ages = RECENT_MS / 2..if includes_old { u64::MAX } else { 2 * RECENT_MS };
+        let is_silent = |entry: &&WindowEntry| {
+            let State::InFlight { since, .. } = entry.state else { return false };
+            ages.contains(&now.millis_since(since))
+                && !self.recent_work.has_progress((proxy, entry.seq), since, PROGRESS_MS / 2, now)
+        };
+        let seqs = self.window_of(proxy).filter(is_silent).map(|entry| entry.seq);
+        seqs.take(limits::JOBS_PER_REQUEST_MAX as usize).collect()
+    }
+
+    /// Notes when a job has last reported progress. The dispatcher reads no events, so it must be told.
+    pub fn note_progress(&mut self, proxy: ProxyId, seq: Seq, at: Timestamp, now: Timestamp) {
+        self.recent_work.prune(now);
+        self.recent_work.progress.insert((proxy, seq), at);
     }
 
     fn due_events(
@@ -211,10 +251,10 @@ mod tests {
 
     #[test]
     fn a_job_is_stuck_after_a_minute_and_its_ack_wait() {
-        let long: Edit = |f| f.activity.longest_running_ms = 61_000;
+        let long: Edit = |f| f.longest_silent_ms = 61_000;
         assert_eq!(condition(&[long]), "stuck");
         assert_eq!(condition(&[long, |f| f.ack_wait_ms = 90_000]), "ok");
-        assert_eq!(condition(&[|f| f.activity.longest_running_ms = 59_000]), "ok");
+        assert_eq!(condition(&[|f| f.longest_silent_ms = 59_000]), "ok");
     }
 
     #[test]

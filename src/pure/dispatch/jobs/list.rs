@@ -1,11 +1,13 @@
 //! Lists a proxy's jobs. The work is bounded by its `max_in_flight`, whatever its backlog.
 
+use std::collections::BTreeSet;
+
 use super::records::has_unused_attempt;
 use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::{Dispatcher, StateView};
 use crate::types::{JobPage, JobQuery, JobReport, JobState, ProxyId, Seq, Timestamp, limits};
 
-/// The most delayed events that one page passes over because the proxy has settled them.
+/// The most events in another state that one page passes over, besides those that were delivered.
 const SKIPS_MAX: usize = 4096;
 
 impl Dispatcher {
@@ -20,6 +22,10 @@ impl Dispatcher {
         let mut page = JobPage::default();
         page.activity = self.activity(view, proxy, now)?;
         let max = query.max.clamp(1, limits::JOBS_PER_REQUEST_MAX) as usize;
+        if query.state == Some(JobState::Waiting) {
+            self.add_waiting(view, proxy, (query.from, max), now, &mut page);
+            return Some(page);
+        }
         let wants = |state| query.state.is_none_or(|wanted| wanted == state);
         let delivered = self.window_of(proxy).filter(|entry| wants(state_of(entry)));
         let mut seqs: Vec<Seq> = delivered.map(|entry| entry.seq).collect();
@@ -36,6 +42,39 @@ impl Dispatcher {
         let jobs = seqs.into_iter().take(max).filter_map(|seq| self.job(view, proxy, seq, now));
         page.jobs = jobs.filter(|job| wants(job.state)).collect();
         Some(page)
+    }
+
+    /// Adds up to `max` due events from `from` on that have not been delivered.
+    fn add_waiting(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        (from, max): (Seq, usize),
+        now: Timestamp,
+        page: &mut JobPage,
+    ) {
+        let Some(definition) = view.proxy(proxy) else { return };
+        let channel = definition.channel;
+        let index = self.indexes.get(&channel).filter(|_| definition.service.start_time_supported);
+        let mut delivered = BTreeSet::from_iter(self.inherited_retries(view, proxy));
+        delivered.extend(self.window_of(proxy).map(|entry| entry.seq));
+        page.next = view.next_unsettled(proxy, from);
+        for _ in 0..max + delivered.len() + SKIPS_MAX {
+            let Some(seq) = page.next.filter(|_| page.jobs.len() < max) else { return };
+            let delayed = index.and_then(|index| index.unstarted().around(seq));
+            if delayed.is_none() && !delivered.contains(&seq) && !self.is_settling(proxy, seq) {
+                // A sealed event is at most as old as its page.
+                let accepted = view.slot(channel, seq).map(|slot| slot.accepted);
+                let accepted =
+                    accepted.or_else(|| Some(view.sealed_at(channel, seq)?.first_accepted));
+                let mut job = JobReport::default();
+                job.seq = seq;
+                job.state = JobState::Waiting;
+                job.age_ms = accepted.map_or(0, |accepted| now.millis_since(accepted));
+                page.jobs.push(job);
+            }
+            page.next = view.next_unsettled(proxy, delayed.map_or(seq, |run| run.last) + 1);
+        }
     }
 
     /// Adds up to `max` pending events that wait for their start time. Returns where more may follow.

@@ -122,6 +122,13 @@ fn an_order_that_differs_from_sql_is_a_warning() {
 }
 
 #[test]
+fn a_bare_key_is_a_warning_that_points_to_partitionkey() {
+    let warnings = |text: &str| text.parse::<Filter>().unwrap().warnings().to_vec();
+    assert!(warnings("key = 'c-17'")[0].hint().contains("partitionkey"));
+    assert_eq!(warnings("partitionkey = 'a' AND fields['key'] = 'b' AND data.key = 'c'"), []);
+}
+
+#[test]
 fn a_list_in_parentheses_is_a_warning() {
     let filter: Filter = "'vip' IN (data.tags)".parse().unwrap();
     assert!(filter.warnings()[0].hint().ends_with("'vip' IN data.tags"));

@@ -6,7 +6,7 @@ use super::step::Answer;
 use crate::machine::rejections::{unknown_access_key, unknown_user};
 use crate::machine::{KeyRecord, Machine, Reply};
 use crate::types::limits::ACCESS_KEYS_PER_USER_MAX;
-use crate::types::{Code, Rejection, TokenDigest};
+use crate::types::{Code, Rejection, TokenDigest, advice};
 
 impl Machine {
     pub(super) fn add_access_key(&mut self, record: &KeyRecord) -> Answer {
@@ -20,14 +20,14 @@ impl Machine {
         let token = TokenDigest::of_user(token).filter(|_| known.is_none() && key.is_well_formed());
         self.check_token_is_unused(&token.ok_or_else(|| {
             Rejection::new(Code::BadRequest, "the access key is malformed, or its id is taken")
-                .hint("make a new one with `aqueduct user key add`")
+                .hint(concat!("make a new one with ", advice!(user_key_add)))
         })?)?;
         if self.access_keys().filter(|key| key.user == *user).count() >= ACCESS_KEYS_PER_USER_MAX {
             let message = format!(
                 "user '{user}' has {ACCESS_KEYS_PER_USER_MAX} access keys, which is the limit"
             );
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("remove one with `aqueduct user key rm`"));
+                .hint(concat!("remove one with ", advice!(user_key_rm))));
         }
         Arc::make_mut(&mut self.access_keys).put(record.clone());
         Ok(Reply::Done)

@@ -7,7 +7,7 @@ use super::step::Answer;
 use crate::machine::{Bridge, Machine, Reply};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, LegUpdate, Name, ProxyId,
-    ProxyUpdate, QosKey, Rejection, Subscription,
+    ProxyUpdate, QosKey, Rejection, Subscription, advice,
 };
 
 impl Machine {
@@ -84,7 +84,7 @@ impl Machine {
         {
             let message =
                 format!("bridge '{name}' is a standby, and has the exports of '{primary}'");
-            return refuse(message, format!("change them with `aqueduct bridge set {primary}`"));
+            return refuse(message, format!("change them with {}", advice!(bridge_set, primary)));
         }
         if update.qos.iter().any(|(key, _)| *key == QosKey::DEAD_LETTER_CHANNEL) {
             let message = format!("bridge '{name}' cannot have a dead_letter_channel");
@@ -95,7 +95,7 @@ impl Machine {
             if find(&old.spec, *way, source).is_none() {
                 let message = format!("bridge '{name}' does not {way} '{source}'");
                 return Err(Rejection::new(Code::BadRequest, message)
-                    .hint(format!("`aqueduct bridge show {name}` lists its channels")));
+                    .hint(format!("{} lists its channels", advice!(bridge_show, name))));
             }
             if update.legs.iter().any(|leg| leg.way == *way && leg.source == *source) {
                 let message = format!("the {way} of '{source}' is both changed and removed");
@@ -126,7 +126,7 @@ impl Machine {
         {
             let other = &standby.name;
             let message = format!("bridge '{other}' stands by for the exports of '{name}'");
-            return refuse(message, format!("remove that first: `aqueduct bridge rm {other}`"));
+            return refuse(message, format!("remove that first: {}", advice!(bridge_rm, other)));
         }
         check_spec(name, &spec)?;
         Ok(spec)

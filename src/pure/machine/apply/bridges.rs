@@ -14,7 +14,7 @@ use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Bridge, ImportBinding, Machine, Proxy, Reply, Settle};
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ClusterId, Code, Direction, Leg, Level, Name, Outcome,
-    PinnedClusters, ProxyId, Rejection, SeqRange, Side, Start, limits,
+    PinnedClusters, ProxyId, Rejection, SeqRange, Side, Start, advice, limits,
 };
 
 impl Machine {
@@ -104,7 +104,7 @@ impl Machine {
             let (way, name) = (leg.way, &leg.local);
             let message = format!("there is no channel '{name}' in this cluster to {way}");
             Rejection::new(Code::UnknownChannel, message)
-                .hint(format!("create it here first: `aqueduct channel create {name}`"))
+                .hint(format!("create it here first: {}", advice!(channel_create, name)))
         })?;
         let proxy = export_proxy(name);
         if leg.way == Direction::Import {
@@ -124,7 +124,7 @@ impl Machine {
         if let Some(Bridge { name: other, .. }) = self.standby_of(&name) {
             let message = format!("bridge '{other}' stands by for '{name}'");
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint(format!("remove that first: `aqueduct bridge rm {other}`")));
+                .hint(format!("remove that first: {}", advice!(bridge_rm, other))));
         }
         let Some(bridge) = self.bridges.remove(&name) else { return Ok(Reply::Done) };
         let proxy = export_proxy(&name);
@@ -152,7 +152,7 @@ impl Machine {
             let PinnedClusters { home, peer } = known;
             let message = format!("bridge '{}' is between clusters {home} and {peer}", bridge.name);
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("`aqueduct bridge reseed` lets it connect other clusters"));
+                .hint(concat!(advice!(bridge_reseed), " lets it connect other clusters")));
         }
         bridge.bond = bond;
         if bond.is_none() {
@@ -207,8 +207,11 @@ impl Machine {
     pub(super) fn bridge_mut(&mut self, id: BridgeId) -> Result<&mut Bridge, Rejection> {
         let found = self.bridges.values_mut().find(|bridge| bridge.id == id);
         found.map(Arc::make_mut).ok_or_else(|| {
-            Rejection::new(Code::UnknownBridge, "the bridge does not exist any more")
-                .hint("it may have been removed; `aqueduct bridge ls` lists the bridges")
+            Rejection::new(Code::UnknownBridge, "the bridge does not exist any more").hint(concat!(
+                "it may have been removed; ",
+                advice!(bridge_ls),
+                " lists the bridges"
+            ))
         })
     }
 
@@ -218,7 +221,7 @@ impl Machine {
         let Some(bridge) = self.bridge_of(proxy) else { return Ok(()) };
         let message = format!("proxy '{}' belongs to a bridge", proxy.name());
         Err(Rejection::new(Code::NotAllowed, message)
-            .hint(format!("remove the bridge: `aqueduct bridge rm {}`", bridge.name)))
+            .hint(format!("remove the bridge: {}", advice!(bridge_rm, bridge.name))))
     }
 
     /// The bridge that owns a proxy. A consumer may use such a name in a channel that the bridge

@@ -75,6 +75,7 @@ impl Machine {
             self.names.remove(channel.name());
         }
         self.best_effort.remove(&id);
+        self.forget_stack_traces(id);
         self.schedules_mut().retain(|(channel, _), _| *channel != id);
         self.proxies.retain(|_, proxy| proxy.channel() != id);
         self.spared.retain(|id, _| self.proxies.contains_key(id));

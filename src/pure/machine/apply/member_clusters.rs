@@ -10,7 +10,8 @@ use crate::machine::capacity::commonest_prefix;
 use crate::machine::federation::members::MemberExtras;
 use crate::machine::{Admin, ClusterReportRecord, Machine, Reply, ReporterId};
 use crate::types::{
-    ChannelSet, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Side, TokenDigest, limits,
+    ChannelSet, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Side, TokenDigest, advice,
+    limits,
 };
 
 impl Machine {
@@ -21,7 +22,12 @@ impl Machine {
                 Code::ClusterExists,
                 format!("there is a member cluster '{name}', or one with this token"),
             )
-            .hint("`aqueduct clusters rotate` gives it a new token, and `clusters set` other channels"));
+            .hint(concat!(
+                advice!(clusters_rotate),
+                " gives it a new token, and ",
+                advice!(clusters_set),
+                " other channels"
+            )));
         }
         self.check_token_is_unused(&member.token)?;
         if let Err(error) = Name::new(member.admin().as_str()) {
@@ -197,5 +203,5 @@ impl Machine {
 
 fn unknown_cluster(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownCluster, format!("there is no member cluster '{name}'"))
-        .hint("look at `aqueduct clusters`")
+        .hint(concat!("look at ", advice!(clusters_ls)))
 }

@@ -38,6 +38,7 @@ mod webhooks;
 
 use super::{Batch, Command, Machine, Reply};
 use crate::machine::BindImport;
+use crate::machine::LaterRightsChange;
 use crate::types::{Code, Rejection, Tenure};
 use define::ProxyRequest;
 use lanes::{Opening, OpeningUser};
@@ -281,17 +282,32 @@ impl Machine {
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
             Command::ChangeUser { name, change } => {
-                self.change_user(name, change, None, None, None)
+                self.change_user(name, change, LaterRightsChange::default())
             }
             Command::ChangeUserWithHosts { name, change, hosts } => {
-                self.change_user(name, change, Some(hosts), None, None)
+                let hosts = Some(hosts.clone());
+                self.change_user(name, change, LaterRightsChange { hosts, ..Default::default() })
             }
             Command::ChangeUserWithProxies { name, change, hosts, proxies } => {
-                self.change_user(name, change, hosts.as_ref(), Some(proxies), None)
+                let (hosts, proxies) = (hosts.clone(), Some(proxies.clone()));
+                self.change_user(
+                    name,
+                    change,
+                    LaterRightsChange { hosts, proxies, ..Default::default() },
+                )
             }
             Command::ChangeUserWithRead { name, change, hosts, proxies, read } => {
-                self.change_user(name, change, hosts.as_ref(), proxies.as_ref(), Some(read))
+                let (hosts, proxies, read) = (hosts.clone(), proxies.clone(), Some(read.clone()));
+                self.change_user(
+                    name,
+                    change,
+                    LaterRightsChange { hosts, proxies, read, append: None },
+                )
             }
+            Command::ChangeUserWithAppend { name, change, later } => {
+                self.change_user(name, change, (**later).clone())
+            }
+            Command::RecordStackTrace(trace) => self.record_stack_trace(trace),
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)
             }

@@ -5,7 +5,7 @@
 use crate::machine::{Channel, Command, Machine, Proxy};
 use crate::types::{
     BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
-    limits,
+    advice, limits,
 };
 
 impl Machine {
@@ -48,6 +48,28 @@ impl Machine {
         self.check_unprotected(origin.id(), &format!("'{name}' cannot be removed"))
     }
 
+    /// Refuses an event of a user with only the right `append`, if the channel's settings let it replace or
+    /// discard another one. Only the leader checks this, before it proposes.
+    pub fn check_append(&self, id: ChannelId, has_subject: bool) -> Result<(), Rejection> {
+        let Some(channel) = self.channel(id) else { return Ok(()) };
+        let discards = |proxy: &Proxy| proxy.service().max_events > 0 && !proxy.name().is_own();
+        let why = if has_subject && channel.replaces_subjects() {
+            "its on_same_subject lets an event replace another of its subject".into()
+        } else if has_subject && channel.keeps_last() {
+            "its keep_last lets an event replace the last value of its subject".into()
+        } else if channel.discard_limit() > 0 {
+            "it discards events at its max_queue_length".into()
+        } else if let Some(proxy) = self.proxies(id).find(|proxy| discards(proxy)) {
+            format!("its proxy '{}' discards events at its max_events_per_consumer", proxy.name())
+        } else {
+            return Ok(());
+        };
+        let name = channel.name();
+        let message = format!("the right `append` is not enough for channel '{name}': {why}");
+        Err(Rejection::new(Code::NotAllowed, message)
+            .hint("an operator can change that property; the right `publish` would do too, but it can cancel anybody's events"))
+    }
+
     /// Whether a proxy is to be deleted for inactivity. A protected one never is.
     pub fn is_proxy_expired(&self, proxy: &Proxy, now: Timestamp) -> bool {
         proxy.is_inactive(now) && self.may_expire(proxy)
@@ -70,7 +92,7 @@ impl Machine {
         };
         let name = channel.name();
         let message = format!("channel '{name}' has {key}, so {consequence}");
-        let hint = format!("if you mean it, first run `aqueduct qos set {name} {key}=false`");
+        let hint = format!("if you mean it, first run {}", advice!(unprotect, name, key));
         Err(Rejection::new(Code::NotAllowed, message).hint(hint))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::step::Answer;
 use crate::machine::{Command, Machine, QuotaAccount, Reply, reserved_name, unknown_quota};
 use crate::types::limits::QUOTAS_MAX;
-use crate::types::{ChannelId, Code, Name, QuotaResource, QuotaSpec, Rejection};
+use crate::types::{ChannelId, Code, Name, QuotaResource, QuotaSpec, Rejection, advice};
 
 impl Machine {
     pub(super) fn set_quota(&mut self, name: &Name, spec: &QuotaSpec) -> Answer {
@@ -16,7 +16,7 @@ impl Machine {
         if self.quota(name).is_none() && self.quota_specs.len() >= QUOTAS_MAX {
             let message = format!("the cluster has {QUOTAS_MAX} quotas, which is the limit");
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("remove one with `aqueduct quota rm`"));
+                .hint(concat!("remove one with ", advice!(quota_rm))));
         }
         Arc::make_mut(&mut self.quota_specs).insert(name.clone(), spec.clone());
         self.recount_quotas();

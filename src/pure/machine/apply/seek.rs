@@ -7,7 +7,7 @@ use crate::machine::proxy::Seeks;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply, SettlePart, Settled, is_of_bridge};
 use crate::types::{
-    Code, Name, Outcome, ProxyId, Rejection, SeqRange, SeqRanges, Start, Timestamp,
+    Code, Name, Outcome, ProxyId, Rejection, SeqRange, SeqRanges, Start, Timestamp, advice,
 };
 
 /// The earlier ids that a proxy remembers, to tell the holders of their tokens of the seek.
@@ -67,7 +67,7 @@ fn check_seek(
     if is_of_bridge(proxy.name()) {
         let message = format!("proxy '{}' belongs to a bridge, and cannot seek", proxy.name());
         return Err(Rejection::new(Code::NotAllowed, message)
-            .hint("`aqueduct proxy purge` skips its pending events"));
+            .hint(concat!("to go forward, run ", advice!(proxy_purge))));
     }
     if channel.admission().best_effort && start != Start::New {
         let message = format!(
@@ -75,7 +75,7 @@ fn check_seek(
             channel.name()
         );
         return Err(Rejection::new(Code::NotAllowed, message)
-            .hint("seek to `new`, or skip pending events with `aqueduct proxy purge`"));
+            .hint(concat!("seek to `new`, or run ", advice!(proxy_purge))));
     }
     start.check(channel.name(), channel.next_seq(), now)
 }

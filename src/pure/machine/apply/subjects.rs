@@ -11,7 +11,7 @@ use crate::machine::{
 };
 use crate::types::{
     ChannelId, ChannelQos, Code, Name, Outcome, ProxyId, Qos, QosKey, QosSetting, Rejection, Seq,
-    SeqRanges, Side, Timestamp,
+    SeqRanges, Side, Timestamp, advice,
 };
 
 impl Machine {
@@ -26,9 +26,10 @@ impl Machine {
         let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if !uses_subjects(channel.qos()) {
             let message = format!("channel '{}' does not record subjects", channel.name());
-            return Err(Rejection::new(Code::BadRequest, message).hint(
-                "set its on_same_subject or keep_last; `aqueduct proxy purge --filter` removes earlier events",
-            ));
+            return Err(Rejection::new(Code::BadRequest, message).hint(concat!(
+                "set its on_same_subject or keep_last; for the events that it has already, run ",
+                advice!(proxy_purge_some)
+            )));
         }
         let channel = Arc::make_mut(channel);
         let latest = channel.slots.subjects.latest(subject);

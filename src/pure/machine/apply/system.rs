@@ -7,7 +7,7 @@ use crate::machine::rejections::{reserved_name, system_is_read_only};
 use crate::machine::{Channel, Command, Machine, ProtocolLevel, Publish, Reply, Target};
 use crate::types::{
     ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting, Rejection,
-    SeqRange, SeqRanges, Side,
+    SeqRange, SeqRanges, Side, advice,
 };
 
 /// The `history_events` and `max_queue_length` that `@system` begins with. This and the next two
@@ -85,7 +85,7 @@ pub(super) fn check(command: &Command) -> Result<(), Rejection> {
     match command {
         Command::DeleteChannel { channel: SYSTEM } => {
             Err(Rejection::new(Code::NotAllowed, "the channel '@system' cannot be deleted")
-                .hint("`aqueduct qos set @system history_events=N` limits what it keeps"))
+                .hint(format!("{} limits what it keeps", advice!(limit_history_events, "@system"))))
         }
         Command::OpenLane { channel: SYSTEM, .. }
         | Command::OpenSeatedLane { channel: SYSTEM, .. }

@@ -6,10 +6,11 @@ use super::step::Answer;
 use crate::machine::capacity::commonest_prefix;
 use crate::machine::rejections::unknown_user;
 use crate::machine::{
-    Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
+    LaterRightsChange, Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX,
+    USERS_MAX,
 };
 use crate::types::{
-    ChannelSet, Code, Name, ProxySet, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+    ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, advice,
 };
 
 impl Machine {
@@ -27,7 +28,7 @@ impl Machine {
             let most = commonest_prefix(self.users().map(|user| &user.name));
             let message = format!("the cluster has {USERS_MAX} users, which is the limit{most}");
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("remove one with `aqueduct user rm`"));
+                .hint(concat!("remove one with ", advice!(user_rm))));
         }
         self.put_user(User::new(name.clone(), rights.clone(), token))
     }
@@ -36,15 +37,14 @@ impl Machine {
         &mut self,
         name: &Name,
         change: &RightsChange,
-        hosts: Option<&ChannelSet>,
-        proxies: Option<&ProxySet>,
-        read: Option<&ChannelSet>,
+        later: LaterRightsChange,
     ) -> Answer {
         let mut user = self.copy_of_user(name)?;
         user.rights = change.applied_to(&user.rights);
-        user.rights.hosts = hosts.cloned().unwrap_or(user.rights.hosts);
-        user.rights.consume_proxies = proxies.cloned().unwrap_or(user.rights.consume_proxies);
-        user.rights.read = read.cloned().unwrap_or(user.rights.read);
+        user.rights.hosts = later.hosts.unwrap_or(user.rights.hosts);
+        user.rights.consume_proxies = later.proxies.unwrap_or(user.rights.consume_proxies);
+        user.rights.read = later.read.unwrap_or(user.rights.read);
+        user.rights.append = later.append.unwrap_or(user.rights.append);
         check_rights(name, &user.rights)?;
         self.put_user(user)
     }
@@ -134,13 +134,15 @@ fn check_rights(name: &Name, rights: &Rights) -> Result<(), Rejection> {
     if rights.max_connections == Some(0) {
         let message = format!("the connection limit of user '{name}' must be at least 1");
         return Err(Rejection::new(Code::BadRequest, message)
-            .hint("to keep a user out, remove it with `aqueduct user rm`"));
+            .hint(concat!("to keep a user out, remove it with ", advice!(user_rm))));
     }
     Ok(())
 }
 
 fn user_exists(name: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("user '{name}' already exists")).hint(format!(
-        "`aqueduct user set {name}` changes its rights, and `aqueduct user rotate {name}` its token"
+        "{} changes its rights, and {} its token",
+        advice!(user_set, name),
+        advice!(user_rotate, name)
     ))
 }

@@ -11,7 +11,7 @@ use crate::machine::{
 };
 use crate::types::{
     ChannelId, Code, MemberCluster, Name, ProxyId, QosKey, RedeliveryDelays, Rejection, Side,
-    Webhook,
+    Webhook, advice,
 };
 
 impl Machine {
@@ -73,8 +73,12 @@ impl Machine {
                 largest_share("channel", channels.map(|channel| (channel.name().as_str(), 1)));
             let message =
                 format!("the cluster has {WEBHOOKS_MAX} webhooks, which is the limit{most}");
-            return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("remove one with `aqueduct proxy rm` or `aqueduct webhook clear`"));
+            return Err(Rejection::new(Code::NotAllowed, message).hint(concat!(
+                "remove one with ",
+                advice!(proxy_rm),
+                " or ",
+                advice!(webhook_clear)
+            )));
         }
         Ok(())
     }
@@ -122,5 +126,5 @@ fn check_same(
         Some(_) => return Ok(()),
     };
     Err(Rejection::new(Code::ProxyExists, format!("proxy '{proxy}' exists {difference}"))
-        .hint("`aqueduct webhook set` changes that, and keeps its pending events"))
+        .hint(concat!(advice!(webhook_set), " changes that, and keeps its pending events")))
 }

@@ -556,6 +556,11 @@ impl Channel {
         self.event_type(slot.kind).cloned().unwrap_or_default()
     }
 
+    /// The number of pending events beyond which it discards some, or 0 if it never does.
+    pub(in crate::machine) fn discard_limit(&self) -> u64 {
+        if self.admission.reject_new_events { 0 } else { self.admission.max_queue_length }
+    }
+
     /// How many of this channel's dead letters are kept.
     pub fn dead_letter_limit(&self) -> Tally {
         DeadLetters::limit(&self.qos)

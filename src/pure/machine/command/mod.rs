@@ -593,6 +593,14 @@ pub enum Command {
         channel: ChannelId,
         sequences: SeqRanges,
     },
+    /// Like `ChangeUserWithRead`, and replaces the channels that the user may append to.
+    ChangeUserWithAppend {
+        name: Name,
+        change: RightsChange,
+        later: Box<super::LaterRightsChange>,
+    },
+    /// Records the stack trace with which these events have failed at a proxy.
+    RecordStackTrace(Box<super::StackTrace>),
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -76,6 +76,7 @@ impl Command {
                 | Command::Seek { .. }
                 | Command::SetQuota { .. }
                 | Command::UpdateBridge { .. }
+                | Command::DeleteBridge { .. }
         )
     }
 }

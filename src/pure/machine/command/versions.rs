@@ -31,6 +31,7 @@ impl Command {
                 settings.iter().map(|(key, value)| key.since_with(*value)).fold(14, u16::max)
             }
             Command::Redefine(parts) => parts.0.iter().map(Command::since).fold(17, u16::max),
+            Command::AddUser { rights, .. } if !rights.append.is_empty() => 18,
             Command::AddUser { rights, .. } if !rights.read.is_empty() => 17,
             Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => 16,
             Command::ChangeUserWithProxies { .. } => 16,
@@ -95,7 +96,11 @@ impl Command {
             | Command::SealPage { .. }
             | Command::LoadPage { .. }
             | Command::ChangeUserWithRead { .. } => 17,
-            Command::BeginProtocol18 | Command::CopyRecords(_) | Command::GiveUpLost { .. } => 18,
+            Command::BeginProtocol18
+            | Command::CopyRecords(_)
+            | Command::GiveUpLost { .. }
+            | Command::ChangeUserWithAppend { .. }
+            | Command::RecordStackTrace(_) => 18,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::machine::{Command, Machine, Target};
+use crate::machine::{Command, Machine, Proxy, Target};
 use crate::types::{BridgeId, ChannelId, Direction, Name, ProxyId, Side};
 
 /// What a command changes.
@@ -41,6 +41,18 @@ impl Causes {
         subjects.iter().find_map(|subject| self.last.get(subject).copied()).unwrap_or(0)
     }
 
+    /// The step that has changed a proxy, or else its admin or its channel.
+    pub fn step_of_proxy(&self, proxy: &Proxy) -> usize {
+        let id = proxy.channel();
+        let own = Subject::Proxy(id, proxy.name().clone());
+        self.step(&[own, Subject::Admin(id, proxy.admin().clone()), Subject::Channel(id)])
+    }
+
+    /// Whether a step changes a quota or a bridge, which only those who see all channels may try.
+    pub fn has_cluster_wide_step(&self) -> bool {
+        self.last.keys().any(|subject| matches!(subject, Subject::Quota | Subject::Bridge(_)))
+    }
+
     pub fn steps_in(&self, channel: ChannelId) -> usize {
         self.counts.get(&channel).copied().unwrap_or(0)
     }
@@ -58,7 +70,8 @@ fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
             Target::Channel(id) => Some(Subject::Channel(*id)),
             Target::Admin(id, Side::Consumer, name) => Some(Subject::Admin(*id, name.clone())),
             Target::Proxy(id) => of_proxy(id),
-            Target::Admin(_, Side::Supplier, _) | Target::Lane(_) => None,
+            Target::Admin(id, Side::Supplier, _) => Some(Subject::Channel(*id)),
+            Target::Lane(id) => machine.lane(*id).map(|lane| Subject::Channel(lane.channel())),
         },
         Command::DeleteChannel { channel } => Some(Subject::Channel(*channel)),
         Command::DeleteAdmin { channel, side: Side::Consumer, name } => {
@@ -76,7 +89,8 @@ fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
         | Command::ChangeUser { name, .. }
         | Command::ChangeUserWithHosts { name, .. }
         | Command::ChangeUserWithProxies { name, .. }
-        | Command::ChangeUserWithRead { name, .. } => Some(Subject::User(name.clone())),
+        | Command::ChangeUserWithRead { name, .. }
+        | Command::ChangeUserWithAppend { name, .. } => Some(Subject::User(name.clone())),
         Command::UpdateBridge { bridge, .. } | Command::DeleteBridge { bridge } => {
             return of_bridge(machine, *bridge);
         }

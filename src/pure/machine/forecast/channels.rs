@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::causes::Subject;
+use super::protection::is_stricter_quota;
 use super::{Comparison, is_stricter};
 use crate::machine::{Channel, Machine, QuotaAccount};
-use crate::types::{ChannelId, ForecastWarning, LossKind, Outcome, QosKey};
+use crate::types::{ChannelId, ForecastWarning, LossKind, Outcome, QosKey, advice};
 
 const AT_NEW_AGE: &str = "when they reach the new age";
 
@@ -42,7 +43,7 @@ impl Comparison<'_> {
         {
             let message =
                 format!("the dead letters of channel '{}' stay in '{letters}'", old.name());
-            let hint = format!("`aqueduct channel rm {letters}` deletes them too");
+            let hint = format!("if they are to go too, run {}", advice!(channel_rm, letters));
             self.effects.forecast.warnings.push(ForecastWarning::new(message, &hint, step));
         }
     }
@@ -69,17 +70,10 @@ impl Comparison<'_> {
     /// Under a quota that pending events exceed, they leave the history as soon as they are settled.
     pub(super) fn exceeded_quotas(&mut self) {
         let (before, after) = (self.before, self.after);
-        let is_stricter = |quota: &&QuotaAccount| {
-            before.quota(&quota.name).is_none_or(|old| {
-                !old.channels.includes(&quota.spec.channels)
-                    || old
-                        .max_bytes
-                        .is_none_or(|old| quota.spec.max_bytes.is_some_and(|new| new < old))
-            })
-        };
+        let is_stricter = |quota: &&QuotaAccount| is_stricter_quota(before, quota);
         let exceeded = || after.quota_accounts().iter().filter(|quota| quota.is_exceeded());
         let limited: BTreeSet<ChannelId> = exceeded().flat_map(QuotaAccount::channels).collect();
-        // A change that settles events early makes them leave it early.
+        // An event that a change settles, as a new filter does, then leaves the history at once.
         let mut steps: BTreeMap<ChannelId, usize> = (self.effects.at_risk.iter())
             .filter_map(|(proxy, _, step)| Some((after.proxy(*proxy)?.channel(), *step)))
             .filter(|(channel, _)| limited.contains(channel))
@@ -171,7 +165,7 @@ fn excess_pending(channel: &Channel) -> u64 {
     let pending = channel.pending();
     if channel.is_system() && pending.bytes > limits.max_queue_bytes {
         pending.events
-    } else if limits.reject_new_events || limits.max_queue_length == 0 {
+    } else if channel.discard_limit() == 0 {
         0
     } else {
         pending.events.saturating_sub(limits.max_queue_length)

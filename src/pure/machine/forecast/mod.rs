@@ -7,10 +7,12 @@
 //! | `channels` | history, last values and dead letters, which the machine deletes itself |
 //! | `proxies` | pending events. The dispatcher drops most of them later, so those figures are bounds |
 //! | `routes` | imports, and what depends on the rights of users |
+//! | `protection` | limits and protections, for what `loss_protection` refuses |
 //! | `causes` | nothing: it knows which change to blame |
 
 mod causes;
 mod channels;
+mod protection;
 mod proxies;
 mod routes;
 
@@ -20,8 +22,8 @@ use std::sync::Arc;
 use self::causes::{Causes, Subject};
 use super::{Channel, Command, Machine, Reply, Target};
 use crate::types::{
-    ChannelId, Code, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name, Outcome, ProxyId,
-    Rejection, Start, Timestamp, limits,
+    ChannelId, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name, Outcome, ProxyId,
+    Rejection, SeqRanges, Start, Timestamp,
 };
 
 /// What the changes of a [`Trial`] do. Each `usize` is the step that causes it.
@@ -99,6 +101,28 @@ impl Trial {
         Ok(())
     }
 
+    /// Adds what a purge skips. Its filter is not evaluated, so with one that is a bound.
+    pub fn purge(&mut self, step: usize, id: ProxyId, has_filter: bool) -> Result<(), Rejection> {
+        self.after.check_protection(&Command::Purge { proxy: id, sequences: SeqRanges::new() })?;
+        let in_memory = self.transient.as_ref().filter(|machine| machine.proxy(id).is_some());
+        let machine = in_memory.unwrap_or(&self.after);
+        if let Some(proxy) = machine.proxy(id)
+            && let Some(channel) = machine.channel(proxy.channel())
+            && let events @ 1.. = machine.pending(proxy)
+        {
+            let place = (channel.name(), Some(proxy.name()));
+            let loss = ExpectedLoss::of_events(
+                LossKind::Pending,
+                place,
+                (events, events),
+                !has_filter,
+                step,
+            );
+            self.effects.forecast.losses.push(loss);
+        }
+        Ok(())
+    }
+
     /// Warns if events that `start` asks for are no longer retained.
     pub fn check_start(&mut self, step: usize, id: ChannelId, start: Start, reader: &str) {
         let in_memory = self.transient.as_ref().filter(|machine| machine.channel(id).is_some());
@@ -132,40 +156,11 @@ impl Trial {
             later.trim_to_quotas();
             Comparison { before: earlier, after: &later, causes, effects }.channels(|_| true);
         }
+        let lifted = self.lifted_protections();
+        self.effects.forecast.losses.extend(lifted);
         self.effects.forecast.losses.sort_by_key(|loss| loss.step);
         self.effects.forecast.refusal = self.refusal_of_protection();
         self.effects
-    }
-
-    fn refusal_of_protection(&self) -> Option<(usize, Rejection)> {
-        let refusal = |channel: &Channel, step: usize, why: &str| {
-            let name = channel.name();
-            let message = format!("channel '{name}' has loss_protection, and {why}");
-            let hint = format!(
-                "if you mean it, first run `aqueduct qos set {name} loss_protection=false`"
-            );
-            Some((step, Rejection::new(Code::NotAllowed, message).hint(hint)))
-        };
-        for (id, (step, is_alone)) in &self.unprotected {
-            if !is_alone || self.causes.steps_in(*id) > 1 {
-                let why = "turning that off takes a request of its own";
-                return refusal(self.before.channel(*id)?, *step, why);
-            }
-        }
-        self.effects.forecast.losses.iter().find_map(|loss| {
-            let name =
-                loss.channel.as_ref().filter(|_| loss.events.is_some_and(|events| events > 0))?;
-            let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
-            let names = [Some(name.clone()), origin.map(|origin| Name::made(origin.into()))];
-            let mut channels =
-                names.iter().flatten().filter_map(|name| self.before.channel_by_name(name));
-            let channel = channels.find(|channel| channel.has_loss_protection())?;
-            // Without the protection, idle proxies expire again.
-            if self.unprotected.get(&channel.id()).is_some_and(|(step, _)| *step == loss.step) {
-                return None;
-            }
-            refusal(channel, loss.step, &loss.message)
-        })
     }
 }
 

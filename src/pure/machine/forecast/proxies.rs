@@ -1,10 +1,10 @@
 //! The pending events that proxies lose, from their effective settings before and after.
 
-use super::causes::Subject;
 use super::{Comparison, is_stricter};
-use crate::machine::{Channel, Machine, Proxy};
+use crate::machine::{Channel, Machine, Proxy, is_of_bridge};
 use crate::types::{
-    EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, Seq, Timestamp,
+    EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, Seq, Subscription,
+    Timestamp, advice,
 };
 
 /// The most proxies of one channel that a forecast names. The losses of the others are added up.
@@ -12,10 +12,10 @@ const NAMED_MAX: usize = 16;
 
 /// A proxy with its machine and its channel.
 #[derive(Clone, Copy)]
-struct Consumer<'a> {
-    machine: &'a Machine,
-    channel: &'a Channel,
-    proxy: &'a Proxy,
+pub(super) struct Consumer<'a> {
+    pub machine: &'a Machine,
+    pub channel: &'a Channel,
+    pub proxy: &'a Proxy,
 }
 
 impl Comparison<'_> {
@@ -23,7 +23,7 @@ impl Comparison<'_> {
         let (before, after) = (self.before, self.after);
         let mut losses = Vec::new();
         for proxy in before.proxies(old.id()) {
-            let step = self.step_of_proxy(proxy);
+            let step = self.causes.step_of_proxy(proxy);
             let was = Consumer { machine: before, channel: old, proxy };
             let pending = was.pending();
             let successor = new.proxy(proxy.name()).and_then(|id| after.proxy(id));
@@ -60,6 +60,7 @@ impl Comparison<'_> {
                 let skipped = was.pending_before(successor.floor());
                 add((skipped, pending), true);
                 self.count_dropped(step, skipped);
+                self.warn_of_repeats(is, is.pending().saturating_sub(pending - skipped), step);
                 self.warn_of_expiry(is, step);
             }
             risks.retain(|(_, events)| *events > 0);
@@ -73,19 +74,13 @@ impl Comparison<'_> {
 
         for proxy in after.proxies(new.id()).filter(|proxy| old.proxy(proxy.name()).is_none()) {
             let is = Consumer { machine: after, channel: new, proxy };
-            let step = self.step_of_proxy(proxy);
+            let step = self.causes.step_of_proxy(proxy);
             self.warn_of_expiry(is, step);
             if is.excess() > 0 {
                 let why = format!("max_events_per_consumer discards {} of them", is.excess());
                 self.warn(is, &why, step);
             }
         }
-    }
-
-    fn step_of_proxy(&self, proxy: &Proxy) -> usize {
-        let id = proxy.channel();
-        let own = Subject::Proxy(id, proxy.name().clone());
-        self.causes.step(&[own, Subject::Admin(id, proxy.admin().clone()), Subject::Channel(id)])
     }
 
     fn add_at_most(&mut self, channel: &Channel, mut losses: Vec<ExpectedLoss>) {
@@ -98,6 +93,18 @@ impl Comparison<'_> {
             if let Some(loss) = self.effects.forecast.losses.last_mut() {
                 loss.message.push_str(", for further proxies");
             }
+        }
+    }
+
+    fn warn_of_repeats(&mut self, is: Consumer, events: u64, step: usize) {
+        if events > 0 {
+            let message = format!(
+                "this adds {events} earlier events to those pending for proxy '{}' of channel '{}': jobs \
+                 among them that were finished, cancelled or purged run again",
+                is.proxy.name(),
+                is.channel.name()
+            );
+            self.effects.forecast.warnings.push(ForecastWarning::new(message, "", step));
         }
     }
 
@@ -121,7 +128,8 @@ impl Comparison<'_> {
             is.channel.name(),
             is.pending()
         );
-        let hint = "`aqueduct qos get` shows what the proxy inherits";
+        let list = advice!(qos_get, is.channel.name(), is.proxy.name());
+        let hint = &format!("{list} shows what the proxy inherits");
         self.effects.forecast.warnings.push(ForecastWarning::new(message, hint, step));
     }
 }
@@ -183,6 +191,27 @@ impl Consumer<'_> {
         ]
     }
 
+    /// A setting that lets it lose events which `was` would get, in words.
+    pub fn stricter_limit(self, was: Consumer) -> Option<&'static str> {
+        let (old, new) = (was.proxy.service(), self.proxy.service());
+        let (had, has) = (&was.proxy.selection.interest, &self.proxy.selection.interest);
+        let changes = [
+            ("a stricter timeout", is_stricter(old.timeout_ms, new.timeout_ms)),
+            ("a stricter max_events_per_consumer", is_stricter(old.max_events, new.max_events)),
+            ("stop_time_supported", new.stop_time_supported && !old.stop_time_supported),
+            // The proxy of an import gets its filter on addresses only after it is created.
+            (
+                "another filter or on_filter_error",
+                self.filters_more(was) && !is_of_bridge(self.proxy.name()),
+            ),
+            (
+                "fewer types",
+                has_fewer_types(&had.own, &has.own) || has_fewer_types(&had.admin, &has.admin),
+            ),
+        ];
+        changes.into_iter().find(|(_, is_stricter)| *is_stricter).map(|(words, _)| words)
+    }
+
     fn filters_more(self, was: Consumer) -> bool {
         let (old, new) = (&was.proxy.selection, &self.proxy.selection);
         let filters = [new.interest.own.filter(), new.interest.admin.filter()];
@@ -211,4 +240,10 @@ impl Consumer<'_> {
         }
         unwanted + if is_unwanted(&EventType::default()) { untyped } else { 0 }
     }
+}
+
+/// Whether `new` covers fewer types than `old`. Without patterns, every type matches.
+pub(super) fn has_fewer_types(old: &Subscription, new: &Subscription) -> bool {
+    let is_kept = |pattern| new.iter().any(|kept| kept.covers(pattern));
+    new.has_patterns() && !(old.has_patterns() && old.iter().all(is_kept))
 }

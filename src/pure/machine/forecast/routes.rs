@@ -1,9 +1,10 @@
 //! What changes of bridges and of users do to the ways that events take.
 
 use super::causes::Subject;
+use super::proxies::has_fewer_types;
 use super::{Comparison, is_stricter};
 use crate::machine::{Bridge, Channel, Proxy};
-use crate::types::{Direction, ExpectedLoss, Leg, LossKind, Name, QosKey, Right, Rights};
+use crate::types::{Direction, ExpectedLoss, Leg, LossKind, Name, QosKey, Right, Rights, advice};
 
 impl Comparison<'_> {
     /// The events of an import wait at the other cluster, so their number is not known here.
@@ -42,8 +43,9 @@ impl Comparison<'_> {
                 {
                     let proxy = proxy.name();
                     let message = format!(
-                        "this blocks the webhook of proxy '{proxy}' of channel '{channel}', which user \
-                         '{name}' owns, until `aqueduct webhook set {channel} {proxy}` gives it a new owner"
+                        "this blocks the webhook of proxy '{proxy}' of channel '{channel}', \
+                         which user '{name}' owns, until {} gives it a new owner",
+                        advice!(webhook_set, channel, proxy)
                     );
                     self.describe(LossKind::Webhook, channel, proxy, message, step);
                 }
@@ -101,10 +103,8 @@ fn takes_less(old: &Bridge, new: &Bridge, leg: &Leg) -> bool {
     let is_same = |other: &&Leg| other.way == leg.way && other.remote == leg.remote;
     let Some(Leg { types, .. }) = new.spec().legs.iter().find(is_same) else { return true };
     let limit = |bridge: &Bridge, key: QosKey| key.resolve(&[&bridge.spec().qos]).unsigned_abs();
-    let keeps_patterns = leg.types.has_patterns()
-        && leg.types.iter().all(|pattern| types.iter().any(|kept| kept == pattern));
     (types.filter().is_some() && types.filter() != leg.types.filter())
-        || (types.has_patterns() && !keeps_patterns)
+        || has_fewer_types(&leg.types, types)
         || [QosKey::TIMEOUT, QosKey::MAX_EVENTS_PER_CONSUMER, QosKey::INACTIVITY_EXPIRY]
             .into_iter()
             .any(|key| is_stricter(limit(old, key), limit(new, key)))

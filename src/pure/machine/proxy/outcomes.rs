@@ -22,6 +22,9 @@ const FILTERED_WINDOW: u64 = if cfg!(test) { 6 } else { 65_536 };
 /// The most runs of expired, discarded, dead-lettered and skipped events in one record.
 const RARE_RUNS_MAX: usize = if cfg!(test) { 4 } else { 1024 };
 
+/// The most runs of other outcomes that one list of acked events passes over.
+const PASSED_MAX: usize = 4096;
+
 /// What is known about the outcome of a settled event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordedOutcome {
@@ -98,9 +101,9 @@ impl Runs {
         self.runs.push_back((range, outcome));
     }
 
-    fn get(&self, seq: Seq) -> Option<Outcome> {
+    fn around(&self, seq: Seq) -> Option<(SeqRange, Outcome)> {
         let at = self.runs.partition_point(|(range, _)| range.last < seq);
-        self.runs.get(at).filter(|(range, _)| range.first <= seq).map(|(_, outcome)| *outcome)
+        self.runs.get(at).filter(|(range, _)| range.first <= seq).copied()
     }
 
     fn count(&self, outcome: Outcome) -> u64 {
@@ -127,10 +130,18 @@ impl OutcomeRecord {
         }
     }
 
+    /// The first event of the recorded run that has `last`.
+    pub fn run_upto(&self, last: Seq) -> Option<Seq> {
+        self.rare
+            .around(last)
+            .map(|(run, _)| run.first)
+            .or_else(|| self.filtered.events.run_upto(last))
+    }
+
     /// The outcome of an event below the floor. `counts` are those of all events below the floor.
     fn outcome(&self, seq: Seq, counts: &Counts) -> RecordedOutcome {
         let filtered = self.filtered.events.contains(seq).then_some(Outcome::Filtered);
-        if let Some(outcome) = filtered.or_else(|| self.rare.get(seq)) {
+        if let Some(outcome) = filtered.or_else(|| Some(self.rare.around(seq)?.1)) {
             return RecordedOutcome::Known(outcome);
         }
         let is_possible = |outcome: &Outcome| {
@@ -172,6 +183,25 @@ impl Machine {
             Some((_, Some(outcome))) => RecordedOutcome::Known(outcome),
             _ => settled.record.outcome(seq, &settled.counts_below_floor()),
         }
+    }
+
+    /// Up to `max` acked events from `upto` downwards, and where more may follow. It ends where the record does.
+    pub fn acked_upto(&self, proxy: &Proxy, upto: Seq, max: usize) -> (Vec<Seq>, Option<Seq>) {
+        let settled = &proxy.settled;
+        let before =
+            |upto| settled.last_settled(upto).filter(|seq| *seq >= proxy.start_seq().max(1));
+        let mut acked = Vec::new();
+        let mut next = before(upto);
+        for _ in 0..max + PASSED_MAX {
+            let Some(seq) = next.filter(|_| acked.len() < max) else { break };
+            match self.recorded_outcome(proxy, seq) {
+                RecordedOutcome::Known(Outcome::Acked) => acked.push(seq),
+                RecordedOutcome::Known(_) => {}
+                _ => return (acked, None),
+            }
+            next = before(settled.unacked_run_upto(seq).unwrap_or(seq).saturating_sub(1));
+        }
+        (acked, next)
     }
 }
 

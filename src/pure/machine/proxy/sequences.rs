@@ -70,6 +70,11 @@ impl SeqSet {
         })
     }
 
+    /// The last member at or before `upto`.
+    pub fn last_upto(&self, upto: Seq) -> Option<Seq> {
+        self.0.select(self.0.rank(upto).checked_sub(1)?)
+    }
+
     /// Whether every member is in `other`.
     pub fn is_subset(&self, other: &SeqSet) -> bool {
         self.0.is_subset(&other.0)

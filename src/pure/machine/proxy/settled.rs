@@ -105,6 +105,17 @@ impl Settled {
         seq.filter(|seq| *seq >= self.floor)
     }
 
+    /// The last settled event at or before `upto`.
+    pub fn last_settled(&self, upto: Seq) -> Option<Seq> {
+        self.above.last_upto(upto).or_else(|| Some(upto.min(self.floor.checked_sub(1)?)))
+    }
+
+    /// The first of the consecutive events up to `last` that are known to share an outcome other than `acked`.
+    pub fn unacked_run_upto(&self, last: Seq) -> Option<Seq> {
+        let above = self.others.values().find_map(|set| set.run_upto(last));
+        above.or_else(|| self.record.run_upto(last))
+    }
+
     /// The unsettled ranges in `first..=last`, ascending.
     pub fn unsettled(&self, first: Seq, last: Seq) -> impl Iterator<Item = SeqRange> + '_ {
         let mut from = Some(first);

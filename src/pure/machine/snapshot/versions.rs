@@ -247,11 +247,19 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &PageSection::of(machine)),
         read: |machine, rest| take::<PageSection>(rest)?.restore(machine),
     },
-    // Protocol 18: whether the level is 18, lost events, and which pages store provenances.
+    // Protocol 18: whether the level is 18, lost events, and which pages store provenances. From here on,
+    // users may have the right `append`.
     Section {
         version: 35,
         is_needed: |machine| machine.level >= ProtocolLevel::V18,
         write: |machine, out| put(out, &LossSection::of(machine)),
         read: |machine, rest| take::<LossSection>(rest)?.restore(machine),
+    },
+    // The stack traces of failed jobs.
+    Section {
+        version: 36,
+        is_needed: |machine| !machine.stack_traces.is_empty(),
+        write: |machine, out| put(out, &*machine.stack_traces),
+        read: |machine, rest| take(rest).map(|read| machine.stack_traces = Arc::new(read)),
     },
 ];

@@ -27,6 +27,7 @@ mod redefine;
 mod restored;
 mod scattered;
 mod scripts;
+mod stack_traces;
 mod stored;
 pub mod subjects;
 mod system;

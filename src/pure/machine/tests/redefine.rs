@@ -9,8 +9,8 @@ use crate::machine::{
     Batch, Command, Machine, Redefinition, Reply, RightsChange, Settle, SettlePart, Target, Trial,
 };
 use crate::types::{
-    ChannelId, Code, Name, Outcome, ProxyId, Qos, QosKey, QuotaSpec, Right, Rights, SeqRange,
-    SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest,
+    ChannelId, Code, LossKind, Name, Outcome, ProxyId, Qos, QosKey, QuotaSpec, Right, Rights,
+    SeqRange, SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest,
 };
 
 fn name(text: &str) -> Name {
@@ -84,7 +84,7 @@ fn loss_protection_refuses_losses_and_is_turned_off_only_by_itself() {
     };
     let off = set(QosKey::LOSS_PROTECTION, 0);
     let harmless = set(QosKey::ACK_WAIT, 5);
-    assert_eq!(refusal(&[harmless.clone(), set(QosKey::HISTORY_EVENTS, 10)]), None);
+    assert_eq!(refusal(&[harmless.clone(), set(QosKey::HISTORY_EVENTS, 20_000)]), None);
     assert_eq!(refusal(&[set(QosKey::HISTORY_EVENTS, 9)]), Some(0));
     assert_eq!(refusal(&[set(QosKey::HISTORY_AGE, 840_000)]), Some(0));
     assert_eq!(refusal(&[set(QosKey::MAX_EVENTS_PER_CONSUMER, 9)]), Some(0));
@@ -92,6 +92,51 @@ fn loss_protection_refuses_losses_and_is_turned_off_only_by_itself() {
     assert_eq!(refusal(std::slice::from_ref(&off)), None);
     assert_eq!(refusal(&[off.clone(), harmless]), Some(0));
     assert_eq!(refusal(&[off, Command::DeleteChannel { channel: CHANNEL }]), Some(0));
+}
+
+#[test]
+fn loss_protection_refuses_stricter_limits_that_no_event_has_reached() {
+    let world = world_with(&[
+        (QosKey::LOSS_PROTECTION, 1),
+        (QosKey::RETENTION, 600_000),
+        (QosKey::KEEP_LAST, 1),
+    ]);
+    let forecast = |commands: &[Command]| {
+        let mut trial = Trial::new(world.machine.clone(), None, Timestamp(0));
+        commands.iter().enumerate().for_each(|(step, command)| trial.apply(step, command).unwrap());
+        trial.finish().forecast
+    };
+    let target = || Target::Proxy(PROXY);
+    let at_proxy =
+        |key, value| Command::ChangeQos { target: target(), settings: vec![(key, Some(value))] };
+    let discarding = [set(QosKey::MAX_QUEUE_LENGTH, 9), set(QosKey::REJECT_NEW_EVENTS, 0)];
+    let only_orders = vec!["order".parse().unwrap()];
+    for (command, named) in [
+        (set(QosKey::RETENTION, 0), "retention"),
+        (set(QosKey::RETENTION, 599_000), "retention"),
+        (set(QosKey::HISTORY_BYTES, 1 << 40), "history_bytes"),
+        (set(QosKey::KEEP_LAST, 0), "keep_last"),
+        (set(QosKey::KEEP_LAST_AGE, 1 << 30), "keep_last_age"),
+        (set(QosKey::MAX_DEAD_LETTERS, 5), "max_dead_letters"),
+        (set(QosKey::ON_SAME_SUBJECT, 2), "on_same_subject"),
+        (set(QosKey::TIMEOUT, 1 << 30), "timeout"),
+        (at_proxy(QosKey::MAX_EVENTS_PER_CONSUMER, 1 << 30), "max_events_per_consumer"),
+        (Command::SetFilter { target: target(), filter: Some("n = 1".into()) }, "filter"),
+        (Command::Subscribe { target: target(), add: only_orders, remove: Vec::new() }, "types"),
+        (limit_bytes("q", "c", 1 << 40), "quota 'q'"),
+    ] {
+        let refusal = forecast(&[command]).refusal.map(|(_, why)| why.message).unwrap_or_default();
+        assert!(refusal.contains(named), "{named}: {refusal}");
+    }
+    assert!(forecast(&discarding).refusal.unwrap().1.message.contains("max_queue_length"));
+    let harmless = [
+        set(QosKey::RETENTION, 700_000),
+        set(QosKey::MAX_QUEUE_LENGTH, 9),
+        at_proxy(QosKey::MAX_DELIVERIES, 1),
+    ];
+    assert_eq!(forecast(&harmless), Default::default());
+    let lifted = forecast(&[set(QosKey::LOSS_PROTECTION, 0)]);
+    assert_eq!((lifted.losses[0].kind, lifted.refusal), (LossKind::Protection, None));
 }
 
 #[test]

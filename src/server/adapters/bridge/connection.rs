@@ -24,7 +24,7 @@ use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::{
     BridgeId, ClusterId, Code, Direction, Leg, PinnedClusters, Rejection, Start, Subscription,
-    Timestamp, TokenDigest, limits,
+    Timestamp, TokenDigest, advice, limits,
 };
 use aqueduct_client::unstable::KnownMembers;
 
@@ -301,11 +301,11 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             self.status.ledger(&leg.remote, ledger);
             if let Some(other) = at_peer.other_importer {
                 let message = format!(
-                    "cluster {other} has imported '{}' through the same proxy, and the events that it \
-                     took are missing here; one cluster is a copy of the other: run `aqueduct bridge \
-                     pause {}` in the copy",
+                    "cluster {other} has imported '{}' through the same proxy, and the events \
+                     that it took are missing here; one cluster is a copy of the other: run {} \
+                     in the copy",
                     leg.remote,
-                    self.bridge.name()
+                    advice!(bridge_pause, self.bridge.name())
                 );
                 self.status.shared_proxy(&key_of(leg), message);
             }
@@ -457,5 +457,8 @@ fn key_of(leg: &Leg) -> LegKey {
     (leg.way, leg.source().clone())
 }
 
-const RESEED_HINT: &str = "it is unknown which of the forwarded events that cluster has; \
-    run `aqueduct bridge reseed` to start over with it";
+const RESEED_HINT: &str = concat!(
+    "it is unknown which of the forwarded events that cluster has; run ",
+    advice!(bridge_reseed),
+    " to start over with it"
+);

@@ -30,7 +30,7 @@ use crate::core::delivery::Cluster;
 use crate::core::session::Suppliers;
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
-use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp};
+use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp, advice};
 use crate::wire::DATED_SINCE;
 
 /// The credit, in events, for a source in this cluster. It is small because it is renewed in
@@ -407,9 +407,12 @@ impl<C: Cluster> LegTask<C> {
         });
         if !too_far.is_empty() {
             let reason = match transform.hops_max {
-                1 => "it is another cluster's, and this member lacks the right to relay: run \
-                      `aqueduct clusters set NAME --relay` at the peer, and replay it"
-                    .into(),
+                1 => concat!(
+                    "it is another cluster's, and this member lacks the right to relay: run ",
+                    advice!(clusters_relay),
+                    " at the peer, and replay it"
+                )
+                .into(),
                 max => format!("it has been in {max} clusters, which is the limit"),
             };
             self.status.fail(format!("an event became a dead letter: {reason}"));

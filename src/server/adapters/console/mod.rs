@@ -15,6 +15,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::types::unstable::ADVICE;
+
 /// The name and content of each file, as `build.rs` lists them.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console_files.rs"));
 
@@ -44,7 +46,16 @@ const MEDIA_TYPES: &[(&str, &str)] = &[
 
 static ASSETS: LazyLock<BTreeMap<String, Asset>> = LazyLock::new(|| {
     let path = |name| if name == "index.html" { "/".into() } else { format!("/console/{name}") };
-    FILES.iter().filter_map(|&(name, bytes)| Some((path(name), Asset::new(name, bytes)?))).collect()
+    let files = FILES.iter().copied().chain([(ADVICE_FILE, ADVICE_SCRIPT.as_bytes())]);
+    files.filter_map(|(name, bytes)| Some((path(name), Asset::new(name, bytes)?))).collect()
+});
+
+/// The one file that is not in `assets`. It gives the pages the commands that they may advise.
+const ADVICE_FILE: &str = "lib/advice.js";
+static ADVICE_SCRIPT: LazyLock<String> = LazyLock::new(|| {
+    let texts =
+        serde_json::Value::from_iter(ADVICE.iter().map(|advice| (advice.name, advice.text)));
+    format!("export const advice = {texts};\n")
 });
 
 /// One file of the console.

@@ -27,7 +27,7 @@ async fn every_file_of_the_folder_is_served() {
         assert_eq!(head.headers["content-security-policy"], POLICY, "{path}");
         assert!(body.collect().await.unwrap().to_bytes() == std::fs::read(file).unwrap(), "{path}");
     }
-    assert_eq!(ASSETS.len(), files.len());
+    assert_eq!(ASSETS.len(), files.len() + [ADVICE_FILE].len());
 }
 
 #[test]

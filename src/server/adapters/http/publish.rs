@@ -132,7 +132,7 @@ async fn publish_as(
     channel: Name,
     request: Request,
 ) -> Result<Response, ApiError> {
-    caller.require(Need::Data(Right::Publish, &channel)).await?;
+    caller.require(Need::Data(Right::Append, &channel)).await?;
     let (head, body) = request.into_parts();
     let mode = mode.map_or_else(|| Mode::of(&head.headers), Ok)?;
     let event_bytes_max = caller.api().options().event_bytes_max;

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, ready};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -20,14 +20,16 @@ use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, limits};
 use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
-use crate::types::limits::NACK_DELAY_MS_MAX;
-use crate::types::{Code, Name, ProxyId, Rejection};
+use crate::types::limits::{NACK_DELAY_MS_MAX, STACK_TRACE_BYTES_MAX};
+use crate::types::{Code, Name, ProxyId, Rejection, Seq};
 use crate::wire::Nack;
 
 /// Tokens per request. A request with more is refused with 400.
 pub const TOKENS_MAX: usize = 10_000;
 /// The earlier proxy ids per request about which the leader is asked. Each costs a round trip.
 const SEEKS_MAX: usize = 16;
+/// The longest that an answer waits for its stack trace to be recorded.
+const STACK_TRACE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(settle))
@@ -66,6 +68,9 @@ pub(super) struct SettleRequest {
     lease_ms: Option<u64>,
     /// Why the events in `nack` and `give_up` have failed. It is cut at 512 bytes.
     reason: Option<String>,
+    /// Where in the program they have failed. It is cut at 4,096 bytes. It can outlast its events, so it
+    /// should quote none of their data.
+    stack_trace: Option<String>,
     /// The worker's name, as in its pull. A new leader learns from it who holds the events in `touch`.
     pub consumer: Option<Name>,
 }
@@ -151,6 +156,7 @@ pub(super) struct Settlement<'a> {
     unsent: Verdicts,
     sent: Option<BoxFuture<'static, Result<Verdicts, ApiError>>>,
     deadline: Instant,
+    stack_trace: Option<String>,
     warnings: Warnings,
 }
 
@@ -170,8 +176,9 @@ impl<'a> Settlement<'a> {
         caller: &'a Caller,
         channel: &'a Name,
         proxy: &'a Name,
-        request: SettleRequest,
+        mut request: SettleRequest,
     ) -> Result<Settlement<'a>, ApiError> {
+        let stack_trace = request.stack_trace.take().filter(|text| !text.is_empty());
         let lease = request.lease()?;
         let mut warnings = request.unused_options();
         let wants_back_off = request.back_off == Some(true);
@@ -207,6 +214,7 @@ impl<'a> Settlement<'a> {
             unsent,
             sent: None,
             deadline,
+            stack_trace,
             warnings,
         })
     }
@@ -244,6 +252,13 @@ impl<'a> Settlement<'a> {
             let pool = self.caller.account().state::<Pool>();
             pool.touched(self.channel, self.proxy, fencing, lease.unwrap_or(self.ack_wait));
         }
+        if let Some(text) = self.stack_trace {
+            // A worker with a short lease soon repeats a request that has no answer.
+            let wait = STACK_TRACE_WAIT.min(self.ack_wait / 16).max(STACK_TRACE_WAIT / 4);
+            let recorded =
+                record_stack_trace(self.caller, (self.channel, self.proxy), &lists, text);
+            let _may_be_late = timeout(wait, Box::pin(recorded)).await;
+        }
         let results = lists.into_iter().flat_map(List::into_results).collect();
         Ok(Settled { results, warnings: self.warnings })
     }
@@ -262,6 +277,21 @@ impl Verdicts {
             return Err(ApiError::unknown(message).hint("send it again"));
         }
         Ok(self)
+    }
+}
+
+/// The failures count without their trace too, so an error here is not the worker's concern.
+async fn record_stack_trace(
+    caller: &Caller,
+    (channel, proxy): (&Name, &Name),
+    lists: &[List],
+    mut text: String,
+) {
+    let failed = lists.iter().filter(|list| matches!(list.action, Action::Nack | Action::GiveUp));
+    let seqs: Vec<Seq> = failed.flat_map(List::valid).map(|token| token.seq).collect();
+    text.truncate(text.floor_char_boundary(STACK_TRACE_BYTES_MAX));
+    if !seqs.is_empty() {
+        let _may_fail = caller.admin().record_stack_trace(channel, proxy, seqs, text).await;
     }
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::{Principal, unknown_user};
 use crate::core::machine::{is_reserved_for_others, largest_share};
 use crate::support::env::{Watch, WatchSender, watch};
-use crate::types::{Code, Name, NodeId, Rejection, TokenDigest, limits};
+use crate::types::{Code, Name, NodeId, Rejection, TokenDigest, advice, limits};
 
 /// An authenticated client.
 #[derive(Debug, Clone)]
@@ -121,8 +121,10 @@ impl Registry {
             return Ok(());
         };
         let most = self.largest_share(entry.kind);
-        Err(Rejection::new(Code::Overloaded, format!("{message}{most}"))
-            .hint("reuse connections; an operator can list them with `aqueduct connections ls`"))
+        Err(Rejection::new(Code::Overloaded, format!("{message}{most}")).hint(concat!(
+            "reuse connections; an operator can list them with ",
+            advice!(connections_ls)
+        )))
     }
 }
 

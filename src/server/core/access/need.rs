@@ -16,7 +16,8 @@ const CONSUME_OR_MANAGE: &[Right] = &[Right::Consume, Right::Manage];
 pub enum Need<'a> {
     /// None: it concerns only what the connection has opened, or where the cluster takes clients.
     Nothing,
-    /// This right on a channel, on a data connection. `consume` also meets a need for `read`.
+    /// This right on a channel, on a data connection. `consume` also meets a need for `read`, and `publish`
+    /// one for `append`.
     Data(Right, &'a Name),
     /// The same, for a lane, proxy or event of a bridge. A user also needs `manage`.
     Bridge(Right, &'a Name),
@@ -63,7 +64,7 @@ impl<'a> Need<'a> {
                     || matches!(&open.target, LaneTarget::Named(name) if is_bridge(name, Some(name)));
                 match is_reserved {
                     true => Need::Bridge(Right::Publish, &open.channel),
-                    false => Need::Data(Right::Publish, &open.channel),
+                    false => Need::Data(Right::Append, &open.channel),
                 }
             }
             ClientMessage::Attach(attach) => match &attach.target {

@@ -8,7 +8,7 @@ use super::need::dead_letter_route;
 use crate::core::machine::Machine;
 use crate::types::{
     Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, UserRole,
-    limits,
+    advice, limits,
 };
 use crate::wire::admin::AdminServiceRequest;
 
@@ -86,12 +86,23 @@ impl Principal {
         self.decide(Need::of_request(request))?;
         match request {
             AdminServiceRequest::Forecast { requests } => {
-                requests.iter().try_for_each(|part| self.decide(Need::to_forecast(part)))?;
+                for part in requests {
+                    self.decide(Need::to_forecast(part))?;
+                    // Otherwise the answer would say whether that channel exists.
+                    if let Some((_, target)) = dead_letter_route(part) {
+                        self.decide(Need::View(&target))?;
+                    }
+                }
             }
             AdminServiceRequest::Redefine { requests, .. } => {
                 requests.iter().try_for_each(|part| self.decide_request(part))?;
             }
             _ => {}
+        }
+        if let AdminServiceRequest::ValidateQos { target, wish } = request {
+            let change = AdminServiceRequest::SetQos { target: target.clone(), wish: wish.clone() };
+            return dead_letter_route(&change)
+                .map_or(Ok(()), |(_, to)| self.decide(Need::View(&to)));
         }
         let Some((source, target)) = dead_letter_route(request) else { return Ok(()) };
         let decided = self.decide(source);
@@ -160,6 +171,15 @@ impl Principal {
             Need::Data(Right::Read, channel) => {
                 self.lacks_read(lacks_right(&[Right::Consume], channel), channel)
             }
+            Need::Data(Right::Append, channel) => {
+                let mut refusal = lacks_right(&[Right::Publish], channel);
+                if matches!(self, Principal::User(_)) {
+                    refusal.hint.push_str(&format!(
+                        "; `--append {channel}` is enough to add events, and cannot cancel any"
+                    ));
+                }
+                refusal
+            }
             Need::Data(right, channel) | Need::Bridge(right, channel) => {
                 lacks_right(&[right], channel)
             }
@@ -224,12 +244,15 @@ impl Principal {
     /// A refusal whose hint is the command that grants what is missing.
     fn not_allowed(&self, message: String, flag: &str) -> Rejection {
         let hint = match self {
-            Principal::Cluster(_) => {
-                "an operator of this cluster sets its permissions: see `aqueduct clusters`".into()
-            }
+            Principal::Cluster(_) => concat!(
+                "an operator of this cluster sets its permissions: see ",
+                advice!(clusters_ls)
+            )
+            .into(),
             _ => format!(
-                "an operator can grant it with `aqueduct user set {} {flag}`; a flag replaces what it was before, so repeat the patterns that are to stay",
-                self.name()
+                "an operator can grant it with {}; a flag replaces what it was before, so repeat \
+                 the patterns that are to stay",
+                advice!(user_set, self.name(), flag)
             ),
         };
         Rejection::new(Code::NotAllowed, message).hint(hint)
@@ -246,6 +269,7 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Data(Right::Read, channel) | Need::Read(channel) => {
             any_of(&[Right::Read, Right::Consume], channel)
         }
+        Need::Data(Right::Append, channel) => any_of(&[Right::Publish, Right::Append], channel),
         Need::Data(right, channel) => rights.allow(right, channel),
         Need::Bridge(right, channel) => {
             rights.allow(right, channel) && rights.allow(Right::Manage, channel)
@@ -253,7 +277,7 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Consume(channel, proxy) => rights.allow_proxy(channel, proxy),
         Need::View(channel) => {
             is_monitor
-                || any_of(&[Right::Publish, Right::Consume, Right::Manage], channel)
+                || any_of(&[Right::Publish, Right::Append, Right::Consume, Right::Manage], channel)
                 || proxies.has_any_of(channel)
                 || proxies.has_any_of(&origin(channel))
         }
@@ -288,7 +312,7 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
     match need {
         Need::Nothing | Need::Report => true,
         Need::Data(right, channel) | Need::Bridge(right, channel) => match right {
-            Right::Publish => member.publish.has(channel),
+            Right::Publish | Right::Append => member.publish.has(channel),
             Right::Consume | Right::Read => member.consume.has(channel),
             _ => false,
         },
@@ -323,6 +347,10 @@ impl fmt::Display for Principal {
 /// The rejection for a token that belongs to no user.
 pub fn unknown_user() -> Rejection {
     let message = "no user has this token: it is wrong, was replaced, or its user was removed";
-    Rejection::new(Code::Unauthorized, message)
-        .hint("an operator makes a new one with `aqueduct user rotate` or `aqueduct user add`")
+    Rejection::new(Code::Unauthorized, message).hint(concat!(
+        "an operator makes a new one with ",
+        advice!(user_rotate),
+        " or ",
+        advice!(user_add)
+    ))
 }

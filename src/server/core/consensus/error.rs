@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use crate::core::storage::StorageError;
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, advice};
 
 use super::member::Member;
 
@@ -50,10 +50,13 @@ impl From<ProposeError> for Rejection {
             ProposeError::TenureLost => "resume through the new leader".to_string(),
             ProposeError::Overloaded(_) => "wait for answers, then send again".to_string(),
             ProposeError::ShuttingDown => "use another node".to_string(),
-            ProposeError::NoRoom(_) => "let consumers settle what is pending, or free space on \
-                the disks of these nodes; then publishes are accepted again. \
-                `aqueduct status` names the channel that holds the most"
-                .to_string(),
+            ProposeError::NoRoom(_) => concat!(
+                "let consumers settle what is pending, or free space on the disks of these \
+                 nodes; then publishes are accepted again. ",
+                advice!(status),
+                " names the channel that holds the most"
+            )
+            .to_string(),
             ProposeError::Storage(_) => "check the disk of the node".to_string(),
         };
         Rejection::new(code, error.to_string()).hint(hint)
@@ -119,7 +122,7 @@ impl From<MembershipError> for Rejection {
             MembershipError::Exists(_) => {
                 (Code::MembershipRefused, "remove it first and join under a new id")
             }
-            _ => (Code::MembershipRefused, "list the members with `aqueduct cluster`"),
+            _ => (Code::MembershipRefused, concat!("list the members with ", advice!(cluster))),
         };
         Rejection::new(code, error.to_string()).hint(hint)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::env::{Runtime, Watch};
-use crate::types::{Code, Rejection};
+use crate::types::{Code, Rejection, advice};
 
 use super::member::{Leadership, Member};
 
@@ -36,7 +36,7 @@ pub async fn route<E: Runtime>(
         }),
         () = env.sleep(patience) => {
             Err(Rejection::new(Code::NoLeader, "no leader is known here")
-                .hint("try again in a moment, or through another node; `aqueduct status --stale` shows who is missing"))
+                .hint(concat!("try again in a moment, or through another node; ", advice!(status_stale), " shows who is missing")))
         }
     }
 }

@@ -11,10 +11,13 @@ use crate::core::access::{
     AccessLog, Change, Client, Need, Principal, Record, Registration, Values, unknown_user,
 };
 use crate::core::machine::{Command, reserved_name, system_is_read_only};
+use crate::types::EventBytes;
+use crate::types::unstable::read_subject;
 use crate::types::{
     ChannelId, Code, MemberCluster, Name, ProxyId, Qos, Rejection, Right, Side, Subscription,
     TokenDigest,
 };
+use crate::wire::EventsBlock;
 use crate::wire::{
     Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleDelivery, SettleReported,
     TouchDelivery,
@@ -39,6 +42,10 @@ impl Caller {
         let client = self.registration.client();
         client.token.filter(|_| matches!(client.principal, Principal::User(_)))
     }
+}
+
+pub(super) fn has_subject(event: &EventBytes) -> bool {
+    read_subject(event.as_bytes()).is_some()
 }
 
 /// The record of a consumer's new proxy. It outlives the session, because the proposal does too.
@@ -140,6 +147,24 @@ impl Session {
         let need = Need::Bridge(Right::Publish, &name);
         let decided = self.principal(need, view)?.decide(need);
         decided.inspect_err(|refusal| self.log_refusal("Publish", refusal))
+    }
+
+    /// Checks that a user with only the right `append` takes no event away with this block.
+    pub(super) fn authorize_append(
+        &self,
+        channel: ChannelId,
+        block: &EventsBlock,
+        view: &impl View,
+    ) -> Result<(), Rejection> {
+        // A user that loses `publish` is disconnected, and opens its lanes again.
+        let Some(name) = self.has_appended.then(|| view.channel_name(channel)).flatten() else {
+            return Ok(());
+        };
+        let latest = self.caller.as_ref().and_then(|caller| view.principal(&caller.user_token()?));
+        if latest.is_some_and(|user| user.meets(Need::Data(Right::Publish, &name))) {
+            return Ok(());
+        }
+        view.check_append(channel, block.events().any(|event| has_subject(&event)))
     }
 
     /// Logs a refusal of a message of the kind `what`.

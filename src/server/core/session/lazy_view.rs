@@ -68,6 +68,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| machine.member_by_token(token, now).cloned())
     }
 
+    fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection> {
+        self.cluster.read(|machine| machine.check_append(channel, has_subject))
+    }
+
     fn may_relay(&self, member: &Name) -> bool {
         self.cluster.read(|machine| MachineView(machine).may_relay(member))
     }

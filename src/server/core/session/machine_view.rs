@@ -78,6 +78,10 @@ impl View for MachineView<'_> {
         self.0.member_by_token(token, self.0.stamp()).cloned()
     }
 
+    fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection> {
+        self.0.check_append(channel, has_subject)
+    }
+
     fn may_relay(&self, member: &Name) -> bool {
         self.0.member_extras(member).relay
     }

@@ -19,7 +19,8 @@ use crate::core::access::{Need, Principal};
 use crate::core::delivery::{LeaseRequest, Request, SessionId};
 use crate::core::machine::{Command, Reply};
 use crate::types::{
-    ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest, limits,
+    ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest,
+    advice, limits,
 };
 use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, Transact};
 
@@ -55,6 +56,8 @@ pub struct Session {
     pub(super) caller: Option<Arc<Caller>>,
     /// The client's member cluster record, as of its first message.
     pub(super) member_at_start: Option<Arc<MemberCluster>>,
+    /// Whether a lane was opened with only the right `append`. Other publishers are spared its check.
+    pub(super) has_appended: bool,
     pub(super) consumers: BTreeMap<u32, Consumer>,
     pub(super) proxies: AttachedProxies,
     /// Bytes of publishes that wait for their answer.
@@ -145,6 +148,7 @@ impl Session {
             refusals,
             caller: None,
             member_at_start: None,
+            has_appended: false,
             consumers: BTreeMap::new(),
             proxies: AttachedProxies::default(),
             publish_bytes: 0,
@@ -361,7 +365,7 @@ pub(super) fn unknown_channel(name: &Name) -> Rejection {
         match name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
             true => "it is created with the first dead letter".to_string(),
             false => {
-                format!("create it with 'aqueduct channel create {name}', or check the spelling")
+                format!("create it with {}, or check the spelling", advice!(channel_create, name))
             }
         },
     )

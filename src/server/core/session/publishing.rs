@@ -10,7 +10,9 @@ use crate::core::access::{Need, Principal};
 use crate::core::machine::has_passed;
 use crate::core::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::support::planted::{Bug, planted};
-use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Right, limits};
+use crate::types::{
+    ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Right, advice, limits,
+};
 use crate::wire::{
     self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
     WireError,
@@ -37,6 +39,7 @@ impl Session {
                 .hint("publish on a lane that is open, or open another connection");
             return self.fail(open.request, rejection);
         }
+        self.has_appended |= !principal.meets(Need::Data(Right::Publish, &open.channel));
         let target = match open.target {
             wire::LaneTarget::Fresh => LaneTarget::Fresh,
             wire::LaneTarget::Named(name) => LaneTarget::Named(name),
@@ -152,6 +155,11 @@ impl Session {
         if let Ok((publish, block)) = &checked
             && block.is_routed()
             && let Err(refusal) = self.authorize_routes(publish.channel, view)
+        {
+            checked = Err(Fault::Refused(refusal));
+        }
+        if let Ok((publish, block)) = &checked
+            && let Err(refusal) = self.authorize_append(publish.channel, block, view)
         {
             checked = Err(Fault::Refused(refusal));
         }
@@ -340,7 +348,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster, may_relay: bool) ->
                     "member cluster '{name}' passes on an event of cluster {origin} (sequence {seq})"
                 );
                 let hint =
-                    format!("an operator allows that with `aqueduct clusters set {name} --relay`");
+                    format!("an operator allows that with {}", advice!(clusters_relay, name));
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
             // A member could use other suppliers' keys to have their events dropped as duplicates.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::types::{Code, MemberCluster, Rejection, TokenDigest};
+use crate::types::{Code, MemberCluster, Rejection, TokenDigest, advice};
 
 /// The requests that this node refused to each member cluster, by token. Clones share the counts.
 #[derive(Debug, Clone, Default)]
@@ -40,9 +40,13 @@ impl Refusals {
 
 /// The rejection for a token that belongs to no member cluster, or to a removed one.
 pub fn unknown_member_cluster() -> Rejection {
-    Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
-        "it was removed or its token was replaced: an operator of that cluster makes a token with `aqueduct clusters rotate` or `clusters add`",
-    )
+    Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(concat!(
+        "it was removed or its token was replaced: an operator of that cluster makes a token \
+         with ",
+        advice!(clusters_rotate),
+        " or ",
+        advice!(clusters_add)
+    ))
 }
 
 /// Ends a session whose permissions have changed. The client reconnects, and its lanes and

@@ -16,7 +16,7 @@ use super::protocol::Session;
 use super::view::{SupplierFilterView, View};
 use crate::core::filter::{Filter, Origin, Subject};
 use crate::core::machine::{Publish, Published};
-use crate::types::{Code, EventBytes, Name, Rejection};
+use crate::types::{Code, EventBytes, Name, Rejection, advice};
 use crate::wire::{EventsBlock, Skip};
 
 /// The publishes that wait for evaluation, and the skips that arrived behind them.
@@ -92,8 +92,10 @@ pub(super) fn check_event(
     let Some(mismatch) = filter.explain(&Subject::new(event, origin, 0)) else { return Ok(()) };
     let message =
         format!("the event does not pass the filter of supplier admin '{admin}': {mismatch}");
-    Err(Rejection::new(Code::BadRequest, message)
-        .hint("correct the event, or change the filter with `aqueduct filter set`"))
+    Err(Rejection::new(Code::BadRequest, message).hint(concat!(
+        "correct the event, or change the filter with ",
+        advice!(filter_of_suppliers)
+    )))
 }
 
 impl LaneFilter {

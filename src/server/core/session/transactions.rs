@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::authz::has_subject;
 use super::protocol::{SessionParams, unknown_channel};
 use super::supplier_filter::check_event;
 use super::view::check_version;
@@ -161,9 +162,14 @@ pub(super) fn admit(
     let mut firsts = FirstEvents::default();
     for (i, (name, event)) in message.channels.iter().zip(events).enumerate() {
         let channel = principal
-            .decide(Need::Data(Right::Publish, name))
+            .decide(Need::Data(Right::Append, name))
             .and_then(|()| machine.channel_by_name(name).ok_or_else(|| unknown_channel(name)))
             .map_err(|why| TransactionRefused::of_event(i, why))?;
+        if !principal.meets(Need::Data(Right::Publish, name)) {
+            machine
+                .check_append(channel.id(), has_subject(&event))
+                .map_err(|why| TransactionRefused::of_event(i, why))?;
+        }
         firsts
             .check(channel, &event, i, &contents)
             .map_err(|why| TransactionRefused::of_event(i, why))?;

@@ -49,6 +49,9 @@ pub trait View {
     /// The user or member cluster whose token has this digest now.
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
 
+    /// Refuses an event of a user that may only append, if it could replace or discard another one.
+    fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection>;
+
     /// The name of a channel.
     fn channel_name(&self, channel: ChannelId) -> Option<Name>;
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::error::StorageError;
 use crate::support::env::disk::{Disk, RealDisk};
+use crate::types::advice;
 
 const PATH: &str = "diverged";
 /// The most bytes of evidence that are read.
@@ -32,8 +33,8 @@ pub(super) fn stored_reason(disk: &dyn Disk) -> Option<String> {
 pub(crate) fn reason(evidence: &str) -> String {
     format!(
         "this node has diverged from its cluster: {evidence}. A member's disk was probably \
-         reverted, and this directory may hold the only copy of acknowledged events. Save them with \
-         `aqueduct recover --into NEW --as-copy DIR`, then replace this node; see \
-         'Reverted disks' in docs/operate/damage.md"
+         reverted, and this directory may hold the only copy of acknowledged events. Save them \
+         with {}, then replace this node; see 'Reverted disks' in docs/operate/damage.md",
+        advice!(recover_into)
     )
 }

@@ -2,7 +2,7 @@
 
 use super::ListenerConfig;
 use crate::node::token::Secret;
-use crate::types::{ClusterId, Code, Rejection, TokenDigest};
+use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice};
 use crate::wire::{Hello, ROUTES_SINCE, Service};
 
 /// The token that a listener asks for.
@@ -28,9 +28,11 @@ pub fn admit(
             }
             _ => format!("the {} port does not serve {:?}", config.name, hello.service),
         };
-        return Err(Rejection::new(Code::NotAllowed, message).hint(
-            "clients use port 7400 unless told otherwise; `aqueduct cluster` has all addresses",
-        ));
+        return Err(Rejection::new(Code::NotAllowed, message).hint(concat!(
+            "clients use port 7400 unless told otherwise; ",
+            advice!(cluster),
+            " has all addresses"
+        )));
     }
     check_token(&mut hello, config)?;
     if config.requires == Requires::ClusterToken && cluster.is_some() {

@@ -7,12 +7,15 @@ use crate::adapters::datagram::{AllowedSenders, Datagrams};
 use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{AllowList, Policy};
 use crate::support::tls::{HttpProxy, TlsMode};
-use crate::types::TokenDigest;
+use crate::types::{TokenDigest, advice};
 
 pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
     if settings.quic.is_some() && settings.effective_tls_mode() == TlsMode::Off {
-        let text = "QUIC is always encrypted, and TLS is off: set tls_cert_file and tls_key_file \
-                    (`aqueduct cert init` makes them), with a tls_mode other than \"off\"";
+        let text = concat!(
+            "QUIC is always encrypted, and TLS is off: set tls_cert_file and tls_key_file (",
+            advice!(cert_init),
+            " makes them), with a tls_mode other than \"off\""
+        );
         findings.error("quic", text);
     }
     let account = settings.effective_sqs_account();
@@ -63,7 +66,8 @@ fn check_datagrams(settings: &Settings, findings: &mut Findings) {
     check_token(findings, "udp_token_file", settings.udp_token_file.as_deref());
     let token = settings.udp_token_file.as_deref().map(crate::node::token::read);
     if matches!(token, Some(Ok(token)) if TokenDigest::of_user(&token).is_none()) {
-        let text = "this is not the token of a user, such as `aqueduct user add` prints";
+        let text =
+            concat!("this is not the token of a user, such as ", advice!(user_add), " prints");
         findings.warn("udp_token_file", text);
     }
     let Some(address) = &settings.udp else {

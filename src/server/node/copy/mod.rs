@@ -25,6 +25,7 @@ use crate::support::env::TokioRuntime;
 use crate::support::log::warn;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Network;
+use crate::types::advice;
 
 /// The time limit of a connection. It allows for one lost packet.
 const CONNECT_MAX: Duration = Duration::from_millis(1300);
@@ -97,9 +98,9 @@ impl CopyCheck<'_> {
                 Finding::Hung(addr) => {
                     let why = format!(
                         "this node may be a copy: a process at its old address {addr} accepts \
-                         connections and does not answer. If this node has moved, end that process, \
-                         or block that address; or run `aqueduct cluster remove {}`, and join an empty node",
-                        self.identity.node
+                         connections and does not answer. If this node has moved, end that \
+                         process, or block that address; or run {}, and join an empty node",
+                        advice!(cluster_remove, self.identity.node)
                     );
                     if hung_at.replace(Instant::now()).is_none() {
                         warn!("{why}");

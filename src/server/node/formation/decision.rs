@@ -4,11 +4,14 @@
 //! and one node that is down would found a second cluster.
 
 use super::probe::Peer;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, advice};
 
 /// The advice to a node that cannot tell whether its cluster will come back.
-pub const RECOVER: &str = "If the cluster existed before and has lost most of its disks, run `aqueduct recover` on a node \
-     that still has its data";
+pub const RECOVER: &str = concat!(
+    "If the cluster existed before and has lost most of its disks, run ",
+    advice!(recover),
+    " on a node that still has its data"
+);
 
 /// The next step of an empty node.
 #[derive(Debug, PartialEq)]
@@ -117,7 +120,7 @@ mod tests {
     fn a_waiting_node_says_for_whom() {
         for (answers, wanted) in [
             (".e-", "waiting for c (refused). "),
-            (".e-", "`aqueduct recover`"),
+            (".e-", "`aqueduct recover DIR`"),
             (".eo", "a list that leaves them out"),
             ("eee", "Correct the list"),
             ("-o.", "waiting for a (refused) and b (it has another list)"),

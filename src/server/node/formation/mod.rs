@@ -35,7 +35,7 @@ use crate::core::storage::Owner;
 use crate::support::env::Runtime;
 use crate::support::log::{info, warn};
 use crate::transport::Network;
-use crate::types::{ClusterId, Code};
+use crate::types::{ClusterId, Code, advice};
 use crate::wire::admin::{Joined, MemberEntry, Role};
 
 /// How long a node that other machines can reach listens for calls before it counts as new. Members
@@ -172,8 +172,9 @@ async fn found_or_join(
     {
         return Ok(Attempt::Wait(format!(
             "voter {id} at {peer_addr} does not answer, and this node ({}) has the address of no \
-             member. Start that node, or if this one takes its place: `aqueduct cluster remove {id}`",
-            member.peer_addr
+             member. Start that node, or if this one takes its place: {}",
+            member.peer_addr,
+            advice!(cluster_remove, id)
         )));
     }
     *limit = ADMISSION_MIN.max(*limit);

@@ -154,6 +154,7 @@ fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinS
     tasks.spawn(node.run_handover(context));
     tasks.spawn(node.run_hosts(context));
     tasks.spawn(node.run_last_hour());
+    tasks.spawn(node.run_progress_watch());
     tasks.spawn(node.run_move_tasks());
     tasks.spawn(node.run_clock_watch());
     tasks.spawn(node.run_comparison(context));

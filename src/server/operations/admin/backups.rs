@@ -11,7 +11,7 @@ use super::state::backups::State;
 use crate::core::storage::{BackupFiles, StorageError};
 use crate::support::env::Runtime;
 use crate::transport::Net;
-use crate::types::{Code, Rejection, limits};
+use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::admin::{BackupFile, BackupPiece, BackupPlan};
 
 /// How long a request for the plan waits for the snapshot.
@@ -132,8 +132,9 @@ impl<N: Net> AdminContext<N> {
                     .damaged_channel(&error)
                     .map_or("CHANNEL".into(), |name| name.to_string());
                 Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(format!(
-                    "try again after the repair, or from another node, and check this node's disk; if no \
-                     member has the damaged events, run `aqueduct events give-up-lost {channel}`"
+                    "try again after the repair, or from another node, and check this node's \
+                     disk; if no member has the damaged events, run {}",
+                    advice!(give_up_lost, channel)
                 )))
             }
             None => Err(Rejection::new(Code::ShuttingDown, "the node is stopping")),

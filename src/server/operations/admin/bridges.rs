@@ -15,7 +15,7 @@ use crate::support::log::warn;
 use crate::transport::{Net, Network};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Rejection, Subscription,
-    TokenDigest,
+    TokenDigest, advice,
 };
 use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{BridgeChange, BridgeCheck, BridgeRemoved, BridgeReport, BridgeUpdated};
@@ -121,7 +121,7 @@ impl<N: Net> AdminContext<N> {
                 "without --known-as, events that are addressed to this cluster are not imported";
             warn(
                 message.into(),
-                &format!("give its name as a member: `aqueduct bridge set {name} --known-as NAME`"),
+                &format!("give its name as a member: {}", advice!(bridge_set_known_as, name)),
             );
         }
         if !self.is_original(&bridge) {
@@ -143,7 +143,8 @@ impl<N: Net> AdminContext<N> {
             Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => false,
             Err(AdminError::Refused(why)) if why.code == Code::WrongCluster => {
                 let hint = format!(
-                    "correct --to, or accept that cluster with `aqueduct bridge reseed {name}`"
+                    "correct --to, or accept that cluster with {}",
+                    advice!(bridge_reseed, name)
                 );
                 warn(
                     format!("the addresses lead to another cluster than before: {}", why.message),
@@ -224,8 +225,9 @@ impl<N: Net> AdminContext<N> {
             "cluster {other} still runs bridge '{name}', and this copy would take its imports"
         );
         Err(Rejection::new(Code::NotAllowed, message).hint(format!(
-            "to replace that cluster, stop it or run `aqueduct bridge pause {name}` there; to import \
-             beside it, remove the bridge here and add it again"
+            "to replace that cluster, stop it or run {} there; to import beside it, remove the \
+             bridge here and add it again",
+            advice!(bridge_pause, name)
         )))
     }
 
@@ -290,7 +292,7 @@ impl<N: Net> AdminContext<N> {
             Ok(Err(error)) => error.to_string(),
             Err(elapsed) => elapsed.to_string(),
         };
-        warn!(bridge = %bridge.name(), %error, "the other cluster may keep this cluster's report; `aqueduct clusters rm` there removes it");
+        warn!(bridge = %bridge.name(), %error, "the other cluster may keep this cluster's report; {} there removes it", advice!(clusters_rm));
     }
 
     /// Removes the proxies at the peer first and the definition last. If this leader dies in
@@ -299,6 +301,7 @@ impl<N: Net> AdminContext<N> {
         let (bridge, defined) = self.defined(name)?;
         self.replica()
             .read(|machine| machine.check_protection(&Command::DeleteBridge { bridge }))?;
+        self.check_loss_protection(&Command::DeleteBridge { bridge }).await?;
         if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
             // The state machine rejects this while a standby exists, and gives the reason.
             self.execute(Command::DeleteBridge { bridge }).await?;
@@ -310,7 +313,7 @@ impl<N: Net> AdminContext<N> {
         if left_at_peer.is_empty() {
             self.forget_at_peer(&defined).await;
         }
-        self.execute(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
+        self.execute_unchecked(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
             let message = format!(
                 "bridge '{name}' was paused, and its removal was not confirmed: {}",
                 rejection.message
@@ -338,5 +341,5 @@ fn id_of(machine: &Machine, name: &Name) -> Result<BridgeId, Rejection> {
 
 fn unknown_bridge(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownBridge, format!("there is no bridge '{name}'"))
-        .hint("list them with `aqueduct bridge ls`")
+        .hint(concat!("list them with ", advice!(bridge_ls)))
 }

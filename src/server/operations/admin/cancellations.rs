@@ -11,7 +11,7 @@ use crate::core::delivery::committed_cancellation;
 use crate::core::machine::{Channel, Proxy};
 use crate::support::reports::id_filter;
 use crate::transport::Net;
-use crate::types::{Code, Name, ProxyId, Rejection, Seq};
+use crate::types::{Code, Name, ProxyId, Rejection, Seq, advice};
 use crate::wire::admin::JobsCancelled;
 
 impl<N: Net> AdminContext<N> {
@@ -97,8 +97,12 @@ fn check_has_jobs(channel: &Channel, proxy: &Proxy) -> Result<ProxyId, Rejection
         return Ok(proxy.id());
     }
     let message = format!("the events of channel '{}' cannot be cancelled", channel.name());
-    Err(Rejection::new(Code::NotAllowed, message)
-        .hint("use `aqueduct dead drop` or `aqueduct proxy purge`"))
+    Err(Rejection::new(Code::NotAllowed, message).hint(concat!(
+        "use ",
+        advice!(dead_drop),
+        " or ",
+        advice!(proxy_purge)
+    )))
 }
 
 /// The sequences that a scan has selected. Without any, an event that cannot be read may be the job.

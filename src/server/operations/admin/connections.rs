@@ -14,7 +14,7 @@ use crate::core::access::{ConnectionInfo, Kind};
 use crate::core::delivery::{ConsumerSource, SessionConsumers, SessionId};
 use crate::core::machine::Machine;
 use crate::transport::Net;
-use crate::types::{Code, LaneId, NodeId, Rejection};
+use crate::types::{Code, LaneId, NodeId, Rejection, advice};
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, ConnectionConsumer, ConnectionLane, ConnectionList,
     ConnectionReport, UnansweredNode,
@@ -24,7 +24,7 @@ use crate::wire::admin::{
 const MEMBER_WAIT: Duration = Duration::from_secs(2);
 /// The most characters of a malformed id that an error repeats.
 const SHOWN_CHARS_MAX: usize = 64;
-const LIST_HINT: &str = "list the connections with `aqueduct connections ls`";
+const LIST_HINT: &str = concat!("list the connections with ", advice!(connections_ls));
 
 /// The id of a connection, such as `2-0-17`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

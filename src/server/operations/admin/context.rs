@@ -24,7 +24,7 @@ use crate::core::machine::{Calendar, Command, Reply};
 use crate::core::session;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
 use crate::transport::Net;
-use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest};
+use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest, advice};
 use crate::wire::admin::Answer;
 
 /// The shortest wait for a leader.
@@ -332,9 +332,11 @@ impl<N: Net> AdminContext<N> {
             self.me(),
             voters / 2 + 1
         );
-        Rejection::new(Code::NoLeader, message).hint(
-            "start or reconnect the missing nodes; `aqueduct status --stale` shows which they are",
-        )
+        Rejection::new(Code::NoLeader, message).hint(concat!(
+            "start or reconnect the missing nodes; ",
+            advice!(status_stale),
+            " shows which they are"
+        ))
     }
 
     /// Wraps a value in an [`Answer`]. `reached` is the log index of a linearizable read, or `None`

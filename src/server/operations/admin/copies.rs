@@ -19,7 +19,7 @@ use super::occupant::{Occupant, OccupantProbe};
 use crate::core::consensus::Member;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, advice};
 use crate::wire::Hello;
 use crate::wire::admin::{self, AdminServiceClient, NodeReport, Role};
 
@@ -184,5 +184,8 @@ fn is_copy(member: &Member) -> Rejection {
 
 fn may_be_copy(member: &Member) -> Rejection {
     let message = format!("{member} seems to hang, so another process with its id may be a copy");
-    Rejection::new(Code::NoLeader, message).hint(format!("if the node has moved, end its old process; or run `aqueduct cluster remove {}`, and join an empty node", member.id))
+    Rejection::new(Code::NoLeader, message).hint(format!(
+        "if the node has moved, end its old process; or run {}, and join an empty node",
+        advice!(cluster_remove, member.id)
+    ))
 }

@@ -12,7 +12,7 @@ use crate::core::cron::Times;
 use crate::core::delivery::Blocked;
 use crate::core::machine::{Channel, Machine, Schedule, unknown_schedule};
 use crate::transport::Net;
-use crate::types::{Name, Rejection, Seq, Timestamp};
+use crate::types::{Name, Rejection, Seq, Timestamp, advice};
 use crate::wire::admin::{ScheduleReport, ScheduleStall, ScheduleStallList};
 
 /// How many of the coming times a report shows.
@@ -137,14 +137,15 @@ impl Observed {
         let late_since = schedule.extras.late_since;
         if let Some(reason) = &self.blocked {
             let hint = format!(
-                "`aqueduct channel show {channel}` shows its limits and backlogs; \
-                 `aqueduct cron pause {channel} {name}` stops the schedule"
+                "{} shows its limits and backlogs; {} stops the schedule",
+                advice!(channel_show, channel),
+                advice!(cron_pause, channel, name)
             );
             return stall("blocked", late_since.or(schedule.next)?, reason.clone(), hint);
         }
         if let Some(since) = late_since {
             let reason = "its last time could not be published before the deadline".to_string();
-            let hint = format!("`aqueduct cron run {channel} {name}` publishes its event now");
+            let hint = format!("{} publishes its event now", advice!(cron_run, channel, name));
             return stall("late", since, reason, hint);
         }
         let (seq, date, proxy) = self.overlap.as_ref().filter(|_| schedule.overlapped > 0)?;
@@ -153,7 +154,8 @@ impl Observed {
         let since = first.filter(|first| *first < next)?;
         let reason = format!("it skips its times while proxy '{proxy}' has event {seq} pending");
         let hint = format!(
-            "`aqueduct explain {channel} {seq}` says why; remove the proxy if nobody uses it"
+            "{} says why; remove the proxy if nobody uses it",
+            advice!(explain_event, channel, seq)
         );
         stall("overlapping", since, reason, hint)
     }

@@ -14,7 +14,7 @@ use crate::core::machine::{
 };
 use crate::support::env::Runtime;
 use crate::transport::Net;
-use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, limits};
+use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, advice, limits};
 use crate::wire::admin::{
     DeadLetterDetail, DeadLetterFilter, DeadLetterLedger, DeadLetterList, DeadLetterOutcome,
     DeadLetterReport, DeadLetterResult, DeadLettersDone, DeadLettersFound,
@@ -258,7 +258,7 @@ fn find_existing<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, R
 fn unknown_dead_letter(dead: &Name, seq: Seq) -> Rejection {
     let message = format!("channel '{dead}' has no dead letter {seq}");
     Rejection::new(Code::BadRequest, message)
-        .hint(format!("list them with `aqueduct dead ls {dead}`"))
+        .hint(format!("list them with {}", advice!(dead_ls, dead)))
 }
 
 fn empty_ledger(dead_channel: Name) -> DeadLetterLedger {

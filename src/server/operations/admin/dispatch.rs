@@ -163,6 +163,8 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.jobs(call.principal, &channel, &proxy, query)).await,
             Identities { channel, seqs } =>
                 call.read(admin.identities(call.principal, &channel, seqs)).await,
+            RecordStackTrace { channel, proxy, seqs, text } =>
+                admin.record_stack_trace(&channel, proxy, seqs, text).await,
             GiveUpLost { channel, from, end, dry_run } =>
                 call.changed(admin.give_up_lost(&channel, (from, end), dry_run).await),
             StartJobs { channel, proxy, seqs } =>

@@ -7,11 +7,11 @@ use super::scan::{Candidates, Criteria};
 use crate::core::filter::{Origin, Selector};
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, Name, Rejection, Seq, Start, limits};
+use crate::types::{Code, Name, Rejection, Seq, Start, advice, limits};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 /// How often one request loads records, which other readers may displace before it has read them.
-const LOADS_MAX: usize = 4;
+pub(super) const LOADS_MAX: usize = 4;
 
 impl<N: Net> AdminContext<N> {
     /// Returns one page of the retained events that `query` selects.
@@ -116,7 +116,7 @@ fn subscription(machine: &Machine, proxy: &Proxy) -> (Selector, Seq) {
 /// Says why the page of the single event `seq` is empty.
 fn missing_event(page: &EventPage, seq: Seq) -> Rejection {
     let name = &page.channel;
-    let list = format!("list the retained events with `aqueduct events ls {name}`");
+    let list = format!("list the retained events with {}", advice!(events_ls, name));
     let (message, hint) = match seq {
         0 => ("there is no event 0: sequences begin at 1".to_string(), list),
         _ if seq >= page.end => {
@@ -125,7 +125,7 @@ fn missing_event(page: &EventPage, seq: Seq) -> Rejection {
         }
         _ => (
             format!("channel '{name}' no longer retains event {seq}"),
-            format!("`aqueduct explain {name} {seq}` says what became of it; {list}"),
+            format!("{} says what became of it; {list}", advice!(explain_event, name, seq)),
         ),
     };
     Rejection::new(Code::BadRequest, message).hint(hint)

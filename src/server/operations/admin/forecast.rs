@@ -4,7 +4,9 @@
 use super::context::AdminContext;
 use super::drafts::{Draft, finished};
 use super::qos::find_channel;
-use crate::core::access::{Kind, Principal};
+use super::rejections::find_proxy;
+use super::scan::Criteria;
+use crate::core::access::{Kind, Need, Principal};
 use crate::core::machine::{Command, Effects, Machine, Trial};
 use crate::transport::Net;
 use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Start};
@@ -15,12 +17,16 @@ pub(super) enum Step {
     Change(Draft),
     /// A reader that begins at this position.
     Read(Name, Start),
+    /// A purge of a proxy, by its channel and name, and whether it has a filter.
+    Purge(Name, Name, bool),
 }
 
 impl<N: Net> AdminContext<N> {
     /// Says what the requests would lose or stop.
     pub(super) async fn forecast(&self, caller: &Principal, requests: Vec<Request>) -> Forecast {
-        self.effects_of_requests(caller, requests).await.forecast
+        let mut forecast = self.effects_of_requests(caller, requests).await.forecast;
+        hide_other_channels(caller, &mut forecast);
+        forecast
     }
 
     pub(super) async fn effects_of_requests(
@@ -43,6 +49,13 @@ impl<N: Net> AdminContext<N> {
             }
             if let Request::Events { channel, query } = request {
                 steps.push((index, Step::Read(channel, query.from)));
+                continue;
+            }
+            if let Request::Purge { channel, proxy, filter, .. } = request {
+                if let Err(rejection) = Criteria::of_filter(filter.as_deref()) {
+                    return refused(index, rejection);
+                }
+                steps.push((index, Step::Purge(channel, proxy, filter.is_some())));
                 continue;
             }
             match self.draft(caller, request) {
@@ -120,11 +133,29 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
+/// Replaces the losses in channels that the caller may not see, as a shared quota causes them, by one without a
+/// name or a number.
+pub(super) fn hide_other_channels(caller: &Principal, forecast: &mut Forecast) {
+    let is_hidden = |loss: &ExpectedLoss| {
+        loss.channel.as_ref().is_some_and(|channel| !caller.meets(Need::View(channel)))
+    };
+    let Some(first) = forecast.losses.iter().find(|loss| is_hidden(loss)) else { return };
+    let message = "this deletes events in the history of channels that share the quota".into();
+    let unnamed = ExpectedLoss::described(LossKind::History, (None, None), message, first.step);
+    forecast.losses.retain(|loss| !is_hidden(loss));
+    forecast.losses.push(unnamed);
+}
+
 fn try_step(trial: &mut Trial, index: usize, step: Step) -> Result<(), Rejection> {
     match step {
         Step::Change(draft) => {
             let command = draft(trial.machine())?;
             trial.apply(index, &command)
+        }
+        Step::Purge(channel, proxy, has_filter) => {
+            let machine = trial.machine();
+            let id = find_proxy(machine, find_channel(machine, &channel)?, &proxy)?.id();
+            trial.purge(index, id, has_filter)
         }
         Step::Read(channel, start) => {
             let id = find_channel(trial.machine(), &channel)?.id();
@@ -138,4 +169,29 @@ fn refused(index: usize, rejection: Rejection) -> Effects {
     let mut effects = Effects::default();
     effects.forecast.refusal = Some((index, rejection));
     effects
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::types::{Rights, TokenDigest, User};
+
+    #[test]
+    fn losses_in_channels_that_the_caller_may_not_see_have_no_name_or_number() {
+        let name = |text| Name::new(text).unwrap();
+        let mut rights = Rights::default();
+        rights.manage = "mine".parse().unwrap();
+        let user = User::new(name("u"), rights, TokenDigest::of_new_user([1; 32]).1);
+        let loss = |channel| {
+            ExpectedLoss::of_events(LossKind::History, (&name(channel), None), (7, 7), true, 0)
+        };
+        let mut forecast = Forecast::default();
+        forecast.losses = vec![loss("secret"), loss("mine"), loss("secret2")];
+        hide_other_channels(&Principal::User(Arc::new(user)), &mut forecast);
+        let [own, other] = &forecast.losses[..] else { panic!("{forecast:?}") };
+        assert_eq!((own, other.events), (&loss("mine"), None));
+        assert!(!format!("{other:?}").contains("secret"));
+    }
 }

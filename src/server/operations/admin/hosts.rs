@@ -9,7 +9,7 @@ use crate::core::consensus::{Member, ProposeError};
 use crate::core::machine::{Command, unknown_host};
 use crate::operations::hosts::{self, View, Watch};
 use crate::transport::Net;
-use crate::types::{Code, HostLoad, Name, NodeId, Rejection};
+use crate::types::{Code, HostLoad, Name, NodeId, Rejection, advice};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, HOSTS_SINCE,
     HostEntry, HostList, HostReport, HostReported, PoolWeights,
@@ -216,7 +216,7 @@ impl<N: Net> AdminContext<N> {
 /// The rejection for a pool that no host is in.
 fn unknown_pool(pool: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("no host is in pool '{pool}'"))
-        .hint(format!("a host joins it with `aqueduct agent --pool {pool}`"))
+        .hint(format!("a host joins it with {}", advice!(agent, pool)))
 }
 
 /// The rejection for a pool of which this node knows nothing, when the leader cannot be asked.

@@ -1,13 +1,14 @@
 //! Reads the id, type and key of the events in a list of jobs or dead letters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aqueduct_client::unstable::split_cloud_event;
 use serde_json::Value;
 
 use super::context::AdminContext;
+use super::events::LOADS_MAX;
 use super::qos::find_channel;
-use super::scan::{Candidates, Criteria, off_runtime};
+use super::scan::{Candidates, Criteria, Selected, off_runtime};
 use crate::core::access::{Need, Principal};
 use crate::transport::Net;
 use crate::types::{CloudDefaults, Code, EventIdentity, Name, Rejection, Seq, limits};
@@ -54,21 +55,54 @@ impl<N: Net> AdminContext<N> {
         if seqs.is_empty() {
             return Ok(page);
         }
-        let seqs = BTreeSet::from_iter(seqs);
-        let candidates = self.read_state(|machines| {
-            let machine = machines.of(find_channel(machines.replicated(), name)?.id());
-            let channel = find_channel(machine, name)?;
-            let after = |from: Seq| seqs.range(from..).next().copied();
-            let origin = self.origin(channel);
-            Ok::<_, Rejection>(Candidates::among(machine, channel, origin, &after, 0..Seq::MAX))
-        })?;
-        let read = self.scan(candidates, Criteria::default()).await?;
+        let read = self.read_some(name, BTreeSet::from_iter(seqs)).await?;
         off_runtime(move || {
             page.events = read.events.iter().filter_map(identify).collect();
             page.next = (read.next < Seq::MAX).then_some(read.next);
             page
         })
         .await
+    }
+
+    /// Reads as many of these events as one page holds.
+    pub(super) async fn read_some(
+        &self,
+        name: &Name,
+        seqs: BTreeSet<Seq>,
+    ) -> Result<Selected, Rejection> {
+        let mut selected = Selected::default();
+        for _ in 0..LOADS_MAX {
+            let candidates = self.read_state(|machines| {
+                let machine = machines.of(find_channel(machines.replicated(), name)?.id());
+                let channel = find_channel(machine, name)?;
+                let after = |from: Seq| seqs.range(from..).next().copied();
+                let origin = self.origin(channel);
+                Ok::<_, Rejection>(Candidates::among(machine, channel, origin, &after, 0..Seq::MAX))
+            })?;
+            let only_loads = candidates.awaits_records();
+            selected = self.scan(candidates, Criteria::default()).await?;
+            if !only_loads || !selected.unreadable.is_empty() {
+                break;
+            }
+        }
+        Ok(selected)
+    }
+
+    /// Identifies as many of these events as so many pages read.
+    pub(super) async fn read_identity_pages(
+        &self,
+        name: &Name,
+        mut seqs: Vec<Seq>,
+        pages: usize,
+    ) -> Result<BTreeMap<Seq, EventIdentity>, Rejection> {
+        let mut identities = BTreeMap::new();
+        for _ in 0..pages {
+            let page = self.read_identities(name, seqs.clone()).await?;
+            identities.extend(page.events);
+            let Some(next) = page.next else { break };
+            seqs.retain(|seq| *seq >= next);
+        }
+        Ok(identities)
     }
 }
 
@@ -86,7 +120,7 @@ fn identify(retained: &RetainedEvent) -> Option<(Seq, EventIdentity)> {
     Some((retained.seq, identity))
 }
 
-fn short_text(value: &Value) -> String {
+pub(super) fn short_text(value: &Value) -> String {
     let mut text = value.as_str().map_or_else(|| value.to_string(), String::from);
     if text.len() > TEXT_BYTES_MAX {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));

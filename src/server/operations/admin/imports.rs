@@ -16,7 +16,7 @@ use crate::core::machine::{
 use crate::transport::Net;
 use crate::types::{
     ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right,
-    Subscription, limits,
+    Subscription, advice, limits,
 };
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
@@ -163,7 +163,7 @@ fn find_leg<'a>(
     principal.decide(Need::Bridge(right, channel))?;
     let found = machine.channel_by_name(channel).ok_or_else(|| {
         unknown_channel(channel)
-            .hint(format!("create it there: `aqueduct channel create {channel}`"))
+            .hint(format!("create it there: {}", advice!(channel_create, channel)))
     })?;
     let existing = proxy.as_ref().filter(|proxy| found.proxy(proxy).is_some());
     existing.map(|proxy| find_import(machine, principal, channel, proxy)).transpose()

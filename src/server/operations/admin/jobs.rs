@@ -1,22 +1,26 @@
 //! Admin operations that list a proxy's jobs, retry or start them, and give them up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
-use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome};
+use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace};
 use crate::transport::Net;
 use crate::types::{
-    Code, JobPage, JobQuery, JobState, Name, Outcome, ProxyId, Rejection, Seq, SeqRanges, Tenure,
-    Timestamp, limits,
+    Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq,
+    SeqRanges, Tenure, Timestamp, advice, limits,
 };
 use crate::wire::admin::JobsChanged;
 
 /// How often a change is checked for being committed.
 const COMMIT_CHECK: Duration = Duration::from_millis(5);
+/// The most pages of events that a list of finished jobs reads for their ids.
+const FINISHED_READS_MAX: usize = 4;
+/// The most jobs that one request gives a stack trace.
+const TRACED_JOBS_MAX: usize = 10_000;
 
 impl<N: Net> AdminContext<N> {
     /// Lists one page of a proxy's jobs.
@@ -41,17 +45,47 @@ impl<N: Net> AdminContext<N> {
             job.lease_ends_us = job.lease_ends_us.map(date);
             job.next_try_us = job.next_try_us.map(date);
         }
+        let now = self.replica().now();
+        self.read_proxy(channel, name, |machine, found, proxy| {
+            page.finished = Some(proxy.counts().get(Outcome::Acked));
+            if query.state == Some(JobState::Finished) {
+                add_finished(machine, found, proxy, (query, now), &mut page);
+            }
+            Ok(())
+        })?;
         if query.identify && principal.meets(Need::to_read(channel, Some(name))) {
             let seqs = page.jobs.iter().map(|job| job.seq).collect();
-            let read = self.read_identities(channel, seqs).await?;
-            page.jobs.retain(|job| read.next.is_none_or(|next| job.seq < next));
-            page.next = read.next.or(page.next);
-            let mut identities = BTreeMap::from_iter(read.events);
+            // Finished jobs descend, so their page cannot end where the reading has.
+            let mut identities = if query.state == Some(JobState::Finished) {
+                self.read_identity_pages(channel, seqs, FINISHED_READS_MAX).await?
+            } else {
+                let read = self.read_identities(channel, seqs).await?;
+                page.jobs.retain(|job| read.next.is_none_or(|next| job.seq < next));
+                page.next = read.next.or(page.next);
+                BTreeMap::from_iter(read.events)
+            };
             for job in &mut page.jobs {
                 job.identity = identities.remove(&job.seq).unwrap_or_default();
             }
+            self.add_progress(principal, channel, &mut page.jobs).await;
         }
         Ok(page)
+    }
+
+    /// Records the stack trace with which jobs have just failed.
+    pub(crate) async fn record_stack_trace(
+        &self,
+        channel: &Name,
+        proxy: Name,
+        seqs: Vec<Seq>,
+        mut text: String,
+    ) -> Result<(), Rejection> {
+        let channel = self.read_proxy(channel, &proxy, |_, found, _| Ok(found.id()))?;
+        text.truncate(text.floor_char_boundary(limits::STACK_TRACE_BYTES_MAX));
+        let seqs = BTreeSet::from_iter(seqs).into_iter();
+        let sequences = seqs.take(TRACED_JOBS_MAX).collect();
+        let trace = StackTrace { channel, proxy, text, sequences };
+        self.execute(Command::RecordStackTrace(Box::new(trace))).await.map(drop)
     }
 
     /// Ends the leases of jobs, or their waits for a retry. Answers when the next leader would agree.
@@ -146,8 +180,7 @@ impl<N: Net> AdminContext<N> {
                 return Ok(proxy.id());
             }
             let message = format!("channel '{channel}' keeps no dead letters");
-            let hint =
-                format!("`aqueduct proxy purge {channel} {name} --filter EXPR` drops events");
+            let hint = format!("use {}", advice!(proxy_purge_some, channel, name));
             Err(Rejection::new(Code::NotAllowed, message).hint(hint))
         })?;
         let begun = self.delivery().with_dispatcher(move |dispatcher, state, now| {
@@ -198,6 +231,27 @@ impl<N: Net> AdminContext<N> {
                 return Ok(());
             }
         }
+    }
+}
+
+fn add_finished(
+    machine: &Machine,
+    channel: &Channel,
+    proxy: &Proxy,
+    (query, now): (JobQuery, Timestamp),
+    page: &mut JobPage,
+) {
+    let upto = if query.from == 0 { Seq::MAX } else { query.from };
+    let max = query.max.clamp(1, limits::JOBS_PER_REQUEST_MAX) as usize;
+    let (seqs, next) = machine.acked_upto(proxy, upto, max);
+    page.next = next;
+    for seq in seqs {
+        let accepted = channel.accepted_since(seq).filter(|_| channel.retains(seq));
+        let mut job = JobReport::default();
+        job.seq = seq;
+        job.state = JobState::Finished;
+        job.age_ms = accepted.map_or(0, |accepted| now.millis_since(accepted));
+        page.jobs.push(job);
     }
 }
 

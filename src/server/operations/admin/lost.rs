@@ -6,7 +6,7 @@ use super::rejections::unexpected_reply;
 use crate::core::consensus::PageError;
 use crate::core::machine::{Channel, Command, PageRecords, ProtocolLevel, Reply};
 use crate::transport::Net;
-use crate::types::{Code, Name, PayloadKey, Rejection, Seq, limits};
+use crate::types::{Code, Name, PayloadKey, Rejection, Seq, advice, limits};
 use crate::wire::admin::EventsLost;
 
 /// One request reads events until it has this many, or this many bytes.
@@ -105,6 +105,13 @@ fn step(
 }
 
 fn member_is_silent() -> Rejection {
-    Rejection::new(Code::NotAllowed, "some events cannot be read, but a member that does not answer may have them")
-        .hint("bring that member back, or remove it from the cluster; `aqueduct status` shows which it is")
+    Rejection::new(
+        Code::NotAllowed,
+        "some events cannot be read, but a member that does not answer may have them",
+    )
+    .hint(concat!(
+        "bring that member back, or remove it from the cluster; ",
+        advice!(status),
+        " shows which it is"
+    ))
 }

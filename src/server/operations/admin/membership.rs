@@ -4,7 +4,7 @@ use super::context::AdminContext;
 use super::report;
 use crate::core::consensus::MembershipError;
 use crate::transport::Net;
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, advice};
 use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
 
 impl<N: Net> AdminContext<N> {
@@ -84,7 +84,7 @@ impl<N: Net> AdminContext<N> {
         if !self.replica().members().iter().any(|info| info.member.id == node) {
             let message = format!("node {node} is not a member of the cluster");
             return Err(Rejection::new(Code::MembershipRefused, message)
-                .hint("list the members with `aqueduct cluster`"));
+                .hint(concat!("list the members with ", advice!(cluster))));
         }
         self.replica().remove(node).await.map_err(|error| match error {
             // Raft stopped while the change was in flight, so the outcome is unknown.
@@ -110,7 +110,8 @@ fn transfer_failed(error: MembershipError) -> Rejection {
         MembershipError::Behind { node, seconds } => {
             let message =
                 format!("node {node} has not become leader within {seconds} s, but still may");
-            Rejection::new(Code::TenureLost, message).hint("`aqueduct cluster` shows the leader")
+            Rejection::new(Code::TenureLost, message)
+                .hint(concat!(advice!(cluster), " shows the leader"))
         }
         other => other.into(),
     }

@@ -54,6 +54,7 @@ mod moves;
 mod occupant;
 mod overview;
 mod peers;
+mod progress;
 mod proxies;
 mod qos;
 mod quotas;

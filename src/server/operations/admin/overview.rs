@@ -54,7 +54,8 @@ impl<N: Net> AdminContext<N> {
                 overview.last_hour =
                     admin.last_hour().lock().sums(admin.env().monotonic(), &channels);
             }
-            (overview, troubled::candidates(&machines, &principal))
+            let candidates = troubled::candidates(&machines, &principal, &overview.channels);
+            (overview, candidates)
         };
         let (mut overview, candidates) = self.read_copy(read).await;
         self.add_troubled(&mut overview, &candidates).await;

@@ -15,7 +15,7 @@ use crate::core::machine::{self, Channel, Command, Machine, ProtocolLevel, Proxy
 use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
-    Webhook,
+    Webhook, advice,
 };
 use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
@@ -407,7 +407,7 @@ fn parse_settings(
     QosValidation::entries(level, requested).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, format!("{what}: {}", faults.join("; ")))
-            .hint("`aqueduct qos properties` lists names, levels and ranges")
+            .hint(concat!(advice!(qos_properties), " lists names, levels and ranges"))
     })
 }
 

@@ -86,7 +86,8 @@ pub(super) fn draft_quota(name: Name, spec: QuotaSpec) -> Result<Draft, Rejectio
 /// Whether a quota covers a channel that the principal may see, or one of its patterns.
 fn may_see(principal: &Principal, machine: &Machine, quota: &QuotaAccount) -> bool {
     let rights = principal.rights();
-    let sets = [Right::Publish, Right::Consume, Right::Manage].map(|right| rights.channels(right));
+    let sets = [Right::Publish, Right::Append, Right::Consume, Right::Manage]
+        .map(|right| rights.channels(right));
     let mut patterns = sets.iter().flat_map(|channels| channels.patterns());
     let mut channels = quota.channels().filter_map(|id| machine.channel(id));
     principal.meets(Need::Monitor)

@@ -2,13 +2,13 @@
 
 use super::context::AdminContext;
 use super::drafts::finished;
-use super::forecast::Step;
+use super::forecast::{Step, hide_other_channels};
 use crate::core::access::Principal;
 use crate::core::cron;
 use crate::core::machine::{Batch, Command, Redefinition};
 use crate::transport::Net;
 use crate::types::limits::{ATOMIC_CHANGE_BYTES_MAX, ATOMIC_CHANGES_MAX};
-use crate::types::{Code, ExpectedLoss, Forecast, ForecastWarning, Rejection};
+use crate::types::{Code, ExpectedLoss, Forecast, ForecastWarning, LossKind, Rejection};
 use crate::wire::admin::{AcceptedLosses, AdminServiceRequest as Request, Redefined};
 
 impl<N: Net> AdminContext<N> {
@@ -51,6 +51,7 @@ impl<N: Net> AdminContext<N> {
         let steps =
             commands.iter().map(|(step, command)| (*step, Step::Change(finished(command.clone()))));
         answer.forecast = self.effects(steps.collect()).await.forecast;
+        hide_other_channels(caller, &mut answer.forecast);
         check(&answer.forecast, accepted.as_ref())?;
         if let Some(command) = joined(commands.into_iter().map(|(_, command)| command).collect())? {
             self.execute_unchecked(command).await?;
@@ -113,7 +114,9 @@ fn check(forecast: &Forecast, accepted: Option<&AcceptedLosses>) -> Result<(), R
         return Err(rejection.clone());
     }
     let is_new = |loss: &&ExpectedLoss| {
-        accepted.is_some_and(|accepted| !accepted.contains(&(loss.kind, loss.channel.clone())))
+        // A client of an older release has seen a newer kind as `Other`.
+        let seen_as = [loss.kind, LossKind::Other].map(|kind| (kind, loss.channel.clone()));
+        accepted.is_some_and(|accepted| !seen_as.iter().any(|seen| accepted.contains(seen)))
     };
     let Some(loss) = forecast.losses.iter().find(is_new) else { return Ok(()) };
     let message = format!("the cluster has changed since the forecast, and now {}", loss.message);

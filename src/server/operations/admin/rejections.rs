@@ -3,13 +3,13 @@
 pub(crate) use crate::core::machine::no_such_channel as unknown_channel;
 use crate::core::machine::{Channel, Machine, Proxy, Reply};
 pub(super) use crate::support::reports::unreadable_event;
-use crate::types::{Code, Name, Rejection};
+use crate::types::{Code, Name, Rejection, advice};
 
 /// The rejection for a proxy that does not exist.
 pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
     let message = format!("channel '{channel}' has no durable consumer '{proxy}'");
     Rejection::new(Code::UnknownProxy, message)
-        .hint(format!("list them with `aqueduct proxy ls {channel}`"))
+        .hint(format!("list them with {}", advice!(proxy_ls, channel)))
 }
 
 /// Finds a channel's proxy, or rejects its name.

@@ -9,7 +9,7 @@ use super::rejections::unexpected_reply;
 use super::scan::Candidates;
 use crate::core::machine::{Cancellation, Channel, Command, Machine, Proxy, Reply, SubjectKey};
 use crate::transport::Net;
-use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, limits};
+use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, advice, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
 
 /// The bounds of the pause between two lookups of an awaited subject. It grows with the time waited.
@@ -77,7 +77,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<EventPage, Rejection> {
         if query.proxy.is_some() {
             return Err(Rejection::new(Code::BadRequest, "subjects cannot be listed by proxy")
-                .hint("`aqueduct events ls --proxy` lists a proxy's pending events"));
+                .hint(concat!(advice!(events_pending), " lists a proxy's pending events")));
         }
         let criteria = criteria(query)?;
         let (page, candidates) = self.replica().read(|machine| {

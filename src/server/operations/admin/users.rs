@@ -2,7 +2,7 @@
 
 use super::context::AdminContext;
 use super::drafts::Draft;
-use crate::core::machine::{Command, RightsChange, unknown_user};
+use crate::core::machine::{Command, LaterRightsChange, RightsChange, unknown_user};
 use crate::transport::Net;
 use crate::types::{Name, Rejection, Rights, TokenDigest, User};
 use crate::wire::admin::{UserChange, UserList, UserReport};
@@ -94,6 +94,7 @@ pub(super) fn draft_user_change(name: Name, change: UserChange) -> Draft {
             hosts,
             consume_proxies,
             read,
+            append,
             ..
         } = change;
         let change = RightsChange { publish, consume, manage, role, max_connections };
@@ -101,6 +102,11 @@ pub(super) fn draft_user_change(name: Name, change: UserChange) -> Draft {
         let proxies =
             consume_proxies.filter(|new| !(new.is_empty() && old.consume_proxies.is_empty()));
         let read = read.filter(|new| !(new.is_empty() && old.read.is_empty()));
+        let append = append.filter(|new| !(new.is_empty() && old.append.is_empty()));
+        if append.is_some() {
+            let later = Box::new(LaterRightsChange { hosts, proxies, read, append });
+            return Ok(Command::ChangeUserWithAppend { name, change, later });
+        }
         Ok(match (read, proxies, hosts) {
             (Some(read), proxies, hosts) => {
                 Command::ChangeUserWithRead { name, change, hosts, proxies, read }

@@ -10,7 +10,7 @@ use crate::adapters::webhook::{self, State};
 use crate::core::access::Principal;
 use crate::core::machine::{Calendar, Command, Machine, Proxy, WebhookUpdate, no_webhook};
 use crate::transport::Net;
-use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl};
+use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl, advice};
 use crate::wire::admin::{
     ProxySpec, WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport,
     WebhookSpec,
@@ -212,13 +212,13 @@ fn add_obstacle(report: &mut WebhookReport, machine: &Machine, proxy: &Proxy, we
             Some(_) => format!("lacks the right `consume` on channel '{channel}'"),
             None => "was removed".into(),
         };
-        let remedy = format!("`aqueduct webhook set {channel} {name}` makes the caller its owner");
+        let remedy = format!("{} makes the caller its owner", advice!(webhook_set, channel, name));
         (State::Blocked, format!("its owner, user '{owner}', {lacks}; {remedy}"))
     } else if proxy.is_suspended() {
-        (State::Suspended, format!("`aqueduct proxy resume {channel} {name}` resumes it"))
+        (State::Suspended, format!("{} resumes it", advice!(proxy_resume, channel, name)))
     } else if proxy.is_delivery_suspended() {
         let admin = proxy.admin();
-        (State::Suspended, format!("`aqueduct admin resume {channel} {admin}` resumes it"))
+        (State::Suspended, format!("{} resumes it", advice!(admin_resume, channel, admin)))
     } else {
         return;
     };

@@ -14,7 +14,7 @@ use super::upstream::Upstream;
 use super::{CLIENTS_MAX, accept};
 use crate::support::log::debug;
 use crate::transport::{Reader, splice, split};
-use crate::types::{Code, Rejection, limits};
+use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome};
 
 /// How long a client may take to send its hello.
@@ -75,7 +75,11 @@ async fn read_hello(reader: &mut Reader<TcpStream>) -> Result<Hello, Rejection> 
         Service::Data | Service::Admin => Ok(hello),
         Service::Peer | Service::RelayData | Service::RelayAdmin => {
             Err(Rejection::new(Code::NotAllowed, "this is an agent, which serves only clients")
-                .hint("give nodes the peer address of a node; `aqueduct cluster` lists them"))
+                .hint(concat!(
+                    "give nodes the peer address of a node; ",
+                    advice!(cluster),
+                    " lists them"
+                )))
         }
     }
 }

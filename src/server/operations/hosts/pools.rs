@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::types::{HOST_FORGET_AFTER_MS, HOSTS_MAX, HostState, Name};
+use crate::types::{HOST_FORGET_AFTER_MS, HOSTS_MAX, HostState, Name, advice};
 use crate::wire::admin::{BalancerEntry, HostEntry, HostList, HostWarning};
 
 /// The age at which a balancer's weights are stale.
@@ -76,11 +76,15 @@ pub(super) fn warnings(list: &HostList) -> Vec<HostWarning> {
             format!(
                 "pool '{pool}' is held: {held} of its hosts get requests although their agents are silent"
             ),
-            "check those agents and their tokens; `aqueduct hosts forget` takes out a host that is gone",
+            concat!(
+                "check those agents and their tokens; ",
+                advice!(hosts_forget),
+                " takes out a host that is gone"
+            ),
         )),
         PoolCounts { up: 0, .. } => Some(HostWarning::new(
             format!("pool '{pool}' has no host that is up"),
-            "`aqueduct hosts ls` says why",
+            concat!(advice!(hosts_ls), " says why"),
         )),
         _ => None,
     };

@@ -2,7 +2,7 @@
 
 use crate::client::{AdminClient, SubscribeOptions};
 use crate::transport::Network;
-use crate::types::{Code, Name, Rejection, Seq, Start};
+use crate::types::{Code, Name, Rejection, Seq, Start, advice};
 use crate::wire::admin::{EventQuery, UnreadableEvent};
 
 /// How many of a reader's next events are looked at.
@@ -44,7 +44,7 @@ pub fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejection {
     let UnreadableEvent { seq, reason, .. } = event;
     let message = format!("event {seq} of channel '{channel}' cannot be read: {reason}");
     Rejection::new(Code::StorageFailed, message).hint(format!(
-        "bring back any member that is down; if none has it, run `aqueduct events give-up-lost {channel}` \
-         (docs/operate/damage.md)"
+        "bring back any member that is down; if none has it, run {}; see docs/operate/damage.md",
+        advice!(give_up_lost, channel)
     ))
 }

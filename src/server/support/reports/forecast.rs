@@ -4,6 +4,7 @@ mod compat_estimate;
 
 use std::time::Duration;
 
+pub(crate) use self::compat_estimate::estimate;
 use super::if_supported;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
@@ -20,7 +21,7 @@ pub async fn forecast(
 ) -> Result<Forecast, AdminError> {
     match if_supported(admin.forecast(requests.clone()).await)? {
         Some(forecast) => Ok(forecast),
-        None => compat_estimate::estimate(admin, &requests).await,
+        None => estimate(admin, &requests).await,
     }
 }
 

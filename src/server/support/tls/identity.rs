@@ -16,7 +16,9 @@ use aqueduct_client::unstable::tls::{
     Certificate, Pem, Trust, date, describe, provider, server_name,
 };
 
-const MAKE_ONE: &str = "issue one with `aqueduct cert init DIR --host NAME`";
+use crate::types::advice;
+
+const MAKE_ONE: &str = concat!("issue one with ", advice!(cert_init_host));
 const USABLE_KEYS: &str = "use RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or \
                            Ed25519, as `openssl genpkey` writes them";
 /// A certificate that expires within this time gets a warning.
@@ -142,8 +144,11 @@ fn check(pem: &Pem, certificate: &Certificate<'_>) -> Result<(), TlsError> {
     let now = UnixTime::now().as_secs();
     // A self-signed certificate that names hosts works for callers that list it as their CA.
     let (problem, hint) = if *is_ca && (names.is_empty() || issuer != subject) {
-        let hint = "name a certificate that this CA has issued, such as node.pem of `aqueduct cert \
-                    init`; a self-signed one needs `-addext subjectAltName=DNS:NAME`";
+        let hint = concat!(
+            "name a certificate that this CA has issued, such as node.pem of ",
+            advice!(cert_init),
+            "; a self-signed one needs `-addext subjectAltName=DNS:NAME`"
+        );
         ("holds the certificate of a CA, not of a node".into(), hint)
     } else if names.is_empty() {
         (
@@ -151,7 +156,8 @@ fn check(pem: &Pem, certificate: &Certificate<'_>) -> Result<(), TlsError> {
             MAKE_ONE,
         )
     } else if now > *not_after {
-        let hint = "renew it (`aqueduct cert init DIR` keeps the CA), or correct the clock";
+        let hint =
+            concat!("renew it (", advice!(cert_init), " keeps the CA), or correct the clock");
         (format!("expired at {}", date(*not_after)), hint)
     } else if now < *not_before {
         let hint = "check the clocks of this machine and of the one that issued it";

@@ -14,7 +14,7 @@ use rcgen::{
 use rustls::pki_types::UnixTime;
 
 use super::TlsError;
-use crate::types::parse;
+use crate::types::{advice, parse};
 use aqueduct_client::unstable::tls::{Certificate, Pem, Trust, server_name};
 
 /// The longest validity that [`init_certificates`] gives a certificate.
@@ -221,7 +221,7 @@ fn replace(files: [(&Path, &str, u32); 2]) -> Result<(), TlsError> {
 
 fn foreign(pem: &Pem) -> TlsError {
     pem.error(
-        "was not made by `aqueduct cert init`, or ca.key is not its key",
+        concat!("was not made by ", advice!(cert_init), ", or ca.key is not its key"),
         "issue certificates with the tool that made this CA, or use an empty directory",
     )
 }

@@ -18,6 +18,8 @@ use crate::support::env::secret_files;
 use aqueduct_client::unstable::ByScheme;
 use aqueduct_client::unstable::tls::{Connector, Pem, Trust, describe, provider};
 
+use crate::types::advice;
+
 const CA_SETTING: &str = "tls_ca_file";
 pub(super) const PEER_CA_ADVICE: &str =
     "if it is a node of this cluster, put the certificate of its CA into tls_ca_file";
@@ -102,7 +104,11 @@ fn identities(
     let Some(cert) = &files.cert else {
         return Err(TlsError::new(
             format!("tls_mode is {}, but tls_cert_file is not set", files.mode),
-            "set tls_cert_file, tls_key_file and tls_ca_file; `aqueduct cert init DIR` makes them",
+            concat!(
+                "set tls_cert_file, tls_key_file and tls_ca_file; ",
+                advice!(cert_init),
+                " makes them"
+            ),
         ));
     };
     let own =

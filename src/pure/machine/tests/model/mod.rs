@@ -533,6 +533,9 @@ impl Model {
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
             Command::RecordJobs { proxy, jobs, .. } => self.record_jobs(*proxy, jobs),
             Command::RecordLeases { .. } => unreachable!("leases have tests of their own"),
+            Command::ChangeUserWithAppend { .. } | Command::RecordStackTrace(_) => {
+                unreachable!("`stack_traces.rs` tests it")
+            }
             Command::ChangeUserWithProxies { .. } => unreachable!("`stored.rs` tests it"),
             Command::ChangeUserWithRead { .. }
             | Command::Redefine(_)

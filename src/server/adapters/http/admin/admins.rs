@@ -6,15 +6,15 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
-use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
+use super::losses::{self, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Admin, Reply, has_code, made, ok, repeated, split, warned, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
+use crate::support::actions;
 use crate::support::reports::{filters_of, other_qos, other_subscription};
 use crate::types::{Code, Name, Qos, Rejection, Side, TypePattern};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -146,11 +146,7 @@ async fn remove_admin(
     Path((channel, side, name)): Path<(Name, Side, Name)>,
     options: RemovalOptions,
 ) -> Reply {
-    let request =
-        AdminServiceRequest::RemoveAdmin { channel: channel.clone(), side, name: name.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
-    if is_dry_run(options) {
-        return outlook.dry_run();
-    }
-    ok(&outlook.added_to(caller.admin().remove_admin(&channel, side, &name).await?))
+    let admin = caller.admin();
+    losses::answer(actions::remove_admin(&admin, &channel, side, &name).await?, is_dry_run(options))
+        .await
 }

@@ -15,12 +15,12 @@ use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warning, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
+use crate::support::actions;
 use crate::support::reports::{DroppedEvents, bridge_warnings, details_of_bridges, if_supported};
 use crate::types::{
     BridgeSpec, BridgeUpdate, Code, Direction, Leg, LegUpdate, Level, Name, Rejection, TypePattern,
     parse,
 };
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     Answer, BridgeChange, BridgeDetails, BridgeRemoved, BridgeReport, LegFilter,
 };
@@ -218,18 +218,6 @@ struct Removal {
     dropped: Vec<DroppedEvents>,
 }
 
-/// The events that wait for some legs of a bridge. None if there is no such bridge.
-async fn waiting(
-    admin: &Admin,
-    name: &Name,
-    is_removed: impl Fn(Direction, &Name) -> bool,
-) -> Result<Vec<DroppedEvents>, AdminError> {
-    let (bridges, details) =
-        (admin.bridges().await?.value.bridges, details_of_bridges(admin).await?);
-    let bridge = bridges.iter().find(|bridge| bridge.name == *name);
-    Ok(bridge.map_or_else(Vec::new, |bridge| DroppedEvents::of(bridge, &details, &is_removed)))
-}
-
 /// Change a bridge; the events that wait for it stay
 #[utoipa::path(patch, path = "/v1/bridges/{bridge}", tag = "bridges", request_body = BridgeChangeRequest,
     responses((status = 200, description = "It was changed.", body = Answer<WithLosses<Removal>>)))]
@@ -265,19 +253,17 @@ async fn change_bridge(
     update.known_as = body.known_as;
     update.standby_for = body.standby_for;
 
-    let request = AdminServiceRequest::UpdateBridge { name: name.clone(), update: update.clone() };
-    let mut outlook = Outlook::of(&caller.admin(), request).await?;
+    let admin = caller.admin();
+    let (mut outlook, result) = Outlook::of(actions::update_bridge(&admin, &name, &update).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    let admin = caller.admin();
-    let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
-    let dropped = waiting(&admin, &name, is_removed).await?;
-    let (head, updated) = split(admin.update_bridge(&name, &update).await?);
+    let (answer, dropped) = result.await?;
+    let (head, updated) = split(answer);
     outlook.warnings.add_all(bridge_warnings(&admin, &name).await);
     outlook.warnings.check_units(&input.0);
     update.legs.iter().for_each(|leg| outlook.warnings.check_filter(leg.filter.as_deref()));
-    let removed = BridgeRemoved { name, left_at_peer: updated.left_at_peer };
+    let removed = BridgeRemoved { name: name.clone(), left_at_peer: updated.left_at_peer };
     ok(&outlook.added_to(with(&head, Removal { removed, dropped })))
 }
 
@@ -286,14 +272,13 @@ async fn change_bridge(
     request_body = Option<RemovalRequest>,
     responses((status = 200, description = "What was dropped, and what is left at the peer.", body = Answer<WithLosses<Removal>>)))]
 async fn remove_bridge(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
-    let request = AdminServiceRequest::RemoveBridge { name: name.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
+    let admin = caller.admin();
+    let (outlook, result) = Outlook::of(actions::remove_bridge(&admin, &name).await?);
     if is_dry_run(options) {
         return outlook.dry_run();
     }
-    let admin = caller.admin();
-    let dropped = waiting(&admin, &name, |_, _| true).await?;
-    let (head, removed) = split(admin.remove_bridge(&name).await?);
+    let (answer, dropped) = result.await?;
+    let (head, removed) = split(answer);
     ok(&outlook.added_to(with(&head, Removal { removed, dropped })))
 }
 

@@ -8,7 +8,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
-use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
+use super::losses::{self, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{
     Reply, has_code, listing, made, not_found_if, ok, repeated, split, visible_channel, warned,
     with,
@@ -17,9 +17,9 @@ use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::access::Need;
+use crate::support::actions;
 use crate::support::reports::{explain_by_id, if_supported, other_qos};
 use crate::types::{Code, Level, Name, Qos, Rejection, Right};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
     RecordsReport, Suppliers,
@@ -127,12 +127,8 @@ async fn remove_channel(
     Path(channel): Path<Name>,
     options: RemovalOptions,
 ) -> Reply {
-    let request = AdminServiceRequest::RemoveChannel { name: channel.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
-    if is_dry_run(options) {
-        return outlook.dry_run();
-    }
-    ok(&outlook.added_to(caller.admin().remove_channel(&channel).await?))
+    let admin = caller.admin();
+    losses::answer(actions::remove_channel(&admin, &channel).await?, is_dry_run(options)).await
 }
 
 /// Report the labels of a channel

@@ -5,15 +5,15 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::losses::{Outlook, WithLosses};
+use super::losses::{self, Outlook, WithLosses};
 use super::target::{ADMIN, Named, PROXY, below};
 use super::{Reply, listing, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{Api, Caller, ReadingCaller};
 use crate::core::filter::Filter;
+use crate::support::actions;
 use crate::types::{Name, TypePattern};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, ChannelFilters, FilterChanged, Subscribed};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -51,17 +51,14 @@ async fn set_target_filter(
     Named(target): Named,
     Json(body): Json<FilterRequest>,
 ) -> Reply {
-    let filter = Some(body.filter.as_str());
-    let request = AdminServiceRequest::SetFilter {
-        target: target.clone(),
-        filter: Some(body.filter.clone()),
-    };
-    let mut outlook = Outlook::of(&caller.admin(), request).await?;
-    outlook.warnings.check_filter(filter);
+    let admin = caller.admin();
+    let (mut outlook, result) =
+        Outlook::of(actions::set_filter(&admin, &target, &body.filter).await?);
+    outlook.warnings.check_filter(Some(&body.filter));
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    ok(&outlook.added_to(caller.admin().set_filter(&target, filter).await?))
+    ok(&outlook.added_to(result.await?))
 }
 
 /// Remove the target's filter
@@ -114,14 +111,7 @@ async fn change_target_types(
     Json(body): Json<TypesRequest>,
 ) -> Reply {
     let (add, remove) = (body.add.unwrap_or_default(), body.remove.unwrap_or_default());
-    let request = AdminServiceRequest::Subscribe {
-        target: target.clone(),
-        add: add.clone(),
-        remove: remove.clone(),
-    };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
-    if body.dry_run == Some(true) {
-        return outlook.dry_run();
-    }
-    ok(&outlook.added_to(caller.admin().subscribe(&target, &add, &remove).await?))
+    let admin = caller.admin();
+    let action = actions::change_types(&admin, &target, &add, &remove).await?;
+    losses::answer(action, body.dry_run == Some(true)).await
 }

@@ -25,17 +25,17 @@ pub fn routes() -> OpenApiRouter<Api> {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct PageQuery {
-    /// Only jobs in this state.
+    /// Only jobs in this state. By default those that are running, retrying or delayed.
     #[param(inline)]
     state: Option<JobState>,
-    /// The first sequence. By default the oldest.
+    /// The first sequence. By default the oldest, or the newest of the finished jobs, which descend.
     from: Option<u64>,
     /// The size of the page: 100 by default.
     #[param(minimum = 1, maximum = 1000)]
     max: Option<u64>,
 }
 
-/// List the running, retrying and delayed events of a proxy
+/// List the jobs of a proxy
 #[utoipa::path(get, path = "/v1/channels/{channel}/proxies/{proxy}/jobs", tag = "proxies",
     params(PageQuery),
     responses((status = 200, description = "One page.", body = Answer<Warned<JobPage>>)))]

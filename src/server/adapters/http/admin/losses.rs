@@ -1,15 +1,16 @@
 //! The forecast in the answers of routes that can lose something, and their dry runs.
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Admin, Reply, ok, split, with};
-use crate::adapters::http::ApiError;
+use super::{Reply, ok, split, with};
 use crate::adapters::http::extract::Json;
 use crate::adapters::http::warning::{Warned, Warnings};
-use crate::support::reports::forecast_one;
-use crate::types::{ExpectedLoss, Rejection};
-use crate::wire::admin::{AdminServiceRequest as Request, Answer};
+use crate::client::AdminError;
+use crate::support::actions::Action;
+use crate::types::{ExpectedLoss, Forecast, Rejection};
+use crate::wire::admin::Answer;
 
 /// The options of a removal.
 #[derive(Deserialize, ToSchema)]
@@ -44,14 +45,26 @@ pub struct Outlook {
     refusal: Option<Rejection>,
 }
 
-impl Outlook {
-    pub async fn of(admin: &Admin, request: Request) -> Result<Outlook, ApiError> {
-        let forecast = forecast_one(admin, request).await?;
+/// Answers with an action's forecast, and with its result unless this is a dry run.
+pub async fn answer<T: Serialize>(action: Action<'_, Answer<T>>, is_dry_run: bool) -> Reply {
+    let (outlook, result) = Outlook::of(action);
+    if is_dry_run { outlook.dry_run() } else { ok(&outlook.added_to(result.await?)) }
+}
+
+impl From<Forecast> for Outlook {
+    fn from(forecast: Forecast) -> Outlook {
         let mut warnings = Warnings::default();
         warnings.add_all(forecast.losses.iter().map(|loss| (loss.message.clone(), String::new())));
         warnings.add_forecast(forecast.warnings);
         let refusal = forecast.refusal.map(|(_, rejection)| rejection);
-        Ok(Outlook { warnings, losses: forecast.losses, refusal })
+        Outlook { warnings, losses: forecast.losses, refusal }
+    }
+}
+
+impl Outlook {
+    /// Separates an action's forecast from the way to its result.
+    pub fn of<T>(action: Action<'_, T>) -> (Outlook, BoxFuture<'_, Result<T, AdminError>>) {
+        (Outlook::from(action.preview.forecast), action.result)
     }
 
     /// Why the request will be refused, if it will.

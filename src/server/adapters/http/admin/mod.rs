@@ -37,6 +37,7 @@ use super::error::json_response;
 use super::warning::{Warned, Warnings};
 use super::{Api, ApiError, Caller};
 use crate::client::{AdminClient, AdminError};
+use crate::support::actions::repeated;
 use crate::transport::Network;
 use crate::types::{Code, Name};
 use crate::wire::admin::{Answer, ChannelReport};
@@ -102,20 +103,6 @@ fn with<T, U>(answer: &Answer<T>, value: U) -> Answer<U> {
 fn warned<T>(answer: Answer<T>, warnings: Warnings) -> Answer<Warned<T>> {
     let (head, value) = split(answer);
     with(&head, warnings.about(value))
-}
-
-/// Repeats a change once if its answer was lost with a leader. Only for changes that set a state.
-async fn repeated<T, F: Future<Output = Result<T, AdminError>>>(
-    change: impl Fn() -> F,
-) -> Result<T, AdminError> {
-    let unknown = match change().await {
-        Err(unknown @ AdminError::Unknown { .. }) => unknown,
-        outcome => return outcome,
-    };
-    match change().await {
-        Err(AdminError::Unreachable { .. }) => Err(unknown),
-        outcome => outcome,
-    }
 }
 
 /// The report of a channel, if it exists and the caller may see it.

@@ -8,14 +8,15 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
-use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
+use super::losses::{self, Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::webhooks::WebhookInput;
-use super::{Admin, Reply, listing, made, ok, split, uncached, visible_channel, warned, with};
+use super::{Admin, Reply, listing, made, ok, split, uncached, visible_channel, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::with_existing_text;
+use crate::support::actions;
 use crate::support::reports::{
     FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, other_qos,
     other_subscription, start_warnings, state_text,
@@ -268,13 +269,8 @@ async fn remove_proxy(
     Path((channel, name)): Path<(Name, Name)>,
     options: RemovalOptions,
 ) -> Reply {
-    let request =
-        AdminServiceRequest::RemoveProxy { channel: channel.clone(), proxy: name.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
-    if is_dry_run(options) {
-        return outlook.dry_run();
-    }
-    ok(&outlook.added_to(caller.admin().remove_proxy(&channel, &name).await?))
+    let admin = caller.admin();
+    losses::answer(actions::remove_proxy(&admin, &channel, &name).await?, is_dry_run(options)).await
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -282,19 +278,29 @@ async fn remove_proxy(
 struct PurgeRequest {
     /// Only the events that pass this expression. By default all.
     filter: Option<String>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    dry_run: Option<bool>,
 }
 
 /// Settle a proxy's pending events as `skipped`
 #[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/purge", tag = "proxies",
     request_body = PurgeRequest,
-    responses((status = 200, description = "What was purged.", body = Answer<Warned<Purged>>)))]
+    responses((status = 200, description = "What was purged.", body = Answer<WithLosses<Purged>>)))]
 async fn purge_proxy(
     caller: Caller,
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<PurgeRequest>,
 ) -> Reply {
     let filter = body.filter.as_deref();
-    ok(&warned(caller.admin().purge(&channel, &name, filter).await?, Warnings::of_filter(filter)))
+    let admin = caller.admin();
+    let (mut outlook, result) = Outlook::of(actions::purge(&admin, &channel, &name, filter).await?);
+    if body.dry_run == Some(true) {
+        outlook.warnings.check_filter(filter);
+        return outlook.dry_run();
+    }
+    // The result has the exact count, so the forecast is no warning.
+    outlook.warnings = Warnings::of_filter(filter);
+    ok(&outlook.added_to(result.await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -318,12 +324,11 @@ async fn seek_proxy(
     Json(body): Json<SeekRequest>,
 ) -> Reply {
     let start = body.from.0;
-    let request =
-        AdminServiceRequest::Seek { channel: channel.clone(), proxy: name.clone(), start };
-    let mut outlook = Outlook::of(&caller.admin(), request).await?;
+    let admin = caller.admin();
+    let (mut outlook, result) = Outlook::of(actions::seek(&admin, &channel, &name, start).await?);
     outlook.warnings.check_start(start);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    ok(&outlook.added_to(caller.admin().seek(&channel, &name, start).await?))
+    ok(&outlook.added_to(result.await?))
 }

@@ -8,12 +8,12 @@ use utoipa_axum::routes;
 use super::input::QosInput;
 use super::losses::{Outlook, WithLosses};
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
-use super::{Admin, Reply, ok, repeated, split, with};
+use super::{Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, NoOptions};
-use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
+use crate::adapters::http::{Api, Caller, ReadingCaller};
+use crate::support::actions;
 use crate::support::reports::{PropertyDefinition, PropertyList};
 use crate::types::{Level, QosKey, QosValues};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -56,20 +56,12 @@ struct QosChanged {
 async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
     let set: Vec<_> = body.entries(target.level())?.iter().map(|entry| entry.key()).collect();
     let admin = caller.admin();
-    let mut outlook = outlook(&admin, &target, &body).await?;
-    let (answer, cut) = repeated(|| admin.change_qos_as_text(&target, &body.0)).await?;
+    let (mut outlook, result) = Outlook::of(actions::set_qos(&admin, &target, &body.0).await?);
+    outlook.warnings.check_units(&body.0);
+    let (answer, cut) = result.await?;
     let (head, values) = split(answer);
     outlook.warnings.check_qos(&admin, &target, &set).await;
     ok(&outlook.added_to(with(&head, QosChanged { values, cut })))
-}
-
-async fn outlook(admin: &Admin, target: &Target, change: &QosInput) -> Result<Outlook, ApiError> {
-    let request = AdminServiceRequest::SetQos { target: target.clone(), wish: change.0.clone() };
-    let mut outlook = Outlook::of(admin, request).await?;
-    if change.entries(target.level()).is_ok() {
-        outlook.warnings.check_units(&change.0);
-    }
-    Ok(outlook)
 }
 
 /// Whether properties could be set.
@@ -95,7 +87,11 @@ async fn validate_target_qos(
     let (head, checked) = split(caller.admin().validate_qos(&target, &body.0).await?);
     let (level, mut errors) = (checked.level, checked.errors);
     let possible = QosKey::at(level).map(PropertyDefinition::of).collect();
-    let outlook = outlook(&caller.admin(), &target, &body).await?;
+    let admin = caller.admin();
+    let (mut outlook, _) = Outlook::of(actions::set_qos(&admin, &target, &body.0).await?);
+    if body.entries(target.level()).is_ok() {
+        outlook.warnings.check_units(&body.0);
+    }
     if let Some(refusal) = outlook.refusal().filter(|_| checked.ok) {
         errors.extend(body.0.iter().map(|(name, value)| QosFault::for_now(name, value, refusal)));
     }

@@ -9,8 +9,8 @@ use super::losses::{Outlook, WithLosses};
 use super::{Reply, made, not_found_if, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, Caller};
+use crate::support::actions;
 use crate::types::{ChannelSet, Code, Name, QuotaSpec};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{Answer, QuotaList, QuotaReport};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -58,14 +58,14 @@ async fn set_quota(
     spec.max_webhooks = body.max_webhooks;
     spec.max_schedules = body.max_schedules;
     spec.max_events_per_s = body.max_events_per_s;
-    let request = AdminServiceRequest::SetQuota { name: name.clone(), spec: spec.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
+    let admin = caller.admin();
+    let (outlook, result) = Outlook::of(actions::set_quota(&admin, &name, &spec).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    let known = caller.admin().quotas().await?.value.quotas;
+    let known = admin.quotas().await?.value.quotas;
     let is_new = known.iter().all(|quota| quota.name != name);
-    made(is_new, &outlook.added_to(caller.admin().set_quota(&name, &spec).await?))
+    made(is_new, &outlook.added_to(result.await?))
 }
 
 /// Remove a quota

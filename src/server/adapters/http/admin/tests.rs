@@ -57,6 +57,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     ("ReportHost ReportBalancer ReportNode Announce", "only agents and nodes make them"),
     ("GiveUpLost", "a step of `aqueduct events give-up-lost`"),
+    ("RecordStackTrace", "a settlement with a stack trace makes it"),
     ("FindProxies", "the listings of SQS make it"),
     ("Provenances StartMove MoveTasks CancelMove", "the actions of SQS make them"),
     ("CountLastValues", "the warnings of removals and QoS changes make it"),

@@ -16,8 +16,8 @@ use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
 use crate::core::machine::unknown_user;
+use crate::support::actions;
 use crate::types::{ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
-use crate::wire::admin::AdminServiceRequest;
 use crate::wire::admin::{
     AccessKeyList, AccessKeyReport, Answer, CallerReport, ConnectionList, ConnectionReport,
     UserChange, UserList, UserReport,
@@ -86,6 +86,8 @@ struct UserRequest {
     manage: Option<ChannelSet>,
     /// The channels that it may browse and stream, without any right on their proxies.
     read: Option<ChannelSet>,
+    /// The channels that it may add events to, without cancelling or replacing any.
+    append: Option<ChannelSet>,
     /// The hosts that an agent with this token may report.
     hosts: Option<ChannelSet>,
     role: Option<UserRole>,
@@ -135,6 +137,7 @@ async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     rights.consume = body.consume.unwrap_or_default().channels;
     rights.manage = body.manage.unwrap_or_default();
     rights.read = body.read.unwrap_or_default();
+    rights.append = body.append.unwrap_or_default();
     rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
     issued(&caller, &body.name, true, caller.admin().add_user(&body.name, &rights).await)
@@ -168,6 +171,9 @@ struct RightsRequest {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<ChannelSet>)]
     read: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    append: Option<Option<ChannelSet>>,
     /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
     dry_run: Option<bool>,
     #[serde(default, deserialize_with = "present")]
@@ -208,13 +214,13 @@ async fn change_user(
     change.hosts = body.hosts.map(Option::unwrap_or_default);
     (change.role, change.max_connections) = (body.role, body.max_connections);
     change.read = body.read.map(Option::unwrap_or_default);
-    let request = AdminServiceRequest::ChangeUser { name: name.clone(), change: change.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
+    change.append = body.append.map(Option::unwrap_or_default);
+    let admin = caller.admin();
+    let (outlook, result) = Outlook::of(actions::change_user(&admin, &name, &change).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    let changed = caller.admin().change_user(&name, &change).await;
-    ok(&outlook.added_to(changed.map_err(|error| refusal(&name, error))?))
+    ok(&outlook.added_to(result.await.map_err(|error| refusal(&name, error))?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -242,13 +248,12 @@ async fn rotate_token(
     request_body = Option<RemovalRequest>,
     responses((status = 200, description = "Its last report.", body = Answer<WithLosses<UserReport>>)))]
 async fn remove_user(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
-    let request = AdminServiceRequest::RemoveUser { name: name.clone() };
-    let outlook = Outlook::of(&caller.admin(), request).await?;
+    let admin = caller.admin();
+    let (outlook, result) = Outlook::of(actions::remove_user(&admin, &name).await?);
     if is_dry_run(options) {
         return outlook.dry_run();
     }
-    let removed = caller.admin().remove_user(&name).await;
-    ok(&outlook.added_to(removed.map_err(|error| refusal(&name, error))?))
+    ok(&outlook.added_to(result.await.map_err(|error| refusal(&name, error))?))
 }
 
 /// List a user's access keys for Amazon SQS

@@ -116,7 +116,7 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
     let mut by_channel = BTreeMap::<Name, Vec<EventBytes>>::new();
     for (i, TransactionEvent { channel, event }) in (0..).zip(publish) {
         let failed = |error| TransactionFailed::at(TransactionItem::Publish(i), error);
-        caller.require(Need::Data(Right::Publish, &channel)).await.map_err(failed)?;
+        caller.require(Need::Data(Right::Append, &channel)).await.map_err(failed)?;
         let event = Event::from_cloud_event(event.get().as_bytes())
             .map_err(|why| ApiError::malformed(format!("not a CloudEvent 1.0: {why}")))
             .and_then(|event| events::encode(&event, caller.api().options().event_bytes_max))

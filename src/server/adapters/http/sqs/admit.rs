@@ -15,6 +15,7 @@ use super::signature::Signature;
 use crate::adapters::http::body::Body;
 use crate::adapters::http::{Api, Caller, Peer};
 use crate::core::machine::KeyRecord;
+use crate::types::advice;
 
 /// A message of 1 MiB in which JSON escapes every character, and room for the rest.
 const BODY_BYTES_MAX: usize = 7 << 20;
@@ -66,6 +67,7 @@ async fn key_of<'a>(
         record = find(&signature);
     }
     // The id is not quoted, because people swap it with the secret.
-    let unknown = "No user has this access key id. `aqueduct user key ls` lists the keys.";
+    let unknown =
+        concat!("No user has this access key id. ", advice!(user_key_ls), " lists the keys.");
     Ok(Some((signature, record.ok_or_else(|| Kind::UnknownKey.says(unknown))?)))
 }

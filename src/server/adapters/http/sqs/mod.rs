@@ -47,6 +47,7 @@ use serde::de::DeserializeOwned;
 use self::error::{Error, Kind};
 use super::pull::poll::pull_id;
 use super::{Api, Caller, Peer};
+use crate::types::advice;
 use crate::types::limits::EVENT_HEADER_BYTES_MAX;
 
 /// The adapter's name in logs and listings.
@@ -161,7 +162,7 @@ fn begin(action: &str, call: Call, body: &[u8]) -> Result<BoxFuture<'static, Res
         "ListMessageMoveTasks" => moves::list(call, parse(body)?).boxed(),
         "CancelMessageMoveTask" => moves::cancel(call, parse(body)?).boxed(),
         "AddPermission" | "RemovePermission" => {
-            return unsupported("Give rights with `aqueduct user set`.");
+            return unsupported(concat!("Give rights with ", advice!(user_set), "."));
         }
         _ => return Err(Kind::InvalidAction.says(format!("SQS has no action {action:?}."))),
     })
@@ -216,8 +217,12 @@ pub fn refuse_other_protocol(request: &Parts) -> Option<Response> {
     let mut query = request.uri.query().unwrap_or_default().split('&');
     let service = signature::Signature::of(request).ok().and_then(|signature| signature.service());
     let message = if service.is_some_and(|service| service != "sqs") {
-        "Of the services of AWS, Aqueduct has only SQS, so set only AWS_ENDPOINT_URL_SQS. In place of an \
-         SNS topic, send to a queue and give each subscriber a proxy: `aqueduct proxy create QUEUE NAME`."
+        concat!(
+            "Of the services of AWS, Aqueduct has only SQS, so set only AWS_ENDPOINT_URL_SQS. In \
+         place of an SNS topic, send to a queue and give each subscriber a proxy: ",
+            advice!(proxy_create),
+            "."
+        )
     } else {
         "Of the protocols of AWS, Aqueduct speaks only the JSON protocol of SQS, and not its query \
          protocol. Use an AWS SDK from 2024 or later."

@@ -13,14 +13,14 @@ use crate::types::Right;
 pub async fn one(call: Call, message: Outgoing) -> Result<Answer> {
     let address = call.address(message.queue_url.as_deref())?;
     // Without its proxy the channel would keep nothing, so the lookup refuses the message.
-    let queue = call.recent(&address, Need::Data(Right::Publish, &address.channel)).await?;
+    let queue = call.recent(&address, Need::Data(Right::Append, &address.channel)).await?;
     let sent = send(&call, &queue, vec![Ok(message)]).await?.pop();
     Answer::of(&sent.transpose()?)
 }
 
 pub async fn batch(call: Call, request: Batch) -> Result<Answer> {
     let address = call.address(request.queue_url.as_deref())?;
-    let queue = call.recent(&address, Need::Data(Right::Publish, &address.channel)).await?;
+    let queue = call.recent(&address, Need::Data(Right::Append, &address.channel)).await?;
     let ids = request.ids("SendMessage")?;
     let messages = request.entries::<Outgoing>();
     let bytes: u64 = messages.iter().flatten().map(Outgoing::size).sum();

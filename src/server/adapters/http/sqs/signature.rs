@@ -10,6 +10,7 @@ use subtle::ConstantTimeEq;
 
 use super::error::Kind;
 use super::{Result, TARGET, header, hex, sha256_hex};
+use crate::types::advice;
 
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// How far the time of a signature may be from this node's.
@@ -33,7 +34,11 @@ pub struct Signature<'a> {
 impl<'a> Signature<'a> {
     pub fn of(request: &'a Parts) -> Result<Signature<'a>> {
         let Some(text) = header(&request.headers, AUTHORIZATION.as_str()) else {
-            let message = "The request is not signed. `aqueduct user key add` makes an access key.";
+            let message = concat!(
+                "The request is not signed. ",
+                advice!(user_key_add),
+                " makes an access key."
+            );
             return Err(Kind::NoCredentials.says(message));
         };
         Signature::parse(text).ok_or_else(|| {

@@ -16,7 +16,7 @@ use openraft::{ChangeMembers, Instant, LogIdOptionExt};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use crate::support::log::warn;
-use crate::types::NodeId;
+use crate::types::{NodeId, advice};
 
 use crate::core::consensus::error::MembershipError;
 use crate::core::consensus::member::{Member, MemberInfo};
@@ -265,8 +265,9 @@ impl<E: RaftRuntime> Replica<E> {
             }
             if waited >= time_max {
                 return Err(MembershipError::Failed(format!(
-                    "node {node} cannot lead now, because it is down, stalled or far behind; \
-                     `aqueduct status` shows its state"
+                    "node {node} cannot lead now, because it is down, stalled or far behind; {} \
+                     shows its state",
+                    advice!(status)
                 )));
             }
             self.env().sleep(FIT_CHECK_EVERY).await;

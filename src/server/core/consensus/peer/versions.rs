@@ -127,6 +127,9 @@ fn feature(command: &Command) -> &'static str {
         Command::SetFilter { .. } => "filters",
         Command::Seek { .. } => "seeks",
         Command::Redefine(_) => "several changes in one step",
+        Command::AddUser { rights, .. } if !rights.append.is_empty() => "the right `append`",
+        Command::ChangeUserWithAppend { .. } => "the right `append`",
+        Command::RecordStackTrace(_) => "stack traces",
         Command::AddUser { rights, .. } if !rights.read.is_empty() => "the right `read`",
         Command::ChangeUserWithRead { .. } => "the right `read`",
         Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {

@@ -510,6 +510,7 @@ fn command_bytes(command: &Command) -> usize {
         | Command::Redefine(_)
         | Command::CopyRecords(_)
         | Command::GiveUpLost { .. }
+        | Command::RecordStackTrace(_)
         | Command::SetSchedule { .. }
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),

@@ -14,7 +14,7 @@ use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Page, PageRecords, Reply};
 use crate::support::log::{debug, error};
-use crate::types::{ChannelId, Code, PayloadKey, Rejection, Seq, limits};
+use crate::types::{ChannelId, Code, PayloadKey, Rejection, Seq, advice, limits};
 
 /// The pages that are loaded at one time, for whomever. So sealing keeps up with any number of requests.
 const LOADS_MAX: usize = 3;
@@ -110,7 +110,7 @@ impl<E: RaftRuntime> Replica<E> {
         );
         error!("{message}");
         let why = Rejection::new(Code::StorageFailed, message)
-            .hint("`aqueduct status` shows the damage; see docs/operate/damage.md");
+            .hint(concat!(advice!(status), " shows the damage; see docs/operate/damage.md"));
         Err(if is_lost { PageError::Unreadable(why) } else { PageError::Unavailable(why) })
     }
 

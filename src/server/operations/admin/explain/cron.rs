@@ -5,7 +5,7 @@ use crate::core::access::Principal;
 use crate::core::delivery::Cluster;
 use crate::operations::admin::context::AdminContext;
 use crate::transport::Net;
-use crate::types::{Name, Rejection, Seq};
+use crate::types::{Name, Rejection, Seq, advice};
 use crate::wire::admin::ScheduleReport;
 
 /// How many schedules a summary describes.
@@ -37,8 +37,11 @@ impl<N: Net> AdminContext<N> {
         });
         let mut text: String = schedules.iter().take(DESCRIBED_MAX).map(describe).collect();
         if schedules.len() > DESCRIBED_MAX {
-            text +=
-                &format!(" `aqueduct cron ls {channel}` lists all {} schedules.", schedules.len());
+            text += &format!(
+                " {} lists all {} schedules.",
+                advice!(cron_ls_of, channel),
+                schedules.len()
+            );
         }
         Ok(text)
     }
@@ -62,7 +65,7 @@ fn describe(schedule: &ScheduleReport) -> String {
             Some(stall) => format!("is {}: {}", stall.cause, stall.reason),
             None => format!("fires next at {next}"),
         },
-        _ if schedule.paused => format!("is paused until `aqueduct cron resume {channel} {name}`"),
+        _ if schedule.paused => format!("is paused until {}", advice!(cron_resume, channel, name)),
         _ => "has no more times".into(),
     };
     let fired = count(schedule.fired, "time");

@@ -31,7 +31,7 @@ use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp};
+use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp, advice};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 /// The most events that one request reads to see whether they are damaged.
@@ -50,11 +50,40 @@ impl<N: Net> AdminContext<N> {
         self.name_full_outputs(principal, &mut report).await;
         report.summary += &self.explain_schedules(principal, name, seq).await?;
         if let Some(seq) = seq {
+            self.add_stack_traces(&mut report, seq);
             self.follow_replays(principal, &mut report, seq).await?;
         } else {
+            report.summary += &self.explain_fullness(name);
             report.summary += &self.explain_quotas(name);
         }
         Ok(report)
+    }
+
+    fn explain_fullness(&self, name: &Name) -> String {
+        let is_full = self.read_state(|machines| {
+            let id = machines.replicated().channel_by_name(name)?.id();
+            machines.of(id).channel(id).map(Channel::is_full)
+        });
+        if is_full != Some(true) {
+            return String::new();
+        }
+        format!(
+            " It is full, so publishes are refused. Start or repair its consumers, or raise its limit with {}.",
+            advice!(qos_set, name, "max_queue_length=N max_queue_bytes=SIZE")
+        )
+    }
+
+    /// Whoever may ask about one event may also read its failures.
+    fn add_stack_traces(&self, report: &mut ExplainReport, seq: Seq) {
+        self.replica().read(|machine| {
+            let Some(channel) = machine.channel_by_name(&report.channel) else { return };
+            for proxy in &mut report.proxies {
+                if proxy.details.last_error.is_some() || proxy.state == EventState::DeadLettered {
+                    let trace = machine.stack_trace(channel.id(), &proxy.name, seq);
+                    proxy.details.stack_trace = trace.map(String::from);
+                }
+            }
+        });
     }
 
     /// The report, which names workers and errors only if `principal` may read the events.
@@ -217,11 +246,6 @@ impl Case<'_> {
             self.say(state, selection::cause(found), format!("{first} {sentence}"));
         explanation.details.mismatch = Some(mismatch);
         explanation
-    }
-
-    /// A `jobs` command for this proxy, in backticks. `rest` is empty or begins with a space.
-    fn jobs_command(&self, verb: &str, rest: &str) -> String {
-        format!("`aqueduct jobs {verb} {} {}{rest}`", self.channel.name, self.proxy.name)
     }
 
     /// The explanation when the soft state is missing.

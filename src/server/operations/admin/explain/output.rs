@@ -3,7 +3,7 @@
 use crate::core::access::{Need, Principal};
 use crate::operations::admin::context::AdminContext;
 use crate::transport::Net;
-use crate::types::{Name, Seq};
+use crate::types::{Name, Seq, advice};
 use crate::wire::admin::ExplainReport;
 
 /// The cause of such a wait.
@@ -27,7 +27,8 @@ impl<N: Net> AdminContext<N> {
             };
             if principal.meets(Need::View(&full)) {
                 proxy.reason += &format!(
-                    " The jobs publish to channel '{full}', which is full: see `aqueduct explain {full}`."
+                    " The jobs publish to channel '{full}', which is full: see {}.",
+                    advice!(explain_channel, full)
                 );
                 proxy.details.full_channel = Some(full);
             } else {

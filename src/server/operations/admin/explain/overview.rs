@@ -3,7 +3,7 @@
 use super::facts::ChannelFacts;
 use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
-use crate::types::{ProxyCondition, Seq};
+use crate::types::{ProxyCondition, Seq, advice};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
 impl Case<'_> {
@@ -57,7 +57,8 @@ impl Case<'_> {
         }
         add_error(explanation, "The proxy's latest failure, of any job,", live.last_error.as_ref());
         if activity.running + activity.retrying > 0 {
-            explanation.reason += &format!(" {} lists the jobs.", self.jobs_command("ls", ""));
+            let list = advice!(jobs_ls, self.channel.name, self.proxy.name);
+            explanation.reason += &format!(" {list} lists the jobs.");
         }
     }
 
@@ -68,7 +69,7 @@ impl Case<'_> {
         };
         let reason = if live.activity.condition == ProxyCondition::Failing {
             let (channel, proxy) = (&self.channel.name, &self.proxy.name);
-            format!("No event is pending: see `aqueduct dead ls {channel} --proxy {proxy}`.")
+            format!("No event is pending: see {}.", advice!(dead_ls_of, channel, proxy))
         } else {
             format!("The proxy is idle, because no event is pending. It has {consumers}.")
         };
@@ -107,10 +108,9 @@ impl Case<'_> {
         }
         if errors > 0 {
             text += &format!(
-                " Its filter failed for {}: see `aqueduct proxy show {} {}`.",
+                " Its filter failed for {}: see {}.",
                 count(errors, "event"),
-                self.channel.name,
-                self.proxy.name
+                advice!(proxy_show, self.channel.name, self.proxy.name)
             );
         }
         text
@@ -152,7 +152,8 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
     if channel.proxies == 0 && !channel.keeps_last {
         text += &format!(
             " The channel has no durable proxy, so it keeps events only as history, and does not \
-             record who received them. Create one with `aqueduct proxy create {name} NAME`."
+             record who received them. Create one with {}.",
+            advice!(proxy_create, name)
         );
     }
     text

@@ -6,7 +6,7 @@ use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::is_of_bridge;
-use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp};
+use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp, advice};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
 impl Case<'_> {
@@ -37,8 +37,9 @@ impl Case<'_> {
 
     /// Adds the failures of an event that was delivered, and what an operator can do with it.
     fn with_attempts(&self, mut explanation: ProxyExplanation) -> ProxyExplanation {
+        let (channel, proxy) = (&self.channel.name, &self.proxy.name);
         if let Some(job) = self.job().filter(|job| job.state == JobState::Delayed) {
-            let start = self.jobs_command("start", &format!(" {}", job.seq));
+            let start = advice!(jobs_start, channel, proxy, job.seq);
             explanation.reason += &format!(" {start} makes it due now.");
         }
         let Some(job) = self.job().filter(|job| job.attempts > 0) else { return explanation };
@@ -53,14 +54,16 @@ impl Case<'_> {
         if job.suspect {
             explanation.reason += " Its workers fell silent, so it may be what kills them.";
         }
-        let seq = format!(" {}", job.seq);
-        if (job.state == JobState::Running && !job.waits_for_room) || job.next_try_us.is_some() {
-            let retry = self.jobs_command("retry", &seq);
+        if job.state == JobState::Running && !job.waits_for_room {
+            let restart = advice!(jobs_restart, channel, proxy, job.seq);
+            explanation.reason += &format!(" If its worker hangs, run {restart}.");
+        } else if job.next_try_us.is_some() {
+            let retry = advice!(jobs_retry, channel, proxy, job.seq);
             explanation.reason += &format!(" {retry} delivers it again now.");
         }
         if !self.channel.keeps_no_dead_letters {
-            let give_up = self.jobs_command("give-up", &seq);
-            explanation.reason += &format!(" {give_up} makes it a dead letter.");
+            let give_up = advice!(jobs_give_up, channel, proxy, job.seq);
+            explanation.reason += &format!(" If it can never succeed, run {give_up}.");
         }
         explanation
     }
@@ -155,7 +158,7 @@ impl Case<'_> {
             let date = time(self.channel.calendar.date(at));
             format!("{date}, in {}", duration(at.millis_since(self.channel.now)))
         };
-        let explain = |seq| format!("`aqueduct explain {channel} {seq} --proxy {proxy}`");
+        let explain = |seq| advice!(explain_event_at, channel, seq, proxy);
         let activity = self.live.map(|live| live.activity).unwrap_or_default();
         let is_failing = activity.condition == ProxyCondition::Failing;
         match wait {
@@ -186,16 +189,14 @@ impl Case<'_> {
             Wait::Resume if self.proxy.suspended => (
                 "suspended",
                 format!(
-                    "the proxy to be resumed: it is suspended. Run `aqueduct proxy resume {channel} \
-                     {proxy}`."
-                ),
+                    "the proxy to be resumed: it is suspended. Run {}.", advice!(proxy_resume, channel, proxy)),
             ),
             Wait::Resume => (
                 "suspended",
                 format!(
-                    "admin '{0}' to be resumed: it is suspended. Run `aqueduct admin resume \
-                     {channel} {0}`.",
-                    self.proxy.admin
+                    "admin '{}' to be resumed: it is suspended. Run {}.",
+                    self.proxy.admin,
+                    advice!(admin_resume, channel, self.proxy.admin)
                 ),
             ),
             Wait::Consumer | Wait::Demand if self.proxy.has_webhook => {
@@ -203,15 +204,15 @@ impl Case<'_> {
             }
             Wait::Consumer if is_of_bridge(proxy) => (
                 "no_consumer",
-                "its bridge, which is not attached. `aqueduct bridge ls` says why, in the cluster \
-                 that defines the bridge."
+                concat!("its bridge, which is not attached. ", advice!(bridge_ls), " says why, in the cluster that defines the bridge.")
                     .into(),
             ),
             Wait::Consumer => (
                 "no_consumer",
                 format!(
-                    "a consumer, because none is attached. Start one, such as `aqueduct sub \
-                     {channel} --name {proxy}`."
+                    "a consumer, because none is attached. Start the program that does this work. \
+                     Its events are kept, and {} shows them without taking any.",
+                    advice!(events_pending, channel, proxy)
                 ),
             ),
             Wait::Holder => (

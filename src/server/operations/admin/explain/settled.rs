@@ -4,7 +4,7 @@ use super::selection::{self, Selection};
 use super::{Case, duration, time};
 use crate::core::filter::{Exclusion, is_error_reason};
 use crate::core::machine::{RecordedOutcome, is_of_bridge};
-use crate::types::{OnFilterError, Outcome, Seq, Timestamp};
+use crate::types::{OnFilterError, Outcome, Seq, Timestamp, advice};
 use crate::wire::admin::{DeadLetterPlace, EventState, ProxyExplanation};
 
 impl Case<'_> {
@@ -160,16 +160,13 @@ impl Case<'_> {
                 };
                 format!(
                     "The event became dead letter {seq} in '{channel}', with the reason \
-                     \"{reason}\". {first} run `aqueduct dead replay {} {seq}`.",
-                    self.channel.name
-                )
+                     \"{reason}\". {first} run {}.", advice!(dead_replay, self.channel.name, seq))
             }
             None => match &self.proxy.dead_letter_channel {
                 Some(channel) => format!(
-                    "The event became a dead letter. The proxy's dead_letter_channel is '{channel}', \
-                     where its dead letters are new events: `aqueduct events ls {channel}` lists \
-                     those that are retained."
-                ),
+                    "The event became a dead letter. The proxy's dead_letter_channel is \
+                     '{channel}', where its dead letters are new events: {} lists those that are \
+                     retained.", advice!(events_ls, channel)),
                 None => {
                     "The event became a dead letter, which has since been replayed, dropped or pushed out. A replayed event has a new sequence."
                         .into()
@@ -212,9 +209,8 @@ impl Case<'_> {
 
     fn not_recorded(&self) -> ProxyExplanation {
         let mut reason = format!(
-            "The event is settled, but its outcome is no longer recorded. `aqueduct proxy show {} \
-             {}` has the totals.",
-            self.channel.name, self.proxy.name
+            "The event is settled, but its outcome is no longer recorded. {} has the totals.",
+            advice!(proxy_show, self.channel.name, self.proxy.name)
         );
         // It may be from before a seek, so it does not decide the outcome.
         if let Some(DeadLetterPlace { channel, seq, .. }) = &self.proxy.dead_letter {
@@ -234,8 +230,8 @@ impl Case<'_> {
             return String::new();
         }
         format!(
-            " To deliver it and all later events, run `aqueduct proxy seek {channel} {proxy} --from \
-             seq:{seq}`."
+            " To deliver it and all later events, run {}.",
+            advice!(proxy_seek, channel, proxy, seq)
         )
     }
 }

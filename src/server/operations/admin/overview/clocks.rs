@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, advice};
 use crate::wire::admin::{ClockOffset, ClockReport, ClockWarning, Overview};
 
 /// Clocks that differ by more than this disagree. `deploy/monitoring/alerts.yml` has the same number.
@@ -70,8 +70,8 @@ fn warnings(offsets: &[ClockOffset], leader: NodeId) -> Vec<ClockWarning> {
         let (node, apart) = (clock.node, apart(clock.offset_ms.saturating_sub(right)));
         let hint = match node == leader {
             true => {
-                "it is the leader, so the cluster's time drifts towards it by 6 minutes an hour; set \
-                     that clock, or run `aqueduct cluster transfer`"
+                concat!("it is the leader, so the cluster's time drifts towards it by 6 minutes an hour; \
+                 set that clock, or run ", advice!(cluster_transfer))
             }
             false => "set that clock before the node becomes the leader",
         };
@@ -96,7 +96,7 @@ pub(crate) fn median_offset_ms(offsets: &[ClockOffset], members: usize) -> Resul
         let message =
             format!("half of the clocks are {} or more ahead of the others", span(gap_ms));
         return Err(Rejection::new(Code::NotAllowed, message)
-            .hint("`aqueduct status` shows the clocks; set those that are wrong"));
+            .hint(concat!(advice!(status), " shows the clocks; set those that are wrong")));
     }
     Ok(median)
 }
@@ -104,16 +104,17 @@ pub(crate) fn median_offset_ms(offsets: &[ClockOffset], members: usize) -> Resul
 fn cluster_hint(offset_ms: i64) -> String {
     let wait_ms = offset_ms.unsigned_abs().saturating_mul(SLEW_PARTS);
     let (effect, remedy) = if offset_ms > 0 {
-        let remedy = "`aqueduct cluster set-time` or a change of leader sets the cluster's time";
+        let remedy =
+            concat!(advice!(cluster_set_time), " or a change of leader sets the cluster's time");
         ("late", remedy.to_string())
     } else if wait_ms <= WAIT_MAX_MS {
         let wait = span(wait_ms);
         (
             "early",
-            format!("run `aqueduct cluster set-time`, or the time is right in {wait} by itself"),
+            format!("run {}, or the time is right in {wait} by itself", advice!(cluster_set_time)),
         )
     } else {
-        ("early", "run `aqueduct cluster set-time`".to_string())
+        ("early", concat!("run ", advice!(cluster_set_time)).to_string())
     };
     format!(
         "start and stop times of events pass that much too {effect}, and setting the time does not \

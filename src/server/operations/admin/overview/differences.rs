@@ -4,13 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::NodeId;
+use crate::types::{NodeId, advice};
 use crate::wire::admin::{ComparedValues, NodeDifference};
 
 /// A message cuts a longer value, in characters.
 const VALUE_CHARS_MAX: usize = 200;
-const STATE_HINT: &str = "as leader it may lose or repeat events. Run `aqueduct audit`, and see \
-                          \"Nodes that differ\" in docs/operate/damage.md";
+const STATE_HINT: &str = concat!(
+    "as leader it may lose or repeat events. Run ",
+    advice!(audit),
+    ", and see \"Nodes that differ\" in docs/operate/damage.md"
+);
 const SETTING_HINT: &str =
     "give all nodes the same value, or what works depends on which node leads or is asked";
 

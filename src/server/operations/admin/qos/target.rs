@@ -2,7 +2,7 @@
 
 use crate::core::machine::{self, Admin, Channel, Lane, Machine, Proxy};
 use crate::operations::admin::rejections::{unknown_channel, unknown_proxy};
-use crate::types::{Code, Level, Name, Qos, QosSource, Rejection, Side};
+use crate::types::{Code, Level, Name, Qos, QosSource, Rejection, Side, advice};
 use crate::wire::admin::Target;
 
 /// A target, resolved together with the levels that it inherits from.
@@ -77,10 +77,10 @@ pub(in crate::operations::admin) fn find_channel<'a>(
 
 fn unknown_lane(channel: &Name, lane: &Name) -> Rejection {
     Rejection::new(Code::UnknownLane, format!("channel '{channel}' has no lane '{lane}'"))
-        .hint(format!("list them with `aqueduct proxy ls {channel}`; unused lanes expire"))
+        .hint(format!("list them with {}; unused lanes expire", advice!(proxy_ls, channel)))
 }
 
 pub(super) fn unknown_admin(channel: &Name, side: Side, admin: &Name) -> Rejection {
     Rejection::new(Code::UnknownAdmin, format!("channel '{channel}' has no {side} admin '{admin}'"))
-        .hint(format!("list them with `aqueduct admin ls {channel}`, or create it"))
+        .hint(format!("list them with {}, or create it", advice!(admin_ls, channel)))
 }

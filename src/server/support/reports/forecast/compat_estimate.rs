@@ -14,7 +14,7 @@ use crate::wire::admin::{
 
 type Admin = AdminClient<Network>;
 
-pub(super) async fn estimate(admin: &Admin, requests: &[Request]) -> Result<Forecast, AdminError> {
+pub(crate) async fn estimate(admin: &Admin, requests: &[Request]) -> Result<Forecast, AdminError> {
     let mut forecast = Forecast::default();
     for (step, request) in requests.iter().enumerate() {
         let mut estimate = Estimate { admin, step, losses: &mut forecast.losses };
@@ -47,6 +47,7 @@ impl Estimate<'_> {
             Request::Seek { start: Start::All, .. } => return Ok(()),
             Request::RemoveProxy { channel, proxy }
             | Request::DeleteProxy { channel, proxy }
+            | Request::Purge { channel, proxy, .. }
             | Request::Seek { channel, proxy, .. } => of_proxy(channel, proxy),
             Request::SetQos { target, .. }
             | Request::Subscribe { target, .. }

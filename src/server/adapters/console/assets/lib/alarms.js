@@ -67,14 +67,14 @@ function ofMember(member) {
   return isAlarming(tone) && alarm(tone, `Cluster ${member.name}`, sentence(text), ["clusters"]);
 }
 
-function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowance_bytes = 0 }) {
+export function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowance_bytes = 0 }) {
   const queued = pending_bytes - replay_allowance_bytes;
   const share = queued / max_queue_bytes;
   if (!full && !(share >= NEARLY_FULL)) return null;
   const title = `Channel ${name} is ${full ? "full" : `${percent(share)} full`}`;
   const limit = share > 1 ? "max_queue_bytes" : "max_queue_length";
   const text = full
-    ? `Publishes are refused, because its backlog has reached ${limit}.`
+    ? `Publishes are refused, because its backlog has reached ${limit}. Start or repair the consumers of its proxies, or raise that limit in its tab QoS.`
     : `${bytes(queued)} of ${bytes(max_queue_bytes)} are pending. A publish that does not fit is refused.`;
   return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
 }

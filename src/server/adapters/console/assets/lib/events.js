@@ -3,21 +3,22 @@
 import { ApiError, api, path, send } from "./api.js";
 import { parseWithRawData } from "./json.js";
 
-/** One search reads at most so many ranges, each of at most `RANGE_MAX` sequences. */
-const RANGES_MAX = 16;
-const RANGE_MAX = 1000;
+/** The most sequences that a search reads between two reports of its progress. */
+const RANGE_MAX = 16_384;
+/** The API's limit on a page. */
+const PAGE_MAX = 1000;
 const RECONNECT_MS = 1000;
 
 export function getWithEvents(route, query) {
   return api.get(route, query, { parse: parseWithRawData });
 }
 
-/** The matching events from `from` up to, but not including, `to`. */
-async function readRange(route, from, to, filter) {
+/** The last `max` matching events from `from` up to, but not including, `to`. */
+async function readRange(route, from, to, { filter, max }) {
   const range = { events: [], unreadable: [], lost: [], filterError: null };
   while (from < to) {
-    const page = await getWithEvents(route, { from, max: to - from, filter });
-    range.events.push(...page.events.filter(({ seq }) => seq < to));
+    const page = await getWithEvents(route, { from, until: to - 1, max: Math.min(to - from, PAGE_MAX), filter });
+    range.events = [...range.events, ...page.events.filter(({ seq }) => seq < to)].slice(-max);
     range.unreadable.push(...(page.unreadable ?? []).filter((seq) => seq < to));
     range.lost.push(...(page.lost ?? []).filter(({ first }) => first < to));
     range.filterError ??= page.filter_errors?.latest;
@@ -28,31 +29,39 @@ async function readRange(route, from, to, filter) {
 }
 
 /**
- * Up to `max` matching events below the sequence `before`, newest first. The API reads forwards, so
- * this reads ever longer ranges that lie ever further back. `older` is the next search's `before`.
+ * Searches for `max` matching events below the sequence `before`, newest first, and yields all that it has after
+ * each step. The API reads forwards, so this reads ever longer ranges that lie ever further back. `older` is the
+ * next search's `before`.
  */
-export async function readNewest(channel, { before, filter, max, signal }) {
+export async function* searchNewest(channel, { before, filter, max }) {
   const route = path`channels/${channel}/events`;
   const { end, first_retained: first } = await api.get(route, { from: "new", max: 1, filter });
-  const found = { events: [], unreadable: [], lost: [], filterError: null, first, end };
-  let to = Math.min(before ?? end, end);
+  const began = Math.min(before ?? end, end);
+  const found = { events: [], unreadable: [], lost: [], filterError: null, first, end, began };
+  let to = began;
   let length = max;
-  for (let i = 0; i < RANGES_MAX && to > first && found.events.length < max; i++) {
-    if (signal?.aborted) break;
+  do {
     const from = Math.max(first, to - length);
-    const range = await readRange(route, from, to, filter);
+    const range = await readRange(route, from, to, { filter, max });
     found.events.push(...range.events.reverse());
     found.unreadable.push(...range.unreadable);
     found.lost.push(...range.lost);
     found.filterError ??= range.filterError;
     to = from;
     length = Math.min(length * 4, RANGE_MAX);
-  }
-  if (found.events.length > max) {
-    found.events.length = max;
-    to = found.events.at(-1).seq;
-  }
-  return { ...found, older: to > first ? to : null };
+    if (found.events.length >= max) {
+      found.events.length = max;
+      to = found.events.at(-1).seq;
+    }
+    found.isSearching = to > first && found.events.length < max;
+    yield { ...found, older: to > first ? to : null };
+  } while (found.isSearching);
+}
+
+/** The sequence of the first event from a time on. Null if there is none yet. */
+export async function firstSince(channel, date) {
+  const { events } = await api.get(path`channels/${channel}/events`, { from: date.toISOString(), max: 1 });
+  return events[0]?.seq ?? null;
 }
 
 /** The sequences of the retained events with this id, oldest first. */

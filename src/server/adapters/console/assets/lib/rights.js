@@ -31,11 +31,11 @@ function matches(pattern, name) {
   return name.startsWith(first) && name.slice(position).endsWith(last);
 }
 
-/** Whether the user has `publish`, `consume` or `manage` on a channel. */
+/** Whether the user has `publish`, `append`, `consume` or `manage` on a channel. */
 export function may(right, channel) {
-  const patterns = session.user.rights[right];
+  const patterns = session.user.rights[right] ?? [];
   if (originOf(channel) === SYSTEM_CHANNEL) {
-    if (right === "publish") return false;
+    if (right === "publish" || right === "append") return false;
     const monitors = right === "consume" && isMonitor();
     return isOperator() || monitors || patterns.includes(SYSTEM_CHANNEL);
   }

@@ -1,6 +1,6 @@
 // The latest events of `@system`, in words.
 
-import { readNewest } from "../lib/events.js";
+import { searchNewest } from "../lib/events.js";
 import { capitalized, clock, plural, visible } from "../lib/format.js";
 import { SYSTEM_CHANNEL } from "../lib/rights.js";
 import { href } from "../lib/route.js";
@@ -49,7 +49,7 @@ export async function readActivity() {
   let before;
   while (before !== null && events.length < ROWS && !hasSummary()) {
     const max = Math.min(ROWS_PER_READ, ROWS - events.length);
-    const page = await readNewest(SYSTEM_CHANNEL, { before, max });
+    const { value: page } = await searchNewest(SYSTEM_CHANNEL, { before, max }).next();
     events.push(...page.events);
     before = page.older;
   }

@@ -45,7 +45,7 @@ export function addBridge() {
 
 function removeBridge({ name }) {
   ask({
-    title: `Remove ${name}?`,
+    title: `Remove bridge ${name}?`,
     text: "Its proxies are deleted, so their pending events are never transferred. This cannot be undone.",
     verb: "Remove",
     danger: true,

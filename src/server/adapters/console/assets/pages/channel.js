@@ -40,7 +40,7 @@ const TABS = [
 
 function deleteChannel(name) {
   askByName({
-    title: `Delete ${name}?`,
+    title: `Delete channel ${name}?`,
     text: "All its events, last values and proxies are deleted, including events that no consumer has seen. This cannot be undone.",
     label: "Name of the channel",
     name,
@@ -64,7 +64,7 @@ export function channelPage(channel, tabName = "proxies", visit) {
       title,
     );
   const mayDelete = may("manage", channel) && channel !== SYSTEM_CHANNEL;
-  const mayPublish = may("publish", channel) && !isDeadLetterChannel(channel);
+  const mayPublish = (may("publish", channel) || may("append", channel)) && !isDeadLetterChannel(channel);
   return [
     pageHead(
       { title: channel, trail: [link("Channels", ["channels"])] },

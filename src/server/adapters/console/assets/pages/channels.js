@@ -5,11 +5,12 @@ import { bytes, plural } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
 import { SYSTEM_CHANNEL, may, mayAnywhere, mayReadDeadLetters } from "../lib/rights.js";
 import { go, href, remember } from "../lib/route.js";
+import { Rates } from "../lib/samples.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { nameField, options, selectField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
-import { amount, badge, button, card, empty, link, pageHead, searchBox } from "../ui/parts.js";
+import { amount, badge, button, card, empty, link, muted, pageHead, perSecond, searchBox, state } from "../ui/parts.js";
 import { PAGE_ROWS, pager, table, wholeNumber } from "../ui/table.js";
 
 const ORDERS = [
@@ -52,7 +53,14 @@ function lettersCell({ name, dead_letters }) {
     : amount(dead_letters);
 }
 
-function channelTable(channels, search) {
+function conditionCell({ condition, full, workers, pending }) {
+  if (!condition) return muted("–");
+  if (condition === "ok" && workers === 0 && pending > 0) return state("no worker", "warn");
+  if (condition === "ok" && full) return state("behind", "warn");
+  return state(condition, { ok: "good", abandoned: "warn" }[condition] ?? "bad");
+}
+
+function channelTable(channels, rates, search) {
   return table({
     label: "Channels",
     rows: channels,
@@ -63,7 +71,11 @@ function channelTable(channels, search) {
     ),
     columns: [
       ["Channel", nameCell, "name"],
+      ["Condition", conditionCell, "tight"],
       ["Proxies", ({ proxies }) => amount(proxies), "number"],
+      ["Workers", ({ workers }) => (workers === undefined ? muted("–") : amount(workers)), "number"],
+      ["Published/s", ({ name }) => perSecond(rates[`${name}/accepted`]), "number"],
+      ["Acked/s", ({ name }) => perSecond(rates[`${name}/acked`]), "number"],
       ["Published", ({ accepted }) => amount(accepted), "number"],
       ["Pending", ({ pending }) => amount(pending), "number"],
       ["Dead letters", lettersCell, "number"],
@@ -81,6 +93,7 @@ export function channelsPage({ query, signal }) {
     remember({ ...changes, offset: null });
     refresh();
   }
+  const rates = new Rates();
   const list = live({
     signal,
     load: () =>
@@ -90,8 +103,14 @@ export function channelsPage({ query, signal }) {
         offset: view.offset,
         max: PAGE_ROWS,
       }),
-    render: ({ channels, matched }) =>
-      card({}, channelTable(channels, view.q), pager(view.offset, matched)),
+    render({ channels, matched, answered_by }) {
+      const counters = channels.flatMap(({ name, accepted, acked }) => [
+        [`${name}/accepted`, accepted],
+        [`${name}/acked`, acked],
+      ]);
+      const latest = rates.add(Object.fromEntries(counters), answered_by);
+      return card({}, channelTable(channels, latest, view.q), pager(view.offset, matched));
+    },
   });
   const onchange = ({ target }) => change({ order: target.value });
   return [

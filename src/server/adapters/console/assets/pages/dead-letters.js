@@ -15,8 +15,9 @@ import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { identity, idSearch } from "./identity.js";
+import { readStackTrace, stackTraceView } from "./stack-trace.js";
 
-const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
+export const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
 
 /** The node answers 200 even if it has refused some letters, so the counts are looked at. */
 function summary(done, verb, key) {
@@ -29,10 +30,10 @@ function summary(done, verb, key) {
 }
 
 /** `which` is `{seqs}`, `{all}` or a selection, and `what` says it in words. */
-function replay(channel, which, what, onDone) {
+export function replay(channel, which, what, onDone) {
   ask({
     title: `Replay ${what}?`,
-    text: "A replayed event is published again, for the proxy that gave up on it.",
+    text: "A replayed event is published again, for the proxy that gave up on it, so its job runs again.",
     fields: checkbox("Offer it to all proxies of the channel", "toAll"),
     verb: "Replay",
     async run({ toAll }) {
@@ -88,8 +89,10 @@ async function letterDetails(channel, seq, close) {
   if (letter?.seq !== seq) throw new Error(`there is no dead letter ${seq}`);
 
   const { origin_seq, proxy, proxy_gone } = letter;
-  const target = [channel, { seqs: [seq] }, `dead letter ${seq}`, close];
+  const target = [channel, { seqs: [seq] }, `dead letter ${seq} of ${channel}`, close];
   const origin = `event ${origin_seq}`;
+  const canExplain = mayRead && !proxy_gone;
+  const trace = canExplain && (await readStackTrace(letter.channel ?? channel, proxy, origin_seq).catch(() => null));
   return [
     part(
       "Cause",
@@ -110,6 +113,7 @@ async function letterDetails(channel, seq, close) {
             : origin,
         ],
       ]),
+      trace && stackTraceView(trace),
       may("manage", channel) &&
         actions(
           button("Replay", () => replay(...target), { kind: "primary" }),
@@ -162,7 +166,7 @@ export function deadLettersTab(channel, { query, signal }) {
   function render(page) {
     const scope = isSelected ? "selected" : "all";
     const target = isSelected
-      ? [channel, selection, plural(page.matched, "selected dead letter"), close]
+      ? [channel, selection, `${plural(page.matched, "selected dead letter")} of ${channel}`, close]
       : [channel, { all: true }, `all dead letters of ${channel}`, close];
     const aside = [
       isSelected && chips(terms.map((term) => term.join(": "))),

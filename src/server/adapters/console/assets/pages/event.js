@@ -8,6 +8,7 @@ import { eventView, part } from "../ui/event-view.js";
 import { live } from "../ui/live.js";
 import { badge, detail, errorNote, link, padded, prose } from "../ui/parts.js";
 import { PAGE_ROWS } from "../ui/table.js";
+import { stackTraceView } from "./stack-trace.js";
 
 const TONES = {
   acked: "good",
@@ -18,7 +19,7 @@ const TONES = {
   discarded: "bad",
 };
 
-function outcome(channel, { name, state, reason, dead_letter }) {
+function outcome(channel, { name, state, reason, dead_letter, stack_trace }) {
   return h(
     "li",
     { "data-key": name },
@@ -36,6 +37,7 @@ function outcome(channel, { name, state, reason, dead_letter }) {
           seq: dead_letter.seq,
         }),
     ),
+    stack_trace && stackTraceView(stack_trace),
   );
 }
 

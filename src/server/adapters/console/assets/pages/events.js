@@ -1,24 +1,30 @@
 // The tab that browses and tails a channel's events.
 
 import { preview } from "../lib/body.js";
-import { follow, readNewest } from "../lib/events.js";
+import { firstSince, follow, searchNewest } from "../lib/events.js";
 import { clock, count, plural, visible } from "../lib/format.js";
 import { parseWithRawData } from "../lib/json.js";
 import { onRefresh } from "../lib/poll.js";
-import { remember } from "../lib/route.js";
+import { hrefWith, remember } from "../lib/route.js";
 import { h, patch } from "../ui/dom.js";
 import { loading } from "../ui/live.js";
-import { button, card, empty, errorNote, muted, note, prose } from "../ui/parts.js";
+import { button, card, empty, errorNote, errorText, meter, muted, note, prose } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { toast } from "../ui/toast.js";
 import { eventDetails } from "./event.js";
 import { filterBar } from "./filter-bar.js";
 
 /** A tail keeps this many events, and is drawn at this interval. */
 const TAIL_ROWS = 100;
 const TAIL_EVERY_MS = 250;
+/** Before a tail begins, only so many earlier events are searched. */
+const TAIL_SEARCH_MAX = 10_000;
+/** The rows above the first event from a time on. */
+const LATER_ROWS = 10;
 
-function eventTable({ events, older }, { filter, isLive }, panel) {
+function eventTable({ events, older, isSearching }, { filter, isLive }, panel) {
+  if (isSearching && events.length === 0) return null;
   const searched = older
     ? `No event back to ${count(older)} passes the filter. Older events were not searched.`
     : "No retained event passes the filter.";
@@ -69,7 +75,31 @@ function remarks({ filterError, unreadable, lost, gap }) {
   ];
 }
 
-function foot({ first, end, older, events }, { before, isLive }) {
+function searchProgress({ first, began, older, isSearching }, stop) {
+  if (!isSearching) return null;
+  const label = `Searched ${count(began - older)} of ${plural(began - first, "event")}`;
+  const bar = h("div", { role: "status" }, meter((began - older) / (began - first), label));
+  return h("div", { class: "toolbar", "data-key": "search" }, bar, button("Stop", stop, { kind: "small" }));
+}
+
+/** A field that opens the page of the first event from a local time on. */
+function timeEntry(channel, signal) {
+  const input = h("input", { type: "datetime-local", step: 1, required: true, "aria-label": "Time" });
+  async function onsubmit(event) {
+    event.preventDefault();
+    try {
+      const seq = await firstSince(channel, new Date(input.value));
+      const time = clock(new Date(input.value).getTime());
+      toast(seq ? `Event ${seq} is the first from ${time} on. Later ones are above it.` : `No event has come since ${time}.`);
+      if (seq && !signal.aborted) location.hash = hrefWith({ before: seq + LATER_ROWS + 1, live: null, seq });
+    } catch (error) {
+      toast(errorText(error), "bad");
+    }
+  }
+  return h("form", { class: "actions", onsubmit }, input, h("button", { class: "button" }, "Go to local time"));
+}
+
+function foot({ first, end, older, events }, { before, filter, isLive }) {
   if (isLive)
     return tableFoot(
       `Following the channel. The newest ${TAIL_ROWS} events are kept on this page.`,
@@ -78,6 +108,7 @@ function foot({ first, end, older, events }, { before, isLive }) {
   return tableFoot(
     `${plural(events.length, "event")} shown. ${retained}`,
     pageLink("Newest", before && { before: null }),
+    !filter && pageLink("Newer", before && { before: before + PAGE_ROWS < end ? before + PAGE_ROWS : null }),
     pageLink("Older", older && { before: older }),
   );
 }
@@ -122,7 +153,15 @@ export function eventsTab(channel, { query, signal }) {
   let reading;
 
   function draw() {
-    if (page) patch(list, remarks(page), card({}, eventTable(page, view, panel), foot(page, view)));
+    if (!page) return;
+    const events = card({}, eventTable(page, view, panel), foot(page, view));
+    patch(list, remarks(page), searchProgress(page, stopSearch), events);
+  }
+
+  function stopSearch() {
+    reading.abort();
+    page.isSearching = false;
+    draw();
   }
 
   async function read() {
@@ -132,15 +171,14 @@ export function eventsTab(channel, { query, signal }) {
     const { filter, before, isLive } = view;
     liveButton.setAttribute("aria-pressed", isLive);
     try {
-      const found = await readNewest(channel, {
-        before: isLive ? null : before,
-        filter,
-        max: PAGE_ROWS,
-        signal: ended,
-      });
-      if (ended.aborted) return;
-      page = found;
-      draw();
+      const search = searchNewest(channel, { before: isLive ? null : before, filter, max: PAGE_ROWS });
+      for await (const found of search) {
+        if (ended.aborted) return;
+        page = found;
+        page.isSearching &&= !isLive;
+        draw();
+        if (isLive && page.began - page.older >= TAIL_SEARCH_MAX) break;
+      }
       if (isLive) await tail(channel, page, { filter, signal: ended, draw });
     } catch (error) {
       if (ended.aborted) return;
@@ -176,6 +214,7 @@ export function eventsTab(channel, { query, signal }) {
       { channel, filter: view.filter, proxy: query.proxy, signal, onTry, onSequence: panel.choose },
       liveButton,
     ),
+    timeEntry(channel, signal),
     h("div", { class: "split" }, list, panel.element),
   ];
 }

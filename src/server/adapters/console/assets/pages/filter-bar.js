@@ -28,7 +28,7 @@ async function askToApply(channel, filter, chosen) {
     filter ? `${name} (replaces ${filter})` : name,
   ]);
   ask({
-    title: "Apply the filter",
+    title: `Apply the filter to a proxy of ${channel}`,
     text: [
       "The proxy receives only events for which ",
       code(filter),

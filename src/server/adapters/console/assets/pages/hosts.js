@@ -1,21 +1,12 @@
 // The hosts with their load and weight; draining, resuming and forgetting one.
 
+import { advice } from "../lib/advice.js";
 import { api, path } from "../lib/api.js";
 import { ago, visible } from "../lib/format.js";
 import { hostTone } from "../lib/health.js";
 import { isOperator } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
-import {
-  actions,
-  button,
-  code,
-  detail,
-  empty,
-  meter,
-  muted,
-  pageHead,
-  state,
-} from "../ui/parts.js";
+import { actions, button, detail, empty, meter, muted, pageHead, prose, state } from "../ui/parts.js";
 import { searchable } from "../ui/searchable.js";
 import { report } from "../ui/toast.js";
 
@@ -81,7 +72,7 @@ function describe({ hosts }) {
   return {
     rows: hosts,
     key: ({ name }) => name,
-    none: empty("No hosts", "A host joins by starting ", code("aqueduct agent"), "."),
+    none: empty("No hosts", "A host joins by starting ", prose(advice.agent), "."),
     columns: [
       ["Host", (host) => [host.name, detail(remark(host))], "name"],
       ["Pool", ({ pool }) => pool ?? muted("–")],

@@ -1,20 +1,22 @@
-// A proxy's running, retrying and delayed jobs: look, retry, start, give up, cancel.
+// A proxy's jobs in each state: look, retry, start, give up, cancel.
 
 import { api } from "../lib/api.js";
-import { count, duration, plural, visible } from "../lib/format.js";
-import { readProgress } from "../lib/progress.js";
-import { may, mayConsumeProxy, mayReadDeadLetters } from "../lib/rights.js";
+import { ago, count, duration, plural, visible } from "../lib/format.js";
+import { SYSTEM_CHANNEL, isDeadLetterChannel, may, mayConsumeProxy } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
 import { textField } from "../ui/fields.js";
-import { actions, badge, button, card, detail, empty, link, muted, segmented } from "../ui/parts.js";
+import { actions, badge, button, card, detail, empty, link, meter, muted, segmented } from "../ui/parts.js";
 import { PAGE_ROWS, pageLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { lettersPath, replay } from "./dead-letters.js";
 import { identity } from "./identity.js";
 import { proxyPath } from "./proxy-actions.js";
+import { showFailure } from "./stack-trace.js";
 
-const STATES = ["running", "retrying", "delayed"];
-const TONES = { running: "accent", retrying: "warn" };
-const NOT_STOPPED = "The present worker is not stopped. If it hangs, restart it.";
+const STATES = ["waiting", "delayed", "running", "retrying", "finished", "dead"];
+const TONES = { running: "accent", retrying: "warn", finished: "good" };
+const NOT_STOPPED = "The worker of a queue interrupts its handler, and any other goes on. If it hangs, restart it.";
 const CANCELLED = {
   waiting: "was waiting, and is cancelled",
   running: "was running, and is cancelled",
@@ -23,12 +25,32 @@ const CANCELLED = {
 
 const chosenState = (query) => (STATES.includes(query.state) ? query.state : "");
 
-/** The page of jobs that `query` selects, with their progress. */
-export async function readJobs({ channel, name }, query) {
-  const selection = { state: chosenState(query), from: wholeNumber(query.from), max: PAGE_ROWS };
-  const page = await api.get(`${proxyPath(channel, name)}/jobs`, selection);
-  return { ...page, progress: await readProgress(channel, page.jobs) };
+/** Null for a user that may not list them. */
+async function readLetters({ channel, name }, from, max) {
+  if (channel === SYSTEM_CHANNEL || isDeadLetterChannel(channel)) return null;
+  if (!mayConsumeProxy(channel, name) && !may("manage", channel)) return null;
+  return api.get(lettersPath(channel), { proxy: name, from, max });
 }
+
+/** The page of jobs that `query` selects. Without a state, waiting jobs follow the other pending ones. */
+export async function readJobs(proxy, query) {
+  const state = chosenState(query);
+  const from = wholeNumber(query.from);
+  const list = (state, from, max) => api.get(`${proxyPath(proxy.channel, proxy.name)}/jobs`, { state, from, max });
+  const isDead = state === "dead";
+  const [page, dead] = await Promise.all([
+    isDead ? list("", 0, 1) : list(state, from, PAGE_ROWS),
+    isDead ? readLetters(proxy, from, PAGE_ROWS) : readLetters(proxy, 0, 1),
+  ]);
+  const room = PAGE_ROWS - page.jobs.length;
+  if (state === "" && page.next === null && room > 0 && page.activity.waiting > 0) {
+    const { jobs } = await list("waiting", from, room);
+    page.jobs.push(...jobs.filter(({ seq }) => !page.jobs.some((job) => job.seq === seq)));
+  }
+  return { ...page, dead };
+}
+
+const named = ({ channel, name }, seq) => `job ${seq} of ${channel}/${name}`;
 
 /** The node answers 200 even if it has refused the job. */
 async function change({ channel, name }, action, body) {
@@ -39,7 +61,7 @@ async function change({ channel, name }, action, body) {
 
 function retry(proxy, { seq, state }) {
   ask({
-    title: `Retry job ${seq} now?`,
+    title: `Retry ${named(proxy, seq)} now?`,
     text:
       state === "running"
         ? `Its lease ends, and the next free worker gets it, so it may run twice. ${NOT_STOPPED}`
@@ -54,7 +76,7 @@ function retry(proxy, { seq, state }) {
 
 function start(proxy, { seq }) {
   ask({
-    title: `Start job ${seq} now?`,
+    title: `Start ${named(proxy, seq)} now?`,
     text: "The event becomes due for all consumers of the channel.",
     verb: "Start",
     async run() {
@@ -67,7 +89,7 @@ function start(proxy, { seq }) {
 function giveUp(proxy, { seq, state }) {
   const text = "It becomes a dead letter with its last error, and can be replayed from there.";
   ask({
-    title: `Give up job ${seq}?`,
+    title: `Give up ${named(proxy, seq)}?`,
     text: state === "running" ? `${text} ${NOT_STOPPED}` : text,
     fields: textField("Reason", "reason", { help: "Optional. It is kept with the dead letter." }),
     verb: "Give up",
@@ -83,7 +105,7 @@ function cancel({ channel, name }, { seq, state }) {
   const text = "It is skipped: it is not delivered again, and does not become a dead letter.";
   const handler = "Its handler is told only if the worker has the option interrupt, as those of a queue have.";
   ask({
-    title: `Cancel job ${seq}?`,
+    title: `Cancel ${named({ channel, name }, seq)}?`,
     text: state === "running" ? `${text} ${handler}` : text,
     verb: "Cancel job",
     dismiss: "Keep job",
@@ -97,67 +119,125 @@ function cancel({ channel, name }, { seq, state }) {
 
 function jobState({ state, running_ms, next_try_us, waits_for_room }) {
   if (waits_for_room) return [badge(state, "warn"), detail("its output channel is full")];
+  if (state === "waiting" || state === "finished") return badge(state, TONES[state]);
   const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
-  const next = waitMs > 0 ? `next try in ${duration(waitMs)}` : "waits for a worker";
+  const next = waitMs > 0 ? `${state === "delayed" ? "starts" : "next try"} in ${duration(waitMs)}` : "waits for a worker";
   return [badge(state, TONES[state]), detail(state === "running" ? `for ${duration(running_ms)}` : next)];
 }
 
 const userText = (text) => (text === null ? muted("–") : visible(text));
 
-function lastError({ last_error, suspect }) {
-  return [userText(last_error), suspect && detail(badge("may kill its workers", "bad"))];
+function failure(proxy, seq, error) {
+  const show = () => showFailure(proxy, seq, error);
+  return [h("div", {}, visible(error)), button("Stack trace", show, { kind: "quiet small", about: `job ${seq}` })];
+}
+
+function lastError(proxy, { seq, last_error, suspect }) {
+  if (last_error === null) return muted("–");
+  return [failure(proxy, seq, last_error), suspect && detail(badge("may kill its workers", "bad"))];
+}
+
+function about(job) {
+  const { progress, progress_percent: done } = job;
+  const attributes = { role: "progressbar", "aria-label": `Progress of job ${job.seq}`, "aria-valuenow": done };
+  return [
+    identity(job),
+    done !== undefined && h("div", attributes, meter(done / 100, `${done}%`)),
+    progress !== undefined && detail(`Progress: ${visible(progress)}`),
+  ];
 }
 
 function jobActions(proxy, job) {
   const about = `job ${job.seq}`;
   return actions(
     may("manage", proxy.channel) && [
-      job.state === "delayed"
-        ? button("Start now", () => start(proxy, job), { kind: "quiet small", about })
-        : button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
+      job.state === "delayed" && button("Start now", () => start(proxy, job), { kind: "quiet small", about }),
+      (job.state === "running" || job.state === "retrying") &&
+        button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
       button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
     ],
     button("Cancel", () => cancel(proxy, job), { kind: "quiet small danger", about }),
   );
 }
 
-export function jobsCard(proxy, { activity, jobs, next, progress }, query) {
+const eventLink = (channel, seq) =>
+  may("consume", channel) ? link(seq, ["channels", channel, "events"], { before: seq + 1, seq }) : seq;
+
+function jobTable(proxy, jobs, query) {
   const { channel, name } = proxy;
+  const state = chosenState(query);
   const mayRead = mayConsumeProxy(channel, name);
   const mayCancel = may("publish", channel) || may("manage", channel);
+  const hasAttempts = ["", "running", "retrying"].includes(state);
+  const age = (job) => (job.state === "finished" && job.age_ms === 0 ? muted("–") : duration(job.age_ms));
+  return table({
+    label: "Jobs",
+    rows: jobs,
+    key: ({ seq }) => seq,
+    isChosen: ({ seq }) => seq === wholeNumber(query.seq),
+    none:
+      state === "" && proxy.activity.waiting === undefined && proxy.pending > 0
+        ? empty(`${plural(proxy.pending, "job")} waiting`, "They are listed once all nodes are upgraded.")
+        : empty("No jobs", `No job of this proxy is ${state || "pending"}${query.from ? " from here on" : ""}.`),
+    columns: [
+      ["Job", ({ seq }) => eventLink(channel, seq), "tight"],
+      mayRead && ["Id", about, "wrapped"],
+      ["State", jobState, "tight"],
+      mayRead && hasAttempts && ["Worker", ({ worker }) => userText(worker), "wrapped"],
+      ["Age", age, "number"],
+      // `attempts` also counts snoozes and releases, which use up no attempt.
+      hasAttempts && ["Attempts", (job) => count(job.failed_attempts + (job.state === "running" ? 1 : 0)), "number"],
+      mayRead && hasAttempts && ["Last error", (job) => lastError(proxy, job), "wrapped"],
+      mayCancel && state !== "finished" && ["Actions", (job) => jobActions(proxy, job), hasAttempts ? "buttons stacked" : "buttons"],
+    ],
+  });
+}
+
+function deadTable(proxy, letters) {
+  const { channel, name } = proxy;
+  const mayRead = mayConsumeProxy(channel, name);
+  const replayButton = ({ seq, origin_seq }) => {
+    const onclick = () => replay(channel, { seqs: [seq] }, named(proxy, origin_seq), () => {});
+    return button("Replay", onclick, { kind: "quiet small", about: `job ${origin_seq}` });
+  };
+  return table({
+    label: "Jobs",
+    rows: letters,
+    key: ({ seq }) => `dead ${seq}`,
+    none: empty("No jobs", "No job of this proxy is a dead letter."),
+    columns: [
+      ["Job", ({ seq, origin_seq }) => link(origin_seq, ["channels", channel, "dead-letters"], { from: seq, seq }), "tight"],
+      mayRead && ["Id", identity, "wrapped"],
+      ["Given up", ({ age_ms }) => muted(ago(age_ms)), "number"],
+      ["Attempts", ({ attempts }) => count(attempts), "number"],
+      mayRead && ["Last error", ({ origin_seq, reason }) => failure(proxy, origin_seq, reason), "wrapped"],
+      may("manage", channel) && ["Actions", (letter) => actions(replayButton(letter)), "buttons"],
+    ],
+  });
+}
+
+export function jobsCard(proxy, { activity, finished, dead, jobs, next }, query) {
+  const { channel, name } = proxy;
+  const state = chosenState(query);
   const from = wholeNumber(query.from);
-  const states = [["", "All"], ...STATES.map((state) => [state, `${count(activity[state])} ${state}`])];
+  // An older leader does not count all states.
+  const counts = { ...activity, finished, dead: dead?.matched };
+  const known = STATES.filter((state) => counts[state] !== undefined);
+  const states = [["", "All pending"], ...known.map((state) => [state, `${count(counts[state])} ${state}`])];
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
-  const event = ({ seq }) => (may("consume", channel) ? link(seq, ["channels", channel, "events"], { seq }) : seq);
-  const about = (job) => [identity(job), progress.has(job.seq) && detail(`Progress: ${progress.get(job.seq)}`)];
+  const more = state === "dead" ? dead?.next : next;
+  const [first, further] = state === "finished" ? ["Newest", "Older"] : ["Oldest", "Newer"];
+  const hidesWaiting = state === "" && jobs.filter((job) => job.state === "waiting").length < activity.waiting;
   return card(
-    { title: "Jobs", aside: segmented("State", states, chosenState(query), choose) },
-    table({
-      label: "Jobs",
-      rows: jobs,
-      key: ({ seq }) => seq,
-      isChosen: ({ seq }) => seq === wholeNumber(query.seq),
-      none: empty("No jobs", "An event is listed while it runs, or waits for a retry or its start time."),
-      columns: [
-        ["Job", event, "tight"],
-        mayRead && ["Id", about, "wrapped"],
-        ["State", jobState, "tight"],
-        mayRead && ["Worker", ({ worker }) => userText(worker), "wrapped"],
-        ["Age", ({ age_ms }) => duration(age_ms), "number"],
-        // `attempts` also counts snoozes and releases, which use up no attempt.
-        ["Attempts", (job) => count(job.failed_attempts + (job.state === "running" ? 1 : 0)), "number"],
-        mayRead && ["Last error", lastError, "wrapped"],
-        mayCancel && ["Actions", (job) => jobActions(proxy, job), "buttons"],
-      ],
-    }),
+    { title: "Jobs", aside: segmented("State", states, state, choose) },
+    state === "dead" ? deadTable(proxy, dead?.letters ?? []) : jobTable(proxy, jobs, query),
     tableFoot(
       plural(activity.failed_attempts, "failed attempt"),
-      proxy.dead_lettered > 0 &&
-        mayReadDeadLetters(channel) &&
-        link("Its dead letters", ["channels", channel, "dead-letters"], { proxy: name }),
-      (from > 0 || next !== null) && [
-        pageLink("Oldest", from > 0 && { from: null }),
-        pageLink("Newer", next !== null && { from: next }),
+      hidesWaiting && link("All waiting jobs", ["channels", channel, "proxies", name], { state: "waiting" }),
+      dead?.matched > 0 && link("Its dead letters", ["channels", channel, "dead-letters"], { proxy: name }),
+      (from > 0 || more > 0) && [
+        pageLink(first, from > 0 && { from: null }),
+        pageLink(further, more > 0 && { from: more }),
       ],
     ),
   );

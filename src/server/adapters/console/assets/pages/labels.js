@@ -24,8 +24,8 @@ function setLabel(route) {
 
 function removeLabel(route, key) {
   ask({
-    title: "Remove this label?",
-    text: visible(key),
+    title: `Remove the label ${visible(key)}?`,
+    text: "The channel and its events stay as they are.",
     verb: "Remove",
     async run() {
       await api.patch(route, { labels: { [key]: null } });

@@ -1,12 +1,13 @@
 // The member clusters of a global channel: adding, changing and removing them.
 
+import { advice } from "../lib/advice.js";
 import { api, path } from "../lib/api.js";
 import { ago, count, splitList, visible } from "../lib/format.js";
 import { memberLag, memberState } from "../lib/health.js";
 import { isOperator } from "../lib/rights.js";
 import { ask, showSecret } from "../ui/dialog.js";
 import { listField, nameField } from "../ui/fields.js";
-import { actions, amount, button, card, chips, code, detail, muted, state } from "../ui/parts.js";
+import { actions, amount, button, card, chips, detail, muted, prose, state } from "../ui/parts.js";
 import { pagedTable } from "../ui/table.js";
 
 function channelFields({ publish, consume } = {}) {
@@ -39,7 +40,7 @@ export function addMember() {
       });
       const text = [
         "Enter it under Add bridge in that cluster's console, or give it to ",
-        code("aqueduct bridge add"),
+        prose(advice.bridge_add),
         ".",
       ];
       showSecret({ title: `Token of ${name}`, text, secret: token });
@@ -61,7 +62,7 @@ function editMember(member) {
 
 function removeMember({ name }) {
   ask({
-    title: `Remove ${name}?`,
+    title: `Remove member cluster ${name}?`,
     text: "Its token stops working, and no more events are sent to it or received from it. This cannot be undone.",
     verb: "Remove",
     danger: true,

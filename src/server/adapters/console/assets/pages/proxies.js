@@ -1,5 +1,6 @@
 // The first tab of a channel: its counts, its graphs and its proxies.
 
+import { ofChannel as channelAlarm } from "../lib/alarms.js";
 import { api, path } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
 import { bytes, count, duration, plural, rate, shortTypes } from "../lib/format.js";
@@ -20,6 +21,8 @@ import {
   figures,
   link,
   muted,
+  note,
+  perSecond,
   state,
 } from "../ui/parts.js";
 import { pagedTable, wholeNumber } from "../ui/table.js";
@@ -28,6 +31,8 @@ import { createProxy } from "./proxy-actions.js";
 
 /** Jobs can be seconds apart, so a proxy's rates are means over this time. */
 const MEAN_MS = 15_000;
+/** A channel's fullness is looked up among so many whose names contain its own. */
+const FULL_MAX = 20;
 
 export function proxyState({ state: text, webhook, clients, pending, activity }) {
   if (text !== "active") return state(text, "warn");
@@ -50,8 +55,6 @@ function subscription({ types, filter, admin_types, admin_filter, admin, filter_
     filter_errors > 0 && badge(plural(filter_errors, "filter error"), "warn"),
   ];
 }
-
-const perSecond = (value) => (value > 0 ? rate(value) : muted(value === 0 ? "0" : "–"));
 
 function proxiesCard(channel, proxies, rates, offset) {
   const isWell = ({ activity }) => proxyTrouble(activity) === null;
@@ -95,9 +98,14 @@ export function proxiesTab(channel, { query, signal }) {
   const samples = new Samples(channel);
   const proxyRates = new Rates(MEAN_MS);
   const load = () =>
-    Promise.all([api.get(path`channels/${channel}`), api.get(path`channels/${channel}/proxies`)]);
+    Promise.all([
+      api.get(path`channels/${channel}`),
+      api.get(path`channels/${channel}/proxies`),
+      api.get("overview", { search: channel, order: "fullness", max: FULL_MAX }),
+    ]);
 
-  function render([report, { proxies }]) {
+  function render([report, { proxies }, { channels }]) {
+    const fullness = channels.filter(({ name }) => name === channel).map(channelAlarm)[0];
     const sum = (key) => proxies.reduce((total, proxy) => total + proxy[key], 0);
     samples.add(
       { accepted: report.accepted, acked: sum("acked"), pending: sum("pending") },
@@ -111,6 +119,8 @@ export function proxiesTab(channel, { query, signal }) {
     const rates = proxyRates.add(Object.fromEntries(counters), report.answered_by);
     const letters = report.dead_letters;
     return [
+      fullness &&
+        h("div", { "data-key": "full" }, note(fullness.tone, h("strong", {}, `${fullness.title}. `), fullness.text)),
       figures(
         ["Published", latestRate(samples, "accepted"), `${count(report.accepted)} in total`],
         [

@@ -73,7 +73,7 @@ export function editSubscription({ channel, name, types: patterns, filter }) {
     return add.length + remove.length > 0 && { add, remove };
   }
   ask({
-    title: `What ${name} receives`,
+    title: `What proxy ${name} of ${channel} receives`,
     text: "Pending events that no longer match are settled as filtered, and never delivered.",
     fields: [typesField(types), filterField(filter)],
     verb: "Save",
@@ -97,8 +97,8 @@ export function toggleSuspension({ channel, name, suspended }) {
 
 export function seekProxy({ channel, name }) {
   ask({
-    title: `Move ${name}?`,
-    text: "Every retained event from the position on becomes pending, in a new ledger. Pending events before it are skipped permanently.",
+    title: `Move proxy ${name} of ${channel}?`,
+    text: "Every retained event from the position on becomes pending, so finished and cancelled jobs run again. Pending events before it are skipped permanently.",
     fields: textField("Position", "from", {
       required: true,
       help: "all, new, a sequence, or a time such as time:-1h.",
@@ -115,7 +115,7 @@ export function seekProxy({ channel, name }) {
 
 export function purgeProxy({ channel, name, pending }) {
   ask({
-    title: `Purge ${name}?`,
+    title: `Purge proxy ${name} of ${channel}?`,
     text: `It has ${plural(pending, "pending event")}. Those that are purged are never delivered to it.`,
     fields: filterField("", "Only events that pass it are purged. Empty: all."),
     verb: "Purge",
@@ -131,7 +131,7 @@ export function purgeProxy({ channel, name, pending }) {
 
 export function deleteProxy({ channel, name }) {
   ask({
-    title: `Delete ${name}?`,
+    title: `Delete proxy ${name} of ${channel}?`,
     text: "Its ledger and its pending events are no longer kept. This cannot be undone.",
     verb: "Delete",
     danger: true,

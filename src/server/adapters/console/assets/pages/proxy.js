@@ -36,6 +36,12 @@ import {
 } from "./proxy-actions.js";
 import { qosTable } from "./qos.js";
 
+const NEXT_STEPS = {
+  abandoned: "Start the program that does this work. Its events are kept until then.",
+  failing: "Fix the cause that the last error names, or give up a job that can never succeed. It can be replayed later.",
+  stuck: "If its worker hangs, restart that worker. The job then runs again.",
+};
+
 function buttons(proxy) {
   return [
     button(proxy.suspended ? "Resume" : "Suspend", () => toggleSuspension(proxy), {
@@ -59,7 +65,7 @@ function deliveryCard(proxy, explanation) {
           "Backlog",
           `${count(backlog.ready)} ready, ${count(backlog.leased)} leased, ${count(backlog.delayed)} not yet due`,
         ],
-        ["In flight", `${count(proxy.in_flight)} of at most ${count(proxy.max_in_flight)}`],
+        ["In flight or retrying", `${count(proxy.in_flight)} of at most ${count(proxy.max_in_flight)}`],
         proxy.exclusive && ["Holder", proxy.holder ?? muted("nobody")],
         webhook && ["Webhook", code(webhook.url)],
         webhook && [
@@ -133,12 +139,13 @@ export function proxyPage(channel, name, { query, signal }) {
   function render({ proxy, explanation, jobs }) {
     patch(controls, may("manage", channel) && buttons(proxy));
     const trouble = proxyTrouble(proxy.activity);
+    const step = !proxy.webhook && NEXT_STEPS[proxy.activity?.condition];
     return [
       trouble &&
         h(
           "div",
           { "data-key": "trouble" },
-          note(trouble.tone, h("strong", {}, `This proxy is ${proxy.activity.condition}: `), `${trouble.text}.`),
+          note(trouble.tone, h("strong", {}, `This proxy is ${proxy.activity.condition}: `), `${trouble.text}. `, step),
         ),
       jobs && jobsCard(proxy, jobs, query),
       card(

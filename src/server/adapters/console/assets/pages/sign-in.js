@@ -1,12 +1,13 @@
 // Asks for a token, and says what the node waits for if it cannot check one yet.
 
+import { advice } from "../lib/advice.js";
 import { api, whyNotReady } from "../lib/api.js";
 import { sentence } from "../lib/format.js";
 import { poll } from "../lib/poll.js";
 import { signIn, takeExpiry } from "../lib/session.js";
 import { h, patch } from "../ui/dom.js";
 import { checkbox, formValues, textField } from "../ui/fields.js";
-import { code, detail, errorNote, note, prose } from "../ui/parts.js";
+import { detail, errorNote, note, prose } from "../ui/parts.js";
 import { brand } from "../ui/shell.js";
 
 const UNKNOWN_TOKEN = {
@@ -81,7 +82,7 @@ export function signInPage(reason, onSignedIn) {
     ),
     detail(
       "Use the token that ",
-      code("aqueduct user add"),
+      prose(advice.user_add),
       " printed, or the node's client token.",
     ),
   );

@@ -19,7 +19,7 @@ const OVERLAPS = [
   ["86400000", "For a day"],
   ["0", "Not at all: it has leaked"],
 ];
-const LISTS = ["publish", "consume", "manage", "read", "hosts"];
+const LISTS = ["publish", "append", "consume", "manage", "read", "hosts"];
 
 function rightsFields(rights = {}) {
   return [
@@ -27,8 +27,9 @@ function rightsFields(rights = {}) {
       "Publish",
       "publish",
       rights.publish,
-      "Channel names or patterns, such as orders, shop.*",
+      "Channel names or patterns, such as orders, shop.*. It may also cancel anybody's jobs there.",
     ),
+    listField("Append", "append", rights.append, "Channels that it may only add events to"),
     listField(
       "Consume",
       "consume",
@@ -116,7 +117,7 @@ function rotateToken({ name }) {
 
 function removeUser({ name }) {
   ask({
-    title: `Remove ${name}?`,
+    title: `Remove user ${name}?`,
     text: [
       "Its token stops working and its connections are closed. This cannot be undone.",
       ownWarning(name),
@@ -164,6 +165,7 @@ function describe({ users }) {
           role ? badge(role, role === "operator" ? "accent" : "plain") : muted("–"),
       ],
       ["Publish", granted("publish")],
+      ["Append", granted("append")],
       ["Consume", granted("consume")],
       ["Manage", granted("manage")],
       ["Read", granted("read")],

@@ -18,7 +18,8 @@ function build(element, attributes, children) {
     else if (name === "style") Object.assign(element.style, value);
     else element.setAttribute(name, value === true ? "" : value);
   }
-  for (const node of toNodes(children)) element.append(node);
+  // A form's field with the name `append` hides the method of that name.
+  for (const node of toNodes(children)) element.appendChild(node);
   return element;
 }
 

@@ -1,6 +1,6 @@
 // The small elements that pages are made of. A tone is "good", "warn", "bad", "accent" or "plain".
 
-import { count, sentence, visible } from "../lib/format.js";
+import { count, rate, sentence, visible } from "../lib/format.js";
 import { href } from "../lib/route.js";
 import { h } from "./dom.js";
 import { icon } from "./icons.js";
@@ -34,6 +34,9 @@ export const state = (text, tone) => h("span", { class: `state ${tone}` }, text)
 
 /** A count in a table, where zeros recede. */
 export const amount = (value) => (value === 0 ? muted("0") : count(value));
+
+/** A rate in a table. It is null until there are two readings. */
+export const perSecond = (value) => (value > 0 ? rate(value) : muted(value === 0 ? "0" : "–"));
 
 /** Names or patterns. */
 export function chips(items, none = "–") {

@@ -1,0 +1,271 @@
+//! The admin actions that can lose something or repeat work. Each has one function, which returns its losses, its
+//! warnings, the question to ask, and the way to its result. The command line and the HTTP API only ask and show.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use super::reports::{DroppedEvents, details_of_bridges, estimate, forecast_one};
+use crate::client::{AdminClient, AdminError};
+use crate::transport::Network;
+use crate::types::{
+    BridgeUpdate, Direction, Forecast, Name, QosValues, QuotaSpec, Side, Start, TypePattern,
+};
+use crate::wire::admin::{
+    AdminChanged, AdminServiceRequest as Request, Answer, BridgeRemoved, BridgeUpdated,
+    ChannelReport, Cut, FilterChanged, ProxyMoved, Purged, QosSpec, QuotaReport, Subscribed,
+    Target, UserChange, UserReport,
+};
+
+type Admin = AdminClient<Network>;
+type Prepared<'a, T> = Result<Action<'a, T>, AdminError>;
+
+/// An action that has not been carried out yet.
+pub struct Action<'a, T> {
+    pub preview: Preview,
+    /// Awaiting it carries the action out.
+    pub result: BoxFuture<'a, Result<T, AdminError>>,
+}
+
+/// What a person should know before an action.
+pub struct Preview {
+    pub forecast: Forecast,
+    /// Names the object and the consequence.
+    pub question: String,
+    /// Whether to ask even if the forecast has no loss.
+    pub is_always_asked: bool,
+}
+
+impl<T> Action<'_, T> {
+    fn always_asked(mut self) -> Self {
+        self.preview.is_always_asked = true;
+        self
+    }
+}
+
+async fn prepare<'a, T>(
+    admin: &Admin,
+    request: Request,
+    question: String,
+    result: BoxFuture<'a, Result<T, AdminError>>,
+) -> Prepared<'a, T> {
+    let forecast = forecast_one(admin, request).await?;
+    Ok(Action { preview: Preview { forecast, question, is_always_asked: false }, result })
+}
+
+pub async fn remove_channel<'a>(
+    admin: &'a Admin,
+    name: &'a Name,
+) -> Prepared<'a, Answer<ChannelReport>> {
+    let request = Request::RemoveChannel { name: name.clone() };
+    let question = format!("Remove channel '{name}', and delete its events and proxies for good?");
+    prepare(admin, request, question, admin.remove_channel(name).boxed()).await
+}
+
+pub async fn remove_admin<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    side: Side,
+    name: &'a Name,
+) -> Prepared<'a, Answer<AdminChanged>> {
+    let request = Request::RemoveAdmin { channel: channel.clone(), side, name: name.clone() };
+    let target = Target::Admin { channel: channel.clone(), side, admin: name.clone() };
+    let question = format!("Remove {target}, with its proxies and their pending events?");
+    prepare(admin, request, question, admin.remove_admin(channel, side, name).boxed()).await
+}
+
+pub async fn remove_proxy<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    proxy: &'a Name,
+) -> Prepared<'a, Answer<ChannelReport>> {
+    let request = Request::RemoveProxy { channel: channel.clone(), proxy: proxy.clone() };
+    let question = format!(
+        "Remove proxy '{proxy}' of channel '{channel}', so that its pending events are never delivered?"
+    );
+    prepare(admin, request, question, admin.remove_proxy(channel, proxy).boxed()).await
+}
+
+pub async fn purge<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    proxy: &'a Name,
+    filter: Option<&'a str>,
+) -> Prepared<'a, Answer<Purged>> {
+    let request = Request::Purge {
+        channel: channel.clone(),
+        proxy: proxy.clone(),
+        filter: filter.map(String::from),
+        cursor: None,
+    };
+    let result = admin.purge(channel, proxy, filter).boxed();
+    let mut action = prepare(admin, request.clone(), String::new(), result).await?;
+    let Preview { forecast, question, .. } = &mut action.preview;
+    // A leader of release 0.5.0 makes forecasts, but finds no loss in a purge.
+    if forecast.losses.is_empty() && forecast.refusal.is_none() {
+        *forecast = estimate(admin, &[request]).await?;
+    }
+    let pending = forecast.losses.first().and_then(|loss| loss.events).unwrap_or(0);
+    let which = if filter.is_some() { "those that pass the filter" } else { "them" };
+    *question = format!(
+        "Proxy '{proxy}' of channel '{channel}' has {pending} pending. Skip {which}, so that they are never delivered?"
+    );
+    Ok(action.always_asked())
+}
+
+pub async fn seek<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    proxy: &'a Name,
+    start: Start,
+) -> Prepared<'a, Answer<ProxyMoved>> {
+    let request = Request::Seek { channel: channel.clone(), proxy: proxy.clone(), start };
+    let question = format!(
+        "Earlier events will be skipped, and later ones delivered again even if they were finished or \
+         cancelled. Move proxy '{proxy}' of channel '{channel}' to {}?",
+        position_text(start)
+    );
+    let result = admin.seek(channel, proxy, start).boxed();
+    prepare(admin, request, question, result).await.map(Action::always_asked)
+}
+
+pub async fn set_qos<'a>(
+    admin: &'a Admin,
+    target: &'a Target,
+    spec: &'a QosSpec,
+) -> Prepared<'a, (Answer<QosValues>, Cut)> {
+    let request = Request::SetQos { target: target.clone(), wish: spec.clone() };
+    let result = repeated(|| admin.change_qos_as_text(target, spec)).boxed();
+    let mut action = prepare(admin, request, String::new(), result).await?;
+    let Preview { forecast, question, .. } = &mut action.preview;
+    let losses = Vec::from_iter(forecast.losses.iter().map(|loss| loss.message.as_str()));
+    let more = if losses.len() > 1 { ", and more" } else { "" };
+    let first = losses.first().unwrap_or(&"this loses nothing");
+    *question = format!("Change the properties of {target}, although {first}{more}?");
+    Ok(action)
+}
+
+pub async fn set_filter<'a>(
+    admin: &'a Admin,
+    target: &'a Target,
+    filter: &'a str,
+) -> Prepared<'a, Answer<FilterChanged>> {
+    let request = Request::SetFilter { target: target.clone(), filter: Some(filter.into()) };
+    let question =
+        format!("Set the filter of {target}, and drop the pending events that do not pass?");
+    prepare(admin, request, question, admin.set_filter(target, Some(filter)).boxed()).await
+}
+
+pub async fn change_types<'a>(
+    admin: &'a Admin,
+    target: &'a Target,
+    add: &'a [TypePattern],
+    remove: &'a [TypePattern],
+) -> Prepared<'a, Answer<Subscribed>> {
+    let request =
+        Request::Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() };
+    let question =
+        format!("Change the types of {target}, and drop the pending events of other types?");
+    prepare(admin, request, question, admin.subscribe(target, add, remove).boxed()).await
+}
+
+pub async fn set_quota<'a>(
+    admin: &'a Admin,
+    name: &'a Name,
+    spec: &'a QuotaSpec,
+) -> Prepared<'a, Answer<QuotaReport>> {
+    let request = Request::SetQuota { name: name.clone(), spec: spec.clone() };
+    let question = format!("Set quota '{name}', and delete the history that exceeds it?");
+    prepare(admin, request, question, admin.set_quota(name, spec).boxed()).await
+}
+
+pub async fn change_user<'a>(
+    admin: &'a Admin,
+    name: &'a Name,
+    change: &'a UserChange,
+) -> Prepared<'a, Answer<UserReport>> {
+    let request = Request::ChangeUser { name: name.clone(), change: change.clone() };
+    let question = format!("Narrow the rights of user '{name}', and close its connections?");
+    prepare(admin, request, question, admin.change_user(name, change).boxed()).await
+}
+
+pub async fn remove_user<'a>(admin: &'a Admin, name: &'a Name) -> Prepared<'a, Answer<UserReport>> {
+    let request = Request::RemoveUser { name: name.clone() };
+    let question = format!("Remove user '{name}', revoke its token, and close its connections?");
+    prepare(admin, request, question, admin.remove_user(name).boxed())
+        .await
+        .map(Action::always_asked)
+}
+
+/// The result has the events that waited for the removed legs.
+pub async fn update_bridge<'a>(
+    admin: &'a Admin,
+    name: &'a Name,
+    update: &'a BridgeUpdate,
+) -> Prepared<'a, (Answer<BridgeUpdated>, Vec<DroppedEvents>)> {
+    let request = Request::UpdateBridge { name: name.clone(), update: update.clone() };
+    let question = format!("Change bridge '{name}', so that those events are never transferred?");
+    let result = async move {
+        let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
+        let dropped = waiting(admin, name, &is_removed).await?;
+        Ok((admin.update_bridge(name, update).await?, dropped))
+    };
+    prepare(admin, request, question, result.boxed()).await
+}
+
+/// The result has the events that waited for the bridge.
+pub async fn remove_bridge<'a>(
+    admin: &'a Admin,
+    name: &'a Name,
+) -> Prepared<'a, (Answer<BridgeRemoved>, Vec<DroppedEvents>)> {
+    let request = Request::RemoveBridge { name: name.clone() };
+    let question = format!(
+        "Remove bridge '{name}', so that the events that wait for it are never transferred?"
+    );
+    let result = async move {
+        let dropped = waiting(admin, name, &|_, _| true).await?;
+        Ok((admin.remove_bridge(name).await?, dropped))
+    };
+    prepare(admin, request, question, result.boxed()).await
+}
+
+/// Repeats a change once if its answer was lost with a leader. Only for changes that set a state.
+pub(crate) async fn repeated<T, F: Future<Output = Result<T, AdminError>>>(
+    change: impl Fn() -> F,
+) -> Result<T, AdminError> {
+    let unknown = match change().await {
+        Err(unknown @ AdminError::Unknown { .. }) => unknown,
+        outcome => return outcome,
+    };
+    match change().await {
+        Err(AdminError::Unreachable { .. }) => Err(unknown),
+        outcome => outcome,
+    }
+}
+
+/// The events that wait for some legs of a bridge. There are none if there is no such bridge.
+async fn waiting(
+    admin: &Admin,
+    name: &Name,
+    is_removed: &(dyn Fn(Direction, &Name) -> bool + Sync),
+) -> Result<Vec<DroppedEvents>, AdminError> {
+    let bridges = admin.bridges().await?.value.bridges;
+    let details = details_of_bridges(admin).await?;
+    let bridge = bridges.iter().find(|bridge| bridge.name == *name);
+    Ok(bridge.map_or_else(Vec::new, |bridge| DroppedEvents::of(bridge, &details, is_removed)))
+}
+
+fn position_text(start: Start) -> String {
+    match (start, start.last_count()) {
+        (Start::New, _) => "the end of the channel".into(),
+        (Start::All, _) => "the oldest retained event".into(),
+        (_, Some(count)) => format!("the last {count} events"),
+        (Start::Seq(seq), _) => format!("sequence {seq}"),
+        (Start::Time(ms), _) => {
+            // RFC 3339 cannot express years after 9999.
+            let time = UNIX_EPOCH + Duration::from_millis(ms.min(253_402_300_799_000));
+            humantime::format_rfc3339_seconds(time).to_string()
+        }
+    }
+}
