@@ -471,7 +471,7 @@ def _times(event: NewEvent) -> dict[str, str | int]:
 def read_event(listed: dict[str, Any]) -> Event:
     """An event of a stream or of a subject."""
     event = Event(**_fields(listed))
-    object.__setattr__(event, "_accepted_at", _accepted_at(listed))
+    object.__setattr__(event, "_accepted_at", read_time(listed.get("accepted_us")))
     return event
 
 
@@ -493,13 +493,13 @@ def read_delivery(pulled: dict[str, Any], outbox: Outbox) -> Delivery:
         delivery=pulled["delivery"],
         maybe_redelivered=pulled["maybe_redelivered"],
         fencing=pulled.get("fencing"),
-        accepted_at=_accepted_at(pulled),
+        accepted_at=read_time(pulled.get("accepted_us")),
         _outbox=outbox,
     )
 
 
-def _accepted_at(entry: dict[str, Any]) -> datetime | None:
-    microseconds = entry.get("accepted_us")
+def read_time(microseconds: int | None) -> datetime | None:
+    """A time of the API."""
     return None if microseconds is None else EPOCH + timedelta(0, 0, microseconds)
 
 

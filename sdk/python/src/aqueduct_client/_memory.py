@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from . import _json
+from . import _json, _memory_status
 from ._events import EVENTS_MAX
 from ._memory_channel import Channel, Proxy, Stored
 from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, lacking, parse, refusal
@@ -63,7 +63,8 @@ class Memory:
                     runs_max = RUNS_MAX + proxy.qos["max_deliveries"]
                     if entry.state == "waiting" and entry.deliveries >= runs_max:
                         raise RuntimeError(
-                            f"event {seq} has run {entry.deliveries} times ({entry.reason}): "
+                            f"event {seq} has run {entry.deliveries} times "
+                            f"({entry.reason or 'no reason given'}): "
                             "give its proxy max_deliveries, and do not snooze it for ever"
                         )
                     if entry.due > now:
@@ -118,6 +119,8 @@ class Memory:
                 self._ensure_proxy(self.channel(name), proxy, body)
             case ["POST", "channels", name, "proxies", proxy, "jobs", "cancel"]:
                 return self._cancel(self.channel(name), self._proxy(name, proxy), body)
+            case ["GET", "channels", name, "proxies", proxy, "jobs", "status"]:
+                return self._status(name, self._proxy(name, proxy), query)
             case [_, "channels", name, "proxies", proxy, *rest]:
                 return self._answer_proxy(self._proxy(name, proxy), "/".join(rest), body)
             case _:
@@ -149,6 +152,14 @@ class Memory:
             case _:
                 raise lacking(f"this change of a proxy's {route}")
         return {}
+
+    def _status(self, channel: str, proxy: Proxy, query: dict[str, str]) -> Any:
+        id = query.get("id", "")
+        entry = _memory_status.find(proxy, id, int(query.get("seq", 0)))
+        results = self._channels.get(f"{channel}.results")
+        if "results" in query:
+            results = self.channel(query["results"])
+        return _memory_status.report(channel, id, entry, results, self._now())
 
     def _cancel(self, channel: Channel, proxy: Proxy, body: Any) -> Any:
         ids = {seq: entry.stored.attributes["id"] for seq, entry in proxy.pending.items()}

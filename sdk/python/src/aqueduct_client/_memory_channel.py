@@ -67,6 +67,10 @@ class Entry:
     deliveries: int = 0
     failures: int = 0
     reason: str = ""
+    settled: float = 0
+    """The time of its latest settlement."""
+    had_last_attempt: bool = False
+    """Whether it has ended during an attempt that `failures` does not count."""
 
 
 @dataclass
@@ -90,6 +94,7 @@ class Proxy:
 
     def end(self, seq: int, state: str, reason: str = "") -> None:
         entry = self.pending.pop(seq)
+        entry.had_last_attempt = entry.state == "in_flight"
         entry.state = state
         entry.reason = reason
 
@@ -140,8 +145,12 @@ class Proxy:
         entry = self.pending.get(seq)
         if entry is None:  # it was cancelled
             return
-        entry.reason = options.get("reason", "no reason given")
-        entry.failures += action == "nack"
+        entry.settled = now
+        if action in ("nack", "give_up"):
+            entry.reason = options.get("reason", "no reason given")
+        if action == "nack":
+            entry.state = "waiting"
+            entry.failures += 1
         limit = self.qos["max_deliveries"]
         if action == "ack":
             self.end(seq, "acked")
@@ -204,12 +213,17 @@ class Channel:
             return [stored for stored in self.events if stored.accepted >= since]
         raise lacking(f"the start {start!r}")
 
+    def kept(self, subject: str, now: float) -> Stored | None:
+        """The subject's last event, unless it has expired."""
+        stored = self._last.get(subject)
+        age_max = self.qos["keep_last_age"] or math.inf
+        return stored if stored and now - stored.accepted <= age_max else None
+
     def last(self, subject: str, after: int, now: float) -> dict[str, Any]:
         if not self.qos["keep_last"]:
             raise refusal(400, "bad_request", "the channel does not have keep_last=true")
-        stored = self._last.get(subject)
-        age_max = self.qos["keep_last_age"] or math.inf
-        if stored is None or stored.seq <= after or now - stored.accepted > age_max:
+        stored = self.kept(subject, now)
+        if stored is None or stored.seq <= after:
             raise refusal(404, "not_found", f"the subject {subject!r} has no last event")
         return stored.listed()
 

@@ -39,15 +39,21 @@ class JobName(NamedTuple):
         return self._event(FAILURE, self.id, {"reason": reason})
 
     def progress(self, value: object) -> NewEvent:
-        return self._event(PROGRESS, _progress_subject(self.id), value)
+        return self._event(PROGRESS, progress_subject(self.id), value)
 
     def _event(self, type: str, subject: str, data: object) -> NewEvent:
         attributes = {JOB: f"{self.channel}/{self.seq}"}
         return NewEvent(data, type=type, subject=subject, attributes=attributes)
 
 
-def _progress_subject(id: str) -> str:
+def progress_subject(id: str) -> str:
+    """The subject of a job's progress."""
     return f"{id}.progress"
+
+
+def failure_reason(data: object) -> str:
+    """The reason in the data of a stored failure."""
+    return str(data.get("reason") if isinstance(data, dict) else data)
 
 
 def channel_name(channel: str) -> str:
@@ -125,9 +131,7 @@ class Awaited:
                 if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
                     ignored = event.seq
                 elif event.type == FAILURE:
-                    data = event.data
-                    reason = data.get("reason") if isinstance(data, dict) else data
-                    raise JobFailed(self._id, str(reason))
+                    raise JobFailed(self._id, failure_reason(event.data))
                 else:
                     return event.data
             # Only now, because another proxy's result may have come just before the explanation.
@@ -145,7 +149,7 @@ class Awaited:
     async def progress(self, results: str) -> Any:
         """The last value that the job's handler has given, or `None`."""
         await self._find_original()
-        subject = _progress_subject(self._id)
+        subject = progress_subject(self._id)
         event = await _subjects.last(self._session, results, subject, None, None)
         if event is None or _rules.is_of_earlier_job(event.attributes.get(JOB), *self._named):
             return None

@@ -1,0 +1,76 @@
+"""Asks the cluster what state a job is in."""
+
+import math
+import time
+from datetime import datetime
+from typing import Any, NamedTuple
+from urllib.parse import urlencode
+
+from ._errors import AqueductError
+from ._events import Event, read_event, read_time
+from ._session import Request, Session, proxy_route
+
+ENDED = ("succeeded", "failed", "cancelled")
+# A node that hangs is noticed only when its answer is overdue, so each request waits briefly.
+WAIT_MAX = 1.0
+
+
+class Status(NamedTuple):
+    """The cluster's answer, with the stored events of the job's result and progress."""
+
+    id: str
+    phase: str
+    seq: int | None
+    attempts: int | None
+    reason: str | None
+    ended_at: datetime | None
+    result: Event | None
+    progress: Event | None
+
+
+async def ask(
+    session: Session,
+    channel: str,
+    proxy: str,
+    id: str,
+    *,
+    seq: int | None = None,
+    subject: str | None = None,
+    results: str | None = None,
+    wait: float = 0.0,
+) -> Status | None:
+    """The status at the job's end, or after `wait` seconds. `None` if a node is too old.
+
+    With `results`, the request is refused unless the caller may read that channel.
+    """
+    path = f"{proxy_route(channel, proxy)}/jobs/status"
+    options = {"id": id, "seq": seq, "subject": subject, "results": results}
+    query = urlencode({name: value for name, value in options.items() if value is not None})
+    end = time.monotonic() + wait
+    while True:
+        left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
+        target = f"{path}?{query}&wait_ms={math.ceil(1000 * left)}"
+        request = Request("GET", target, "phase", wait=left, feature="status of jobs")
+        # Callers that wait must not take the connections of those that publish their results.
+        request.is_urgent = left > 0
+        try:
+            answer = await session.call(request)
+        except AqueductError as error:
+            if error.code != "version_mismatch":
+                raise
+            return None
+        if answer["phase"] in ENDED or time.monotonic() >= end:
+            return _read(answer)
+
+
+def _read(answer: dict[str, Any]) -> Status:
+    return Status(
+        answer["id"],
+        answer["phase"],
+        answer["seq"],
+        answer["attempts"],
+        answer["reason"],
+        read_time(answer["ended_us"]),
+        answer["result"] and read_event(answer["result"]),
+        answer["progress"] and read_event(answer["progress"]),
+    )
