@@ -15,19 +15,12 @@ from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, NewEve
 from aqueduct_client._nodes import Nodes
 
 
-def test_calls_with_little_time_leave_a_node_that_never_answers(
+def test_a_client_with_a_short_timeout_leaves_a_node_that_never_answers(
     cluster: Cluster, channel: str
 ) -> None:
-    async def main(urls: list[str]) -> None:
-        async with AsyncClient(urls, **cluster.access) as client:
-            with pytest.raises(asyncio.TimeoutError):
-                await asyncio.wait_for(client.publish(channel, 1), 0.3)
-            await asyncio.wait_for(client.publish(channel, 1), 4)
-
     with socket.create_server(("127.0.0.1", 0)) as silent:
         urls = [f"http://127.0.0.1:{silent.getsockname()[1]}", *cluster.urls]
         Client(urls, **cluster.access, timeout=4).publish(channel, 1)
-        asyncio.run(main(urls))
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import json
 import math
+import pickle
 import threading
 import uuid
 from datetime import timedelta
@@ -75,6 +76,7 @@ def test_an_async_queue_has_the_same_calls(cluster: Cluster, name: str, kind: st
             assert (await queue.cancel(unwanted), await queue.backlog()) == ("waiting", (1, 0, 0))
             await queue.work(double, until_empty=True)
             assert (await queue.result(job), await queue.progress(job)) == (4, "began")
+            assert (await queue.status(job)).result == 4
 
     asyncio.run(main())
 
@@ -179,6 +181,29 @@ def test_the_right_to_publish_is_enough_once_the_queue_exists(
     assert caplog.text == ""
 
 
+def test_a_pattern_gives_a_worker_its_right_on_the_results(
+    cluster: Cluster, client: Client, name: str
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+    with cluster.user(consume=["q*"], publish=["q*.result"]) as user:
+        refused = user.queue(name, keep_results="1d")
+        with pytest.raises(AqueductError, match=f"--publish {name}.results"):
+            refused.work(lambda _: 2, until_empty=True)
+    with cluster.user(consume=[name], publish=["q*.results"]) as user:
+        user.queue(name, keep_results="1d").work(lambda _: 3, until_empty=True)
+    assert queue.result(job) == 3
+
+
+def test_a_worker_starts_although_a_gateway_hides_its_rights(cluster: Cluster, name: str) -> None:
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
+        gateway.own_status = lambda _: 403 if gateway.requests[-1][0] == "/v1/whoami" else None
+        queue = client.queue(name, keep_results="1d")
+        job = queue.enqueue(1)
+        queue.work(lambda _: 2, until_empty=True)
+        assert queue.result(job) == 2
+
+
 def test_a_queue_that_a_quota_leaves_incomplete_takes_no_job(
     cluster: Cluster, client: Client, name: str
 ) -> None:
@@ -189,10 +214,12 @@ def test_a_queue_that_a_quota_leaves_incomplete_takes_no_job(
 
 def test_the_handle_of_a_duplicate_names_the_first_job(client: Client, name: str) -> None:
     queue = client.queue(name, keep_results="1d", channel_qos={"on_same_subject": "keep_first"})
-    _, done, _, unwanted = [queue.enqueue(subject, subject=subject) for subject in "aabb"]
+    first, done, _, unwanted = [queue.enqueue(subject, subject=subject) for subject in "aabb"]
     assert done.duplicate and queue.cancel(unwanted) == "waiting"
     queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
     assert (queue.result(done), queue.progress(done)) == ("a", 1)
+    assert queue.status(pickle.loads(pickle.dumps(done))) == queue.status(first)
+    assert queue.status(unwanted).phase == "cancelled"
 
 
 def test_a_waiting_job_is_cancelled_by_its_handle_or_its_id(either: Client, name: str) -> None:
@@ -222,7 +249,9 @@ def test_an_older_node_is_named_as_the_cause_of_a_refused_cancellation(
     with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
         page = {"error": {"code": "not_found", "message": "there is no route", "hint": ""}}
         gateway.own_page = json.dumps(page).encode()
-        gateway.own_status = lambda body: 404 if b"seqs" in body else None
+        gateway.own_status = lambda body: (
+            404 if gateway.requests[-1][0].endswith("/cancel") else None
+        )
         queue = client.queue(name)
         with pytest.raises(AqueductError, match="no cancellation of jobs.*0.5.0"):
             queue.cancel(queue.enqueue(1))
@@ -250,7 +279,9 @@ def test_a_result_is_neither_another_event_nor_that_of_an_earlier_job(name: str)
     queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
     client.advance(3600)
     job = queue.enqueue("evening", id="sales")
-    assert (queue.progress(job), queue.result("sales")) == (None, "morning")
+    assert queue.progress(job) is queue.progress("sales") is None
+    with pytest.raises(TimeoutError, match="waiting"):
+        queue.result("sales")
     with pytest.raises(TimeoutError):
         client.result(f"{name}.results", job)
     client.publish(f"{name}.results", "running", subject="sales")

@@ -32,6 +32,8 @@ DECISIONS = {
     "endings": lambda of: {"verdict": _rules.verdict(of["ending"], of["interruption"])},
     "unknown_types": lambda of: {"snooze": _rules.snooze_of_unknown_type(of["delivery"])},
     "results": lambda of: {"counts": _rules.counts_as_result(of["type"], of["of"], **of["job"])},
+    "settlements": lambda of: {"repeats": _rules.repeats_settlement(of["stopping"], of["timeout"])},
+    "departures": lambda of: {"leaves": _rules.leaves_node(of["ending"])},
 }
 
 
@@ -56,4 +58,5 @@ def test_a_queue_has_the_shared_defaults() -> None:
         "job_timeout": _rules.QUEUE_JOB_TIMEOUT,
         "stop_timeout": _rules.QUEUE_STOP_TIMEOUT,
         "interruption_grace": _rules.INTERRUPTION_GRACE,
+        "last_pull_timeout": _rules.LAST_PULL_TIMEOUT,
     }

@@ -7,6 +7,7 @@ from ._errors import AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Sn
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
 from ._middleware import Middleware
 from ._queue import AsyncQueue, Queue
+from ._queued import JobStatus
 from ._schedules import Schedule
 from ._subjects import Cancellation
 
@@ -23,6 +24,7 @@ __all__ = [
     "Gap",
     "GiveUp",
     "JobFailed",
+    "JobStatus",
     "Middleware",
     "NewEvent",
     "OutcomeUnknown",

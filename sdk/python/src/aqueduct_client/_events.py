@@ -121,8 +121,8 @@ class NewEvent:
 class Accepted:
     """An event that is on the synced disks of a majority of the nodes."""
 
-    # `result` needs the channel, which the slot keeps out of the fields and of `vars`.
-    __slots__ = ("__dict__", "__weakref__", "_channel")
+    # The slots help to find the job again, and are neither fields nor in `vars`.
+    __slots__ = ("__dict__", "__weakref__", "_channel", "_subject")
 
     id: str
     """For a repeated transaction the stored id, or empty if the event is not retained."""
@@ -132,17 +132,22 @@ class Accepted:
     """Whether the channel had the id already, possibly from an earlier attempt of this call."""
 
     def __getstate__(self) -> dict[str, Any]:
-        return vars(self) | {"_channel": getattr(self, "_channel", None)}
+        slots = [name for name in ("_channel", "_subject") if hasattr(self, name)]
+        return vars(self) | {name: getattr(self, name) for name in slots}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         for name, value in state.items():
             object.__setattr__(self, name, value)
 
 
-def accepted_by(channel: str, id: str, seq: int | None, duplicate: bool) -> Accepted:
-    """An `Accepted` that knows its channel."""
+def accepted_by(
+    channel: str, event: NewEvent, id: str, seq: int | None, duplicate: bool
+) -> Accepted:
+    """An `Accepted` that knows its channel, and the subject by which it may be a duplicate."""
     accepted = Accepted(id, seq, duplicate)
     object.__setattr__(accepted, "_channel", channel)
+    if duplicate and (subject := event.subject or (event.attributes or {}).get("subject")):
+        object.__setattr__(accepted, "_subject", str(_json.plain(subject)))
     return accepted
 
 

@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from . import _json, _rules
 from ._errors import AqueductError, OutcomeUnknown, is_unknown_field
@@ -12,6 +12,8 @@ from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
 from ._runtime import complete
 from ._session import STOP_CHECK, Pin, Request, Session, Unwanted
 from ._threads import Threads, Wakeup
+
+T = TypeVar("T")
 
 # The API's limit on the tokens of a request.
 TOKENS_MAX = 10_000
@@ -67,7 +69,7 @@ class Leases:
         lease_ms: int,
         renewal_interval: Callable[[float], float],
         pin: Pin,
-        is_stopped: Callable[[], bool],
+        stopped_at: Callable[[], float | None],
         on_settled: Callable[[], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
@@ -77,7 +79,8 @@ class Leases:
         self._renewal_interval = renewal_interval
         self._worker = worker
         self._pin = pin
-        self._is_stopped = is_stopped
+        self._stopped_at = stopped_at
+        self._last_verdict = 0.0
         self._on_settled = on_settled
         self._lock = threading.Lock()
         # The sequence of each event, by its token.
@@ -137,6 +140,7 @@ class Leases:
         with self._lock:
             if then:
                 self._then[token] = then
+            self._last_verdict = time.monotonic()
             self._undecided.pop(token, None)
             if self._kept is not None and verdict == ACK:
                 self._kept.append(token)
@@ -183,7 +187,22 @@ class Leases:
     def expect_end(self, token: str) -> None:
         """Notes that a transaction settles the event, after which a renewal is refused."""
         with self._lock:
+            self._last_verdict = time.monotonic()
             self._undecided.pop(token, None)
+
+    def repeat(self, request: Request, attempt: Callable[[float], Awaitable[T]]) -> T:
+        """Repeats a settlement through an outage, after which its jobs would run again."""
+        request.is_unwanted = self._is_out_of_time
+        while True:
+            try:
+                return complete(self._session.repeat(attempt, request.is_unwanted))
+            except Unwanted:
+                message = "no node has answered in time, and the worker stops"
+                raise OutcomeUnknown("unreachable", message) from None
+            except AqueductError as error:
+                if self._is_out_of_time() or not self._session.nodes.is_temporary(error):
+                    raise
+            time.sleep(STOP_CHECK)
 
     def end(self, tokens: Sequence[str]) -> None:
         """Renews these leases no more."""
@@ -314,15 +333,14 @@ class Leases:
         request.attempt_timeout = min(max(self.lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         return request
 
+    def _is_out_of_time(self) -> bool:
+        stopped = self._stopped_at()
+        # A handler may end long after the stop, and its verdict must still outlast a failover.
+        stopping = None if stopped is None else time.monotonic() - max(stopped, self._last_verdict)
+        return not _rules.repeats_settlement(stopping, self._session.nodes.timeout)
+
     def _call_until_stopped(self, request: Request) -> Any:
-        """Outlasts an outage, after which an unsettled job would run again."""
-        while True:
-            try:
-                return complete(self._session.call(request))
-            except AqueductError as error:
-                if self._is_stopped() or not self._session.nodes.is_temporary(error):
-                    raise
-            time.sleep(STOP_CHECK)
+        return self.repeat(request, partial(self._session.attempt, request))
 
     def _give_back(self, tokens: Sequence[str]) -> dict[str, AqueductError]:
         request = self._request("snooze", tokens, {"delay_ms": round(1000 * _rules.GIVE_BACK)})
@@ -333,7 +351,7 @@ class Leases:
                 return dict.fromkeys(tokens, error)
         # A release takes no delay, so the worker keeps the events for that time.
         end = time.monotonic() + _rules.GIVE_BACK
-        while time.monotonic() < end and not self._is_stopped():
+        while time.monotonic() < end and self._stopped_at() is None:
             time.sleep(STOP_CHECK)
         return self._send("release", tokens, {})
 

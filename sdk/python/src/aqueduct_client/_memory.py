@@ -96,6 +96,8 @@ class Memory:
 
     def _answer(self, request: list[str], query: dict[str, str], body: Any) -> Any:
         match request:
+            case ["GET", "whoami"]:
+                return {"name": "root", "rights": {"role": "operator"}}
             case ["PUT", "channels", name]:
                 self._ensure_channel(name, parse(body["qos"], DEFAULTS))
             case ["GET", "channels", name, "qos"]:
@@ -118,7 +120,7 @@ class Memory:
             case ["PUT", "channels", name, "proxies", proxy]:
                 self._ensure_proxy(self.channel(name), proxy, body)
             case ["POST", "channels", name, "proxies", proxy, "jobs", "cancel"]:
-                return self._cancel(self.channel(name), self._proxy(name, proxy), body)
+                return self._cancel(self._proxy(name, proxy), body)
             case ["GET", "channels", name, "proxies", proxy, "jobs", "status"]:
                 return self._status(name, self._proxy(name, proxy), query)
             case [_, "channels", name, "proxies", proxy, *rest]:
@@ -161,12 +163,9 @@ class Memory:
             results = self.channel(query["results"])
         return _memory_status.report(channel, id, entry, results, self._now())
 
-    def _cancel(self, channel: Channel, proxy: Proxy, body: Any) -> Any:
-        ids = {seq: entry.stored.attributes["id"] for seq, entry in proxy.pending.items()}
-        seqs = body.get("seqs") or [seq for seq, id in ids.items() if id == body["id"]]
-        if max(seqs, default=0) > len(channel.events):
-            raise refusal(404, "not_found", f"event {max(seqs)} was never published")
-        return {"jobs": [proxy.cancel(seq) for seq in seqs]}
+    def _cancel(self, proxy: Proxy, body: Any) -> Any:
+        entry = _memory_status.find(proxy, body["id"], body.get("seq"))
+        return {"jobs": [proxy.cancel(entry.stored.seq)] if entry else []}
 
     def _ensure_channel(self, name: str, qos: dict[str, Any]) -> None:
         _check_name(name)

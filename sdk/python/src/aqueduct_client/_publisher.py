@@ -104,7 +104,7 @@ class Publisher:
         except OutcomeUnknown as error:
             error.ids = [event.id]
             raise
-        return accepted_by(channel, event.id, entry["seq"], entry["duplicate"])
+        return accepted_by(channel, event, event.id, entry["seq"], entry["duplicate"])
 
     async def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
         """Publishes events in a request of their own."""
@@ -118,7 +118,7 @@ class Publisher:
             raise
         pairs = zip(events, answer["accepted"], strict=True)
         return [
-            accepted_by(channel, event.id, entry["seq"], entry["duplicate"])
+            accepted_by(channel, event, event.id, entry["seq"], entry["duplicate"])
             for event, entry in pairs
         ]
 

@@ -5,28 +5,27 @@ import threading
 from collections.abc import Iterable
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 from typing_extensions import Unpack
 
-from . import _admin, _json
+from . import _admin
 from ._admin import Backlog
-from ._events import Accepted, EventOptions, NewEvent, identifier
+from ._events import Accepted, EventOptions, NewEvent
 from ._handlers import Handlers
 from ._middleware import Middleware
 from ._publisher import Publisher
 from ._queue_setup import QueueSetup
-from ._results import Awaited, channel_name
+from ._queued import JobStatus, Queued, Was
+from ._results import channel_name
 from ._rules import QUEUE_JOB_TIMEOUT, QUEUE_PROXY, QUEUE_STOP_TIMEOUT
 from ._runtime import complete
-from ._session import Request, Session
+from ._session import Session
 from ._worker import Flag, WorkOptions
 
 if TYPE_CHECKING:
     from ._async_client import AsyncClient
     from ._client import Client
-
-Was = Literal["waiting", "running", "ended"]
 
 
 class _Calls:
@@ -74,35 +73,21 @@ class _Calls:
             self._setup.ensure,
         )
 
+    async def _status(self, session: Session, job: Accepted | str) -> JobStatus:
+        return await self._setup.use(session, self._queued(session, job).status)
+
     async def _result(
         self, session: Session, job: Accepted | str, wait: float | timedelta | None
     ) -> Any:
-        results = self._results()
-        read = partial(self._awaited(session, job).result, results, wait, is_only_proxy=True)
+        read = partial(self._queued(session, job).result, self._results(), wait)
         return await self._setup.use(session, read)
 
     async def _progress(self, session: Session, job: Accepted | str) -> Any:
-        results = self._results()
-        return await self._setup.use(
-            session, partial(self._awaited(session, job).progress, results)
-        )
+        read = partial(self._queued(session, job).progress, self._results())
+        return await self._setup.use(session, read)
 
     async def _cancel(self, session: Session, job: Accepted | str) -> Was:
-        self._check_own(job)
-        accepted = job if isinstance(job, Accepted) else Accepted(job, None, False)
-        named = {"seqs": [accepted.seq]} if accepted.seq else {"id": identifier("id", accepted.id)}
-        body: dict[str, Any] = named
-        while True:
-            path = f"{self._setup.path}/jobs/cancel"
-            request = Request("POST", path, "jobs", _json.dumps(body).encode())
-            request.feature = "cancellation of jobs"
-            request.since = "0.5.0"
-            answer = await self._setup.use(session, partial(session.call, request))
-            states = [found["was"] for found in answer["jobs"]]
-            if states or answer.get("next") is None:
-                break
-            body = {**named, "from": answer["next"]}
-        return "running" if "running" in states else "waiting" if "waiting" in states else "ended"
+        return await self._setup.use(session, self._queued(session, job).cancel)
 
     async def _backlog(self, session: Session) -> Backlog:
         read = partial(session.call, _admin.describe(self._setup.path))
@@ -116,17 +101,13 @@ class _Calls:
             )
         return self._setup.results
 
-    def _awaited(self, session: Session, job: Accepted | str) -> Awaited:
-        self._check_own(job)
-        return Awaited(session, job, self.name, QUEUE_PROXY)
-
-    def _check_own(self, job: Accepted | str) -> None:
-        """The sequence of another queue's job would name a wrong job here."""
+    def _queued(self, session: Session, job: Accepted | str) -> Queued:
         if job is None:
             raise TypeError("a job must be what `enqueue` has returned, or an id, not None")
         channel = getattr(job, "_channel", None)
         if channel is not None and channel_name(channel) != self.name:
             raise ValueError(f"this job is of {channel!r}, and not of the queue {self.name!r}")
+        return Queued(session, self.name, job)
 
 
 class AsyncQueue(_Calls):
@@ -176,6 +157,13 @@ class AsyncQueue(_Calls):
             stop_timeout,
         )
         await self._client._run_worker(options)
+
+    async def status(self, job: Accepted | str) -> JobStatus:
+        """What state the job is in. All nodes must be of release 0.6.0 or later.
+
+        Its `progress` and `result` are `None` without the right to read the channel of results.
+        """
+        return await self._status(self._client._session(), job)
 
     async def result(self, job: Accepted | str, *, wait: float | timedelta | None = None) -> Any:
         """What the job's handler has returned. The queue needs `keep_results`.
@@ -244,6 +232,10 @@ class Queue(_Calls):
             stop_timeout,
         )
         self._client._run_worker(options)
+
+    def status(self, job: Accepted | str) -> JobStatus:
+        """What state the job is in: see `AsyncQueue.status`."""
+        return complete(self._status(self._client._session(), job))
 
     def result(self, job: Accepted | str, *, wait: float | timedelta | None = None) -> Any:
         """What the job's handler has returned: see `AsyncQueue.result`."""

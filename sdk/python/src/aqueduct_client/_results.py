@@ -56,6 +56,13 @@ def failure_reason(data: object) -> str:
     return str(data.get("reason") if isinstance(data, dict) else data)
 
 
+def no_result(id: str, results: str) -> AqueductError:
+    """The error for a job that has succeeded without a stored result."""
+    message = f"job {id!r} is done, but has no result in {results!r}"
+    hint = "it has expired, that channel was full, or the worker keeps no results"
+    return AqueductError("not_found", message, hint)
+
+
 def channel_name(channel: str) -> str:
     """The text of a name that may be bytes, or the member of an enum."""
     return os.fsdecode(_json.plain(channel))
@@ -99,7 +106,7 @@ async def final_failure(
 
 
 class Awaited:
-    """A job whose result a caller wants."""
+    """Reads a job's result from its channel. A queue needs this only where it gets no status."""
 
     def __init__(
         self, session: Session, job: Accepted | str, channel: str | None, proxy: str | None
@@ -138,9 +145,7 @@ class Awaited:
             if reason is not None:
                 raise JobFailed(self._id, reason)
             if has_ended:
-                message = f"job {self._id!r} is done, but has no result in {results!r}"
-                hint = "it has expired, that channel was full, or the worker keeps no results"
-                raise AqueductError("not_found", message, hint)
+                raise no_result(self._id, results)
             reason = await self._look_for_failure()
             has_ended = reason is not None or (is_only_proxy and self._is_acked)
             if not has_ended and time.monotonic() >= end:

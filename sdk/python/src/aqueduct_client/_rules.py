@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
 Interruption = Literal["cancelled", "lease_lost", "timeout", "stop"]
+RequestEnding = Literal["refused", "full", "unavailable", "caller_deadline", "unwanted"]
 Step = Literal["start", "wait", "give_back"]
 
 # A suspect does not wait for a job that is older than this.
@@ -23,6 +24,8 @@ HUNG = 60.0
 INTERRUPT_RENEWAL = 3.0
 # How long a stopping worker waits for a handler that it has interrupted.
 INTERRUPTION_GRACE = 3.0
+# How long a stopping worker repeats its unanswered pull, to give that pull's jobs back.
+LAST_PULL_TIMEOUT = 5.0
 # A job of an unknown type waits ten minutes for a worker of a newer version of the program.
 UNKNOWN_TYPE_SNOOZE = 10.0
 UNKNOWN_TYPE_DELIVERIES = 60
@@ -95,6 +98,17 @@ def verdict(ending: str, interruption: Interruption | None) -> str | None:
     if interruption is None:
         return VERDICTS.get(ending, ending)
     return {"timeout": "back_off", "stop": "release"}.get(interruption)
+
+
+def repeats_settlement(stopping: float | None, timeout: float) -> bool:
+    """Whether an unanswered settlement goes on, if the worker has been `stopping` for so long."""
+    return stopping is None or stopping < timeout
+
+
+def leaves_node(ending: RequestEnding) -> bool:
+    """Whether the client moves on to the next node after a request with this ending."""
+    # Otherwise callers with short deadlines of their own would never leave a node that hangs.
+    return ending in ("unavailable", "caller_deadline")
 
 
 def snooze_of_unknown_type(delivery: int) -> float | None:

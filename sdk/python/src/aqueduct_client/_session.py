@@ -10,7 +10,7 @@ from functools import lru_cache, partial
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from . import _json
+from . import _json, _rules
 from ._connections import Exchange, Pool, Silence
 from ._errors import AqueductError, Closed, is_unknown_field
 from ._http import NotHttp, Response
@@ -68,6 +68,16 @@ class Unwanted(Exception):
     """A request has ended because of its `is_unwanted`."""
 
 
+def _ending(error: BaseException) -> _rules.RequestEnding:
+    if isinstance(error, (Closed, Unwanted)):
+        return "unwanted"
+    if not isinstance(error, Failure):
+        return "caller_deadline"
+    if error.cause is Cause.REFUSED:
+        return "refused"
+    return "full" if error.cause is Cause.FULL else "unavailable"
+
+
 @dataclass
 class Pin:
     """Keeps the requests of an exclusive proxy's worker at the node that has its consumer."""
@@ -102,6 +112,8 @@ class Request:
     feature: str = ""
     """What the request needs, if a node before the release `since` lacks its route."""
     since: str = "0.3.0"
+    was_unanswered: bool = False
+    """Is set when an attempt was sent, and has neither succeeded nor been refused."""
 
 
 class Session:
@@ -192,15 +204,9 @@ class Session:
     async def _ask(self, node: int, request: Request, deadline: float, header: str) -> Any:
         try:
             answer = await self._negotiate(node, request, deadline, header)
-        except Failure as failure:
-            if failure.cause not in (Cause.REFUSED, Cause.FULL):
+        except BaseException as error:
+            if _rules.leaves_node(_ending(error)):
                 self.nodes.leave(node)
-            raise
-        except (Closed, Unwanted):
-            raise
-        except BaseException:
-            # Callers with short timeouts of their own would never leave a node that hangs.
-            self.nodes.leave(node)
             raise
         if request.pin:
             request.pin.node = node
@@ -253,6 +259,7 @@ class Session:
                 await exchange.read(silence_max, deadline)
         except BaseException as error:
             socket.close()
+            request.was_unanswered = True
             if isinstance(error, OSError):
                 raise self._unreachable(address.url, error, silence_max, was_sent=True) from None
             raise
@@ -276,6 +283,7 @@ class Session:
                 answer["repeated"] = True
             return answer
         failure = failure_of(url, response.status, answer)
+        request.was_unanswered |= failure.cause is Cause.UNAVAILABLE
         if failure.error.code in ("wrong_instance", "not_found"):
             self.nodes.answered(silence)
         if request.feature and failure.error.message.startswith("there is no route"):

@@ -13,7 +13,7 @@ from typing import Any
 
 from . import _json, _mistakes
 from ._admin import describe, properties
-from ._errors import is_unknown_field
+from ._errors import AqueductError, is_unknown_field
 from ._events import EVENTS_MAX, Outbox, encode, encode_for, read_delivery
 from ._handlers import Routes
 from ._job import Job, describe_error
@@ -22,7 +22,7 @@ from ._middleware import call
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
 from ._reporter import Reporter
 from ._results import JobName, channel_name
-from ._rules import Interruption
+from ._rules import LAST_PULL_TIMEOUT, Interruption
 from ._runtime import Blocking, complete
 from ._session import JSON, OLDER_FOR, Pin, Request, Session, Unwanted, proxy_route
 from ._transactions import Step, Steps
@@ -30,6 +30,8 @@ from ._transactions import Step, Steps
 LEAVE_TIMEOUT = 2
 # The time that a pull may take to reach the leader.
 PULL_TRANSIT = 0.5
+# The repeat of a stopping worker's last pull leaves a node that is silent for so long.
+LAST_PULL_SILENCE = 1.0
 # A pull has the proxy's properties read again if they are older than this.
 QOS_AGE_MAX = 10.0
 # The limit of the API.
@@ -56,8 +58,11 @@ class Shared:
     renewal_interval: Callable[[float], float]
     interrupt: Callable[[Job, Interruption], None] | None
     wake: Callable[[], None]
-    is_stopped: Callable[[], bool]
+    stopped_at: Callable[[], float | None]
     on_error: Callable[[BaseException], None]
+
+    def is_stopped(self) -> bool:
+        return self.stopped_at() is not None
 
 
 class Source:
@@ -84,6 +89,7 @@ class Source:
         # otherwise take them again.
         self._unprocessed: list[str] = []
         self._pull_open_until = -math.inf
+        self._repeats_last_pull = False
         self.leases = Leases(
             worker.session,
             self.path,
@@ -91,11 +97,11 @@ class Source:
             self._lease_ms,
             worker.renewal_interval,
             self._pin,
-            worker.is_stopped,
+            worker.stopped_at,
             worker.wake,
             worker.on_error,
         )
-        self._steps = Steps(worker.session, worker.is_stopped, worker.on_error)
+        self._steps = Steps(worker.session, self.leases, worker.is_stopped, worker.on_error)
 
     def _adopt(self, qos: Mapping[str, Any]) -> None:
         self.has_delays: bool = qos["redelivery_delay"] != "0"
@@ -127,18 +133,45 @@ class Source:
         self.leases.set_length(self._lease_ms)
         id = os.urandom(16).hex()
         answer = None
+        may_have_leased = False
         if call_once and (acks := self.leases.take_acks()):
             request = self._request(id, count, 0, settle={"ack": acks})
             request.expect = "results"
             answer = self._settle_and_pull(request, acks, call_once)
+            may_have_leased = request.was_unanswered or answer is not None
         if answer is None or "pull_error" in answer:
             self.leases.stop_keeping_acks()
             # The same id brings the events that a failed request has leased.
-            answer = call(self._request(id, count, wait))
+            request = self._request(id, count, wait)
+            answer = call(request)
+            may_have_leased |= request.was_unanswered
         if answer is None:
             # A stop has closed the connection, but the leader may learn of that late or never.
             self._pull_open_until = time.monotonic() + wait + PULL_TRANSIT
+            if may_have_leased:
+                self._repeats_last_pull = True
+                Blocking().spawn(self._repeat_last_pull(self._request(id, count, 0)))
         self._hold(answer["deliveries"] if answer else [])
+
+    def is_pulling(self) -> bool:
+        """Whether a pull in the background may still bring events."""
+        return self.is_waiting or self._repeats_last_pull
+
+    async def _repeat_last_pull(self, request: Request) -> None:
+        """Fetches the jobs that a hung node holds, or each would lose an attempt with its lease."""
+        end = time.monotonic() + LAST_PULL_TIMEOUT
+        request.is_unwanted = lambda: time.monotonic() > end
+        request.is_urgent = True
+        request.is_patient = False
+        request.attempt_timeout = LAST_PULL_SILENCE
+        try:
+            with suppress(AqueductError, Unwanted):
+                for pulled in (await self._worker.session.call(request))["deliveries"]:
+                    self.leases.add(pulled["token"], pulled["seq"], None)
+                    self._unprocessed.append(pulled["token"])
+        finally:
+            self._repeats_last_pull = False
+            self._worker.wake()
 
     def _settle_and_pull(self, request: Request, acks: list[str], call_once: Call) -> Any:
         """After a failure the acks go by themselves, so that what stops pulls cannot delay them."""
@@ -259,7 +292,7 @@ class Source:
 
     def release_unprocessed(self) -> None:
         """Gives back the jobs that will not run, once the last pull has ended."""
-        if self.is_waiting or time.monotonic() < self._pull_open_until:
+        if self.is_pulling() or time.monotonic() < self._pull_open_until:
             return
         while self.held:
             self.settle(self.held.pop(), None)

@@ -13,10 +13,10 @@ from typing import Any
 from . import _json, _telemetry
 from ._errors import AqueductError, OutcomeUnknown
 from ._events import EVENTS_MAX, Accepted, NewEvent, accepted_by, encode_for, identifier
+from ._leases import Leases
 from ._memory_qos import lacking
 from ._nodes import Cause, Failure, log
 from ._publisher import BYTES_MAX
-from ._runtime import complete
 from ._session import Request, Session
 from ._threads import Threads
 
@@ -85,8 +85,8 @@ async def transact(
         ]
     is_repeat = "repeated" in answer
     return [
-        accepted_by(channel, event_id, entry["seq"], is_repeat or entry["duplicate"])
-        for (channel, _), event_id, entry in zip(events, ids, answer["accepted"], strict=True)
+        accepted_by(channel, event, event_id, entry["seq"], is_repeat or entry["duplicate"])
+        for (channel, event), event_id, entry in zip(events, ids, answer["accepted"], strict=True)
     ]
 
 
@@ -133,10 +133,12 @@ class Steps:
     def __init__(
         self,
         session: Session,
+        leases: Leases,
         is_stopped: Callable[[], bool],
         on_error: Callable[[BaseException], None],
     ) -> None:
         self._session = session
+        self._leases = leases
         self._is_stopped = is_stopped
         self._on_error = on_error
         self._lock = threading.Lock()
@@ -225,7 +227,7 @@ class Steps:
             return None
 
         try:
-            return complete(self._session.repeat(attempt))
+            return self._leases.repeat(request, attempt)
         except NotImplementedError as error:  # from `MemoryClient`
             self._on_error(error)
             return Failure(Cause.REFUSED, AqueductError("bad_request", str(error)))

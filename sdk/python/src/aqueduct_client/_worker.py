@@ -30,8 +30,9 @@ from ._job import Job
 from ._jobs import Jobs
 from ._leases import RELEASE, TOKENS_MAX
 from ._middleware import Middleware
-from ._nodes import Nodes, log
+from ._nodes import Failure, Nodes, log
 from ._reporter import Reporter
+from ._results import channel_name
 from ._runtime import Blocking, complete
 from ._session import STOP_CHECK, Request, Session, Unwanted, proxy_route, route
 from ._source import Shared, Source
@@ -63,6 +64,19 @@ def _prepare(request: Request, should_stop: Callable[[], bool]) -> None:
     request.is_unwanted = lambda: should_stop() and time.monotonic() > grace_end
     request.is_urgent = True
     request.attempt_timeout = PULL_TIMEOUT
+
+
+def _may_publish(rights: Any, channel: str) -> bool:
+    if rights.get("role") == "operator":
+        return True
+    patterns = (".*".join(map(re.escape, of.split("*"))) for of in rights["publish"])
+    return any(re.fullmatch(pattern, channel) for pattern in patterns)
+
+
+def _needs_publish(results: str) -> AqueductError:
+    message = f"the worker needs the right publish on channel {results!r}, to store its results"
+    hint = f"run `aqueduct user set` with --publish {results}, and with the user's other patterns"
+    return AqueductError("not_allowed", message, hint, 403)
 
 
 class Flag(Protocol):
@@ -212,7 +226,7 @@ class Worker:
         with ExitStack() as stack:
             reporter = None
             if results is not None:
-                self._check_results(results)
+                self._check_results(channel_name(results))
                 reporter = Reporter(self._session, results, self._fail)
                 stack.callback(reporter.close)
             shared = Shared(
@@ -224,7 +238,7 @@ class Worker:
                 self._renewal_interval,
                 self._interrupt if self._options.interrupt else None,
                 self._changed.set,
-                lambda: self._is_stopped,
+                lambda: self._stopped_at,
                 self._fail,
             )
             for path, (channel, proxy, routes) in self._wanted.items():
@@ -284,7 +298,17 @@ class Worker:
         return kind("aqueduct-handler", self._concurrency, self._fail)
 
     def _check_results(self, channel: str) -> None:
-        report = self._call(describe(f"{route(channel)}/qos"))
+        try:
+            report = self._call(describe(f"{route(channel)}/qos"))
+        except AqueductError as error:
+            if error.code != "not_allowed":
+                raise
+            # The node names a right that shows the channel, which would store no result.
+            raise _needs_publish(channel) from None
+        with suppress(Failure):  # a gateway may not pass this route on
+            caller = self._call_once(Request("GET", "/v1/whoami", "rights"))
+            if caller is not None and not _may_publish(caller["rights"], channel):
+                raise _needs_publish(channel)
         if report is not None and not properties(report).get("keep_last"):
             message = f"channel {channel!r} would not keep the results"
             raise AqueductError("bad_request", message, "give it the property keep_last=true")
@@ -294,7 +318,7 @@ class Worker:
         self._keep_acks(None)
         for job in self._suspects.held:
             job.origin.settle(job, None)
-        while any(source.is_waiting or source.leases for source in self._sources):
+        while any(source.is_pulling() or source.leases for source in self._sources):
             for source in self._sources:
                 source.release_unprocessed()
             self._wait()

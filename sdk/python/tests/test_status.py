@@ -1,0 +1,130 @@
+"""The status of a job: in memory and on a cluster, with few rights, and with older nodes."""
+
+import json
+import threading
+import uuid
+from dataclasses import replace
+
+import pytest
+from conftest import SOON, Cluster
+from gateway import Gateway
+
+from aqueduct_client import AqueductError, Client, Delivery, GiveUp, JobFailed, JobStatus, Retry
+from aqueduct_client.testing import MemoryClient
+
+
+@pytest.fixture(params=["cluster", "memory"])
+def either(request: pytest.FixtureRequest, client: Client) -> Client:
+    return MemoryClient() if request.param == "memory" else client
+
+
+@pytest.fixture
+def name() -> str:
+    return f"q{uuid.uuid4().hex}"
+
+
+def test_a_status_follows_its_job(either: Client, name: str) -> None:
+    queue = either.queue(name, keep_results="1d")
+    queue.enqueue(0, id="later", delay=3600)
+    ids = ["good", "bad", "odd", "unwanted", "flaky"]
+    good, *_ = [queue.enqueue(0, id=id) for id in ids]
+    assert queue.status("other") == JobStatus("other", "unknown")
+    assert queue.status("later") == JobStatus("later", "delayed", 1, 0)
+    assert queue.status(good) == JobStatus("good", "waiting", 2, 0)
+    queue.cancel("unwanted")
+    stop = threading.Event()
+    running = []
+
+    def handle(job: Delivery) -> object:
+        if job.id == "good":
+            running.append(queue.status(good))
+            job.progress({"done": 1})
+            return b"\xff"
+        if job.id == "bad":
+            raise GiveUp("no mailbox")
+        if job.id == "odd":
+            return object()
+        stop.set()
+        raise Retry(3600) from OSError("busy")
+
+    queue.work(handle, stop=stop)
+    assert running == [JobStatus("good", "running", 2, 1)]
+    assert queue.status(good) == JobStatus("good", "succeeded", 2, 1, None, {"done": 1}, b"\xff")
+    for id, phase, attempts, reason in [
+        ("bad", "failed", 1, "no mailbox"),
+        ("odd", "failed", 1, "could not be stored"),
+        ("unwanted", "cancelled", 0, "cancelled"),
+        ("flaky", "retrying", 1, "OSError: busy"),
+    ]:
+        status = queue.status(id)
+        assert replace(status, reason=None) == JobStatus(id, phase, ids.index(id) + 2, attempts)
+        assert reason in status.reason
+        with pytest.raises(TimeoutError if phase == "retrying" else JobFailed, match=reason):
+            queue.result(id)
+
+
+def test_a_handle_names_no_other_job_with_its_sequence(either: Client, name: str) -> None:
+    # A restore loses a job in the same way, and gives its sequence to the next.
+    lost = MemoryClient().queue(name).enqueue("reminder")
+    queue = either.queue(name, keep_results="1d")
+    other = queue.enqueue("invoice")
+    assert (lost.seq, queue.cancel(lost)) == (other.seq, "ended")
+    queue.work(lambda job: job.data, until_empty=True)
+    assert (queue.status(lost).phase, queue.result(other)) == ("unknown", "invoice")
+    with pytest.raises(TimeoutError, match="unknown"):
+        queue.result(lost)
+
+
+def test_a_handle_chooses_among_the_jobs_with_its_id(either: Client, name: str) -> None:
+    queue = either.queue(name)
+    first, second = [queue.enqueue(0, id="sales", source=source) for source in "ab"]
+    assert queue.cancel(second) == "waiting"
+    phases = [queue.status(job).phase for job in (first, second, "sales")]
+    assert phases == ["waiting", "cancelled", "waiting"]
+
+
+def test_values_need_a_right_on_the_results(cluster: Cluster, client: Client, name: str) -> None:
+    queue = client.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+    queue.work(lambda job: job.progress(2) or 3, until_empty=True)
+    with cluster.user(publish=[name]) as user:
+        own = user.queue(name, keep_results="1d")
+        status = own.status(job)
+        assert (status.phase, status.progress, status.result) == ("succeeded", None, None)
+        with pytest.raises(AqueductError, match="not_allowed"):
+            own.result(job)
+    with cluster.user(manage=[name], consume=[f"{name}.results"]) as user:
+        own = user.queue(name, keep_results="1d")
+        assert (own.progress(job), own.result(job)) == (2, 3)
+
+
+@pytest.mark.parametrize("older", ["node", "leader"])
+def test_only_the_status_needs_newer_nodes(cluster: Cluster, name: str, older: str) -> None:
+    def refuse(body: bytes) -> int | None:
+        path = gateway.requests[-1][0]
+        if "/jobs/status" in path:
+            status, code, message = 404, "not_found", "there is no route"
+        elif path.endswith("/cancel") and "seq" in json.loads(body):
+            status, code, message = 400, "bad_request", "unknown field `seq`"
+        else:
+            return None
+        if older == "leader":
+            status, code, message = 409, "version_mismatch", "the leader is older"
+        error = {"code": code, "message": message, "hint": ""}
+        gateway.own_page = json.dumps({"error": error}).encode()
+        return status
+
+    lost = MemoryClient().queue(name).enqueue(0)
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
+        gateway.own_status = refuse
+        unique = {"on_same_subject": "keep_first"}
+        queue = client.queue(name, keep_results="1d", channel_qos=unique)
+        _, done, _, repeat, unwanted = [queue.enqueue(of, subject=of) for of in "aabbc"]
+        was = [queue.cancel(job) for job in (lost, repeat, unwanted)]
+        assert was == ["ended", "waiting", "waiting"]
+        queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
+        assert (queue.result(done, wait=SOON), queue.progress(done)) == ("a", 1)
+        with pytest.raises(JobFailed):
+            queue.result(unwanted)
+        with pytest.raises(AqueductError, match="version_mismatch.*0.6.0"):
+            queue.status(done)
