@@ -28,10 +28,11 @@ from django.db import connections, transaction
 from django.test import TestCase, override_settings
 from django.utils import timezone
 
-from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, NewEvent, Snooze
+from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, NewEvent, Snooze, _status
 from aqueduct_client._session import Session
 from aqueduct_client.django import _backend, _declared, _interface
 from aqueduct_client.django._interface import InvalidTask, exceptions, signals, tasks
+from aqueduct_client.django.signals import task_enqueue_failed
 from aqueduct_client.django.testing import in_memory
 
 BACKEND = {"BACKEND": "aqueduct_client.django.AqueductBackend", "QUEUES": ["default", "bulk"]}
@@ -163,6 +164,30 @@ def sent() -> Iterator[list[str]]:
 
 
 @pytest.fixture
+def unsent() -> Iterator[list[tuple[Any, Exception]]]:
+    """The result and the exception in each `task_enqueue_failed`."""
+    reported: list[tuple[Any, Exception]] = []
+
+    def receive(task_result: Any, exception: Exception, **_: Any) -> None:
+        reported.append((task_result, exception))
+
+    task_enqueue_failed.connect(receive)
+    yield reported
+    task_enqueue_failed.disconnect(receive)
+
+
+@pytest.fixture
+def older(nodes: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The nodes have no route for the status of a job, like those before 0.6.0."""
+    monkeypatch.setattr(_status, "proxy_route", lambda *_: "/v1/no-such-route")
+
+
+@pytest.fixture(params=["nodes", "older"])
+def any_release(request: pytest.FixtureRequest) -> None:
+    request.getfixturevalue(request.param)
+
+
+@pytest.fixture
 def on_commit(nodes: None) -> Iterator[None]:
     with options(ENQUEUE_ON_COMMIT=True), in_memory():
         yield
@@ -243,6 +268,26 @@ def test_a_task_fails_with_its_last_attempt(both: None, sent: list[str]) -> None
 def test_a_task_can_give_up(both: None) -> None:
     result = finished(act.enqueue("give up"))
     assert (result.status, [e.exception_class for e in result.errors]) == ("FAILED", [GiveUp])
+
+
+def test_older_nodes_give_values_and_errors_too(older: None) -> None:
+    results = [act.enqueue("give up"), echo.enqueue(1)]
+    assert backend.get_result(results[1].id, wait=0.01).status == "READY"
+    assert finished(results[0]).errors[-1].exception_class is GiveUp
+    assert finished(results[1]).return_value == 1
+
+
+def test_the_status_is_the_clusters_answer(nodes: None, cluster: Cluster, paths: list[str]) -> None:
+    id = echo.enqueue().id
+    token = pull(cluster)["token"]  # its worker has died before it wrote a record
+    assert backend.get_result(id).status == "RUNNING"
+    settle(cluster, nack=[token])
+    assert backend.get_result(id).status == "READY"
+    cluster.api("POST", f"{channel_of()}/proxies/workers/jobs/cancel", json={"id": id})
+    result = backend.get_result(id, wait=SOON)
+    assert (result.status, result.errors[-1].exception_class) == ("FAILED", JobFailed)
+    assert "cancelled" in result.errors[-1].traceback
+    assert not [path for path in paths if "explain" in path]
 
 
 def test_a_caller_learns_that_the_worker_has_crashed(nodes: None) -> None:
@@ -409,7 +454,7 @@ def test_a_test_case_needs_no_commit(on_commit: None) -> None:
 
 
 def test_a_refusal_after_the_commit_is_logged_and_stops_nothing_else(
-    on_commit: None, caplog: pytest.LogCaptureFixture
+    on_commit: None, caplog: pytest.LogCaptureFixture, unsent: list[Any]
 ) -> None:
     with transaction.atomic():
         with pytest.raises((TypeError, ValueError)):
@@ -421,16 +466,20 @@ def test_a_refusal_after_the_commit_is_logged_and_stops_nothing_else(
     assert seen == ["callback", "task"]
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert refused.id in error.message and "event_too_large" in error.message
+    assert [(result, error.code) for result, error in unsent] == [(refused, "event_too_large")]
 
 
 def test_a_commit_waits_only_once_for_a_cluster_that_hangs(
-    nodes: None, paths: list[str], caplog: pytest.LogCaptureFixture
+    nodes: None, paths: list[str], caplog: pytest.LogCaptureFixture, unsent: list[Any]
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
         with options(ENQUEUE_ON_COMMIT=True, URLS=url, TOKEN=None, CA=None, TIMEOUT=0.2):
             with transaction.atomic():
-                ids = [echo.enqueue().id, echo.using(queue_name="bulk").enqueue().id]
+                ids = [echo.enqueue(1).id, echo.using(queue_name="bulk").enqueue(value=2).id]
+            calls = [(of.id, of.task.queue_name, of.args, of.kwargs) for of, _ in unsent]
+            assert calls == [(ids[0], "default", [1], {}), (ids[1], "bulk", [], {"value": 2})]
+            assert [error.code for _, error in unsent] == ["unreachable"] * 2
             assert all(id in caplog.text for id in ids)
             assert paths and not any("bulk" in path for path in paths)
             with transaction.atomic():
@@ -455,7 +504,7 @@ def test_an_enqueue_in_a_transaction_warns_once_without_the_option(
 
 @pytest.mark.parametrize("history", [0, pytest.param(100, marks=pytest.mark.slow)])
 def test_a_purged_task_fails_and_none_is_searched_by_id(
-    nodes: None, cluster: Cluster, paths: list[str], history: int
+    any_release: None, cluster: Cluster, paths: list[str], history: int
 ) -> None:
     backend.client.ensure_channel(channel_of(), qos={"history_events": history})
     results = [echo.enqueue() for _ in range(3)]
@@ -475,7 +524,7 @@ def test_an_expired_task_fails(nodes: None) -> None:
         assert backend.get_result(echo.enqueue().id, wait=SOON).status == "FAILED"
 
 
-def test_a_task_is_found_among_many_of_the_same_instant(nodes: None) -> None:
+def test_a_task_is_found_among_many_of_the_same_instant(older: None) -> None:
     first = echo.enqueue()
     record = backend.client.last(channel_of("_results"), f"{first.id}.record").data
     events = [(channel_of(), NewEvent({}, id=str(number))) for number in range(30)]
@@ -485,7 +534,7 @@ def test_a_task_is_found_among_many_of_the_same_instant(nodes: None) -> None:
 
 
 def test_the_record_of_a_worker_of_release_0_4_0_is_read(
-    nodes: None, cluster: Cluster, paths: list[str]
+    any_release: None, cluster: Cluster, paths: list[str]
 ) -> None:
     id = echo.enqueue().id
     record = backend.client.last(channel_of("_results"), f"{id}.record").data
@@ -494,7 +543,7 @@ def test_the_record_of_a_worker_of_release_0_4_0_is_read(
     token = pull(cluster)["token"]
     backend.client.publish(channel_of("_results"), record, subject=f"{id}.record")
     assert backend.get_result(id).status == "RUNNING"
-    assert not [path for path in paths if "id=" in path]
+    assert not [path for path in paths if "explain" in path and "id=" in path]
     settle(cluster, give_up=[token])
     assert backend.get_result(id, wait=SOON).status == "FAILED"
 
@@ -592,6 +641,21 @@ def test_existing_queues_need_no_right_to_manage(nodes: None, cluster: Cluster) 
             echo.using(queue_name="bulk").enqueue()
 
 
+@pytest.mark.parametrize("may_read_results", [True, False])
+def test_the_worker_names_its_missing_right_on_the_results(
+    nodes: None, cluster: Cluster, may_read_results: bool
+) -> None:
+    echo.enqueue()
+    consume = [channel_of("*" if may_read_results else "default")]
+    with (
+        cluster.user(consume=consume) as user,
+        options(CLIENT=user),
+        pytest.raises(CommandError, match=r"publish.*_results|_results.*publish"),
+    ):
+        work("default")
+    assert (seen, waiting()) == ([], 1)
+
+
 def test_threads_share_one_client(nodes: None) -> None:
     with ThreadPoolExecutor(1) as pool:
         assert pool.submit(lambda: backend.client).result() is backend.client
@@ -605,6 +669,8 @@ def test_threads_share_one_client(nodes: None) -> None:
         ({"PREFIX": "my shop"}, "cannot be a queue's channel"),
         ({"QOS": {"rate_limit": 5}}, "takes names from QUEUES"),
         ({"MIDDLEWARE": ["test_django.missing"]}, "missing"),
+        ({"OUTBOX": True}, "add 'aqueduct_client.django.outbox' to INSTALLED_APPS"),
+        ({"OUTBOX": True, "ENQUEUE_ON_COMMIT": False}, "remove ENQUEUE_ON_COMMIT"),
     ],
 )
 def test_the_system_check_names_a_wrong_option(given: dict[str, Any], message: str) -> None:

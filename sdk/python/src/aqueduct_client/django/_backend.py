@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from datetime import timedelta, timezone
 from functools import cache, cached_property, partial
 from typing import Any
@@ -14,21 +15,26 @@ from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
 from django.utils.module_loading import import_string
 
 from .._admin import Qos
 from .._client import Client
 from .._errors import AqueductError, seconds
-from .._events import EventOptions, NewEvent, encode
+from .._events import NewEvent, encode
 from .._nodes import log
 from . import _commit, _declared
 from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
 from ._options import PROXY, Options
+from ._outbox import Outbox
 from ._record import Record
 from ._results import Results
+from .signals import task_enqueue_failed
 
 APP = "aqueduct_client.django"
 UNCHANGED = ("channel_exists", "proxy_exists", "not_allowed")
+# How often a caller that waits for a task in the outbox looks whether it has been sent.
+OUTBOX_PAUSE = 0.25
 
 # Django makes a backend for each thread and each async request, so they share these two.
 _shared_client = cache(Client)
@@ -67,6 +73,11 @@ class AqueductBackend(BaseTaskBackend):
         return Results(self.client, self._options)
 
     @property
+    def _outbox(self) -> Outbox | None:
+        database = self._options.outbox
+        return Outbox(self, database) if database else None
+
+    @property
     def client(self) -> Client:
         """The backend's client, for schedules and for events of your own."""
         options = self._options
@@ -81,7 +92,7 @@ class AqueductBackend(BaseTaskBackend):
         _declared.add(task)
 
     def enqueue(self, task: base.Task[..., Any], args: Any, kwargs: Any) -> base.TaskResult[Any]:
-        """Returns when a majority of the nodes has the task, unless that waits for a commit."""
+        """Returns when a majority of the nodes has the task, or a commit or the outbox holds it."""
         self.validate_task(task)
         at = task.run_after.astimezone(timezone.utc) if task.run_after else None
         call = {
@@ -92,30 +103,23 @@ class AqueductBackend(BaseTaskBackend):
         }
         id = str(uuid.uuid4())
         record = Record(id, task.module_path, task.queue_name, int(task.priority), call)
-        options: EventOptions = {
-            "id": id,
-            "type": record.path,
-            "priority": record.priority,
-            "at": at,
-        }
         result = record.result(self.alias)
+        outbox = self._outbox
         on_commit = self._options["ENQUEUE_ON_COMMIT"]
         databases = _commit.open_transactions()
-
-        def send_after_commit() -> None:
-            self._publish(record, options)
-            signals.task_enqueued.send_robust(type(self), task_result=result)
-
-        if databases and on_commit:
+        if outbox or (databases and on_commit):
             # Mistakes must raise now, while the transaction can still roll back.
             self._options.channel(record.queue)
-            encode(NewEvent(call, **options), None)
-            _commit.hold(record, self.client, databases, send_after_commit)
+            encode(NewEvent(call, **record.options()), None)
+            if outbox:
+                outbox.enqueue(record)
+            else:
+                _commit.hold(record, self.client, databases, self._direct_send(record))
             return result
         if databases and on_commit is None:
             _warn_of_transaction(self.alias)
         _commit.send_within_test(self.client)
-        self._publish(record, options)
+        self._publish(record)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -128,7 +132,7 @@ class AqueductBackend(BaseTaskBackend):
         _commit.send_within_test(self.client)
         if held := _commit.held_record(str(result_id)):  # to wait would keep the commit away
             return held.result(self.alias)
-        found = self._results.look_up(str(result_id), 0 if wait is None else seconds(wait))
+        found = self._look_up(str(result_id), 0 if wait is None else seconds(wait))
         if found is None:
             raise exceptions.TaskResultDoesNotExist(result_id)
         record, value = found
@@ -138,18 +142,59 @@ class AqueductBackend(BaseTaskBackend):
         self, result_id: str, *, wait: float | timedelta | None = None
     ) -> base.TaskResult[Any]:
         """Like `get_result`. It does not block the thread that runs the caller's queries."""
-        return await sync_to_async(self.get_result, thread_sensitive=False)(result_id, wait=wait)
+
+        def get_result() -> base.TaskResult[Any]:
+            try:
+                return self.get_result(result_id, wait=wait)
+            finally:
+                if self._options.outbox:  # no request ends in this thread to give it back
+                    connections[self._options.outbox].close()
+
+        return await sync_to_async(get_result, thread_sensitive=False)()
 
     def check(self, **kwargs: Any) -> Iterator[checks.CheckMessage]:
         """Checks the settings, without a request to the cluster."""
         try:
             _ = self.client
+            _ = self._outbox
             self._middleware()
         except (ImproperlyConfigured, ImportError, OSError, TypeError, ValueError) as error:
             yield checks.Error(str(error), obj=APP, id="aqueduct.E001")
         if not apps.is_installed(APP):
             message = "The command aqueduct_worker is not available."
             yield checks.Warning(message, f"Add {APP!r} to INSTALLED_APPS.", id="aqueduct.W001")
+
+    def _look_up(self, id: str, wait: float) -> tuple[Record, Any] | None:
+        """Asks the cluster before the outbox, where a row may outlive its send."""
+        outbox = self._outbox
+        end = time.monotonic() + wait
+        while outbox:
+            try:
+                if found := self._results.look_up(id, max(end - time.monotonic(), 0)):
+                    return found
+            except AqueductError:
+                if unsent := outbox.read(id):
+                    return unsent, None
+                raise
+            unsent = outbox.read(id)
+            if unsent is None:  # it may have been sent just now
+                break
+            if time.monotonic() >= end:
+                return unsent, None
+            time.sleep(max(min(end - time.monotonic(), OUTBOX_PAUSE), 0))
+        return self._results.look_up(id, max(end - time.monotonic(), 0))
+
+    def _direct_send(self, record: Record) -> _commit.DirectSend:
+        result = record.result(self.alias)
+
+        def send() -> None:
+            self._publish(record)
+            signals.task_enqueued.send_robust(type(self), task_result=result)
+
+        def report(error: Exception) -> None:
+            task_enqueue_failed.send_robust(type(self), task_result=result, exception=error)
+
+        return _commit.DirectSend(record, self.client, send, report)
 
     def _middleware(self) -> list[Any]:
         listed = self._options["MIDDLEWARE"]
@@ -182,7 +227,7 @@ class AqueductBackend(BaseTaskBackend):
             return False
         return True
 
-    def _publish(self, record: Record, options: EventOptions) -> None:
+    def _publish(self, record: Record, trace: Mapping[str, str] | None = None) -> None:
         channel = self._options.channel(record.queue)
         results = self._options.results
         # A channel without a proxy would not keep the task for the first worker.
@@ -190,8 +235,15 @@ class AqueductBackend(BaseTaskBackend):
         if (channel, results) not in ensured:
             self._ensure(record.queue, update=False)
             ensured.add((channel, results))
+        options = record.options(trace)
+        events = [(channel, NewEvent(record.call, **options))]
         if results:
-            task = NewEvent(record.call, **options)
-            self.client.transact([(results, record.event()), (channel, task)])
+            # With this id, a second send does not put the first record in a later one's place.
+            events.insert(0, (results, replace(record.event(), id=record.id)))
+        if self._options.outbox and not self.client._nodes.in_memory:
+            # The cluster remembers a transaction's id for much longer than an event's.
+            self.client.transact(events, id=record.id)
+        elif results:
+            self.client.transact(events)
         else:
             self.client.publish(channel, record.call, **options)

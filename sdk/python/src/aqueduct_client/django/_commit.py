@@ -26,6 +26,7 @@ class _Outage(threading.local):
 
     client: Client | None = None
     ended = 0.0
+    code = ""
     reason = ""
 
 
@@ -44,6 +45,47 @@ def open_transactions() -> list[Any]:
     return [of for of in databases if _has_own_block(of) and of.commit_on_exit]
 
 
+def commits_unseen(database: Any) -> bool:
+    """Whether autocommit is turned off, so that no callback follows this database's commit."""
+    return not (database.commit_on_exit if database.in_atomic_block else database.get_autocommit())
+
+
+class DirectSend:
+    """The only send of a task after its commit. It reports a failure, and never raises."""
+
+    def __init__(
+        self,
+        record: Record,
+        client: Client,
+        send: Callable[[], None],
+        on_failure: Callable[[Exception], object],
+    ) -> None:
+        self._record = record
+        self._client = client
+        self._send = send
+        self._on_failure = on_failure
+        self._since = time.monotonic()
+
+    def __call__(self) -> None:
+        record = self._record
+        # If each task of a commit waited in turn, the web server would end the process midway.
+        if _outage.client is self._client and self._since <= _outage.ended:
+            log.error(NOT_ENQUEUED, record.path, record.id, _outage.reason)
+            self._on_failure(AqueductError(_outage.code, _outage.reason))
+            return
+        # An exception would skip the application's other callbacks, and could undo nothing.
+        try:
+            self._send()
+        except Exception as error:
+            log.error(NOT_ENQUEUED, record.path, record.id, error, exc_info=error)
+            if isinstance(error, AqueductError) and self._client._nodes.is_temporary(error):
+                _outage.client = self._client
+                _outage.ended = time.monotonic()
+                _outage.code = error.code
+                _outage.reason = f"an earlier task of the commit has failed: {error}"
+            self._on_failure(error)
+
+
 class _Held:
     """A task that waits for one commit of each of its databases."""
 
@@ -52,25 +94,11 @@ class _Held:
         self.client = client
         self.awaited: set[str] = set()
         self._send = send
-        self._since = time.monotonic()
 
     def committed(self, alias: str) -> None:
         self.awaited.discard(alias)
-        if self.awaited or _held.pop(self.record.id, None) is None:
-            return
-        # If each task of a commit waited in turn, the web server would end the process midway.
-        if _outage.client is self.client and self._since <= _outage.ended:
-            log.error(NOT_ENQUEUED, self.record.path, self.record.id, _outage.reason)
-            return
-        # An exception would skip the application's other callbacks, and could undo nothing.
-        try:
+        if not self.awaited and _held.pop(self.record.id, None) is not None:
             self._send()
-        except Exception as error:
-            log.error(NOT_ENQUEUED, self.record.path, self.record.id, error, exc_info=error)
-            if isinstance(error, AqueductError) and self.client._nodes.is_temporary(error):
-                _outage.client = self.client
-                _outage.ended = time.monotonic()
-                _outage.reason = f"an earlier task of the commit has failed: {error}"
 
 
 class _Callback:

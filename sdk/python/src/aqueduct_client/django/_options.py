@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS
 
 from .._client import Client
 
@@ -24,6 +25,7 @@ OPTIONS: dict[str, tuple[Any, tuple[type, ...], str]] = {
     "QOS": ({}, (Mapping,), "a dict with the properties of each queue"),
     "KEEP_RESULTS": ("1d", (str, type(None)), "a duration such as '7d', or None"),
     "ENQUEUE_ON_COMMIT": (None, (bool, type(None)), "True or False"),
+    "OUTBOX": (None, (bool, str, type(None)), "True, or a database's name in DATABASES"),
     "MIDDLEWARE": ((), (list, tuple), "a list of dotted paths"),
 }
 
@@ -43,6 +45,11 @@ class Options:
         if alias != "default" and "PREFIX" not in given:
             self._values["PREFIX"] = f"tasks-{alias}"
         self.results = f"{self['PREFIX']}._results" if self["KEEP_RESULTS"] else None
+        self.outbox: str | None = (
+            DEFAULT_DB_ALIAS if self["OUTBOX"] is True else self["OUTBOX"] or None
+        )
+        if self.outbox and self["ENQUEUE_ON_COMMIT"] is False:
+            raise self._error("OUTBOX sends a task after the commit, so remove ENQUEUE_ON_COMMIT")
         for queue in queues:
             self.channel(queue)
         for queue, qos in self["QOS"].items():

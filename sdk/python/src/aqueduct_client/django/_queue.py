@@ -1,4 +1,7 @@
-"""Asks the cluster about a queue and its tasks, at a cost that does not grow with the backlog."""
+"""Asks the cluster about a queue and its tasks, at a cost that does not grow with the backlog.
+
+`find_accepted`, `find_started` and `ending` are for nodes before 0.6.0, which tell no job's status.
+"""
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta

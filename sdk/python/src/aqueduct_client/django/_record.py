@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import traceback
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timezone
@@ -13,7 +14,7 @@ from django.conf import settings
 
 from .. import _json
 from .._errors import GiveUp
-from .._events import Delivery, Event, NewEvent
+from .._events import Delivery, Event, EventOptions, NewEvent
 from . import _declared
 from ._interface import base
 
@@ -110,6 +111,17 @@ class Record:
         """A stored record, without the fields that a later release may add."""
         names = event.data.keys() & {known.name for known in fields(cls)}
         return cls(**{name: event.data[name] for name in names})
+
+    def options(self, trace: Mapping[str, str] | None = None) -> EventOptions:
+        """The options of the task's event, whose data is `call`."""
+        start = self.call.get("run_after")
+        return {
+            "id": self.id,
+            "type": self.path,
+            "priority": self.priority,
+            "at": None if start is None else datetime.fromtimestamp(start, timezone.utc),
+            "attributes": trace,
+        }
 
     def event(self, *, is_brief: bool = False) -> NewEvent:
         """The record as it is stored. The brief form is for a channel that is full."""

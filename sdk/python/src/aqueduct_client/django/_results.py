@@ -1,9 +1,10 @@
-"""Stores the records of tasks, and works out a task's status and value."""
+"""Stores the records of tasks, and joins them with the cluster's answer about each task."""
 
 import time
 from datetime import datetime
 from typing import Any
 
+from .. import _status
 from .._client import Client
 from .._errors import AqueductError, JobFailed, OutcomeUnknown
 from .._events import Event, NewEvent, encode
@@ -13,12 +14,14 @@ from .._results import EXPLAIN_PAUSE, JOB
 from .._rules import RESULT, counts_as_result
 from .._runtime import complete
 from .._session import Request, route
-from ._options import Options
+from ._options import PROXY, Options
 from ._queue import Ending, Queue
 from ._record import NotStored, Record, subject
 
 ID_MAX = 512
 GONE = Ending(None, "The task has left its queue without a result. It was purged, or has expired.")
+# The phases of a task that has ended. One that has a record, but is unknown, has left its queue.
+IS_ACKED = {"succeeded": True, "failed": False, "cancelled": False, "unknown": None}
 
 
 class Results:
@@ -53,14 +56,62 @@ class Results:
         event = self._last(subject(id)) if len(id) <= ID_MAX else None
         return Record.of_event(event) if event else None
 
+    def is_known(self, record: Record) -> bool:
+        """Whether the cluster shows that it has accepted this task."""
+        status = self._ask(record, None, 0)
+        if status and status.phase != "unknown":
+            return True
+        try:
+            return self.read(record.id) is not None
+        except AqueductError as error:
+            if error.code != "not_allowed":
+                raise
+            return False
+
     def look_up(self, id: str, wait: float) -> tuple[Record, Any] | None:
         """A task's record with its true status, and its value, after waiting for its end."""
         end = time.monotonic() + wait
         stored = self._last(subject(id)) if len(id) <= ID_MAX else None
         if stored is None:
             return None
+        record = Record.of_event(stored)
+        status = self._ask(record, self._channel, 0)
+        # The cluster would go on waiting for a task that has become unknown.
+        while status and status.phase not in IS_ACKED and (left := end - time.monotonic()) > 0:
+            status = self._ask(record, self._channel, min(left, _status.WAIT_MAX))
+        if status is None:
+            return self._look_up_at_older_nodes(stored, max(end - time.monotonic(), 0))
+        has_ended = status.phase in IS_ACKED
+        if (wait or has_ended) and not (status.result and _has_returned(record)):
+            record = self.read(id) or record
+        if not has_ended:
+            record.status = "RUNNING" if status.phase == "running" else "READY"
+            record.finished_at = None
+            return record, None
+        if record.status == "SUCCESSFUL" and status.result is None:
+            return None  # a worker of release 0.4.0 has written it, and its value has expired
+        if record.finished_at is None and status.ended_at:
+            record.finished_at = status.ended_at.timestamp()
+        ending = Ending(IS_ACKED[status.phase], status.reason or GONE.reason)
+        return record, _conclude(record, status.result, ending)
+
+    def _ask(self, record: Record, results: str | None, wait: float) -> _status.Status | None:
+        """The cluster's answer. `None` from older nodes, or without the queue or a right on it."""
+        job = (self._options.channel(record.queue), PROXY, record.id)
+        session = self._client._session()
+        try:
+            return complete(_status.ask(session, *job, seq=record.seq, results=results, wait=wait))
+        except AqueductError as error:
+            if error.code not in ("not_allowed", "unknown_channel", "unknown_proxy"):
+                raise
+            return None
+
+    def _look_up_at_older_nodes(self, stored: Event, wait: float) -> tuple[Record, Any] | None:
+        """Works out from the results and from `explain` what nodes before 0.6.0 do not say."""
+        end = time.monotonic() + wait
         # The record does not decide the outcome, because its worker may have died or been replaced.
         record = Record.of_event(stored)
+        id = record.id
         outcome = self._outcome(record)
         ending = None
         if outcome is None and record.status == "SUCCESSFUL":  # its value has just expired
@@ -73,7 +124,7 @@ class Results:
             outcome = self._outcome(record, 0 if ending else min(left, EXPLAIN_PAUSE))
             if ending:
                 break
-        is_current = outcome is not None and record.status == "RUNNING" and record.finished_at
+        is_current = outcome is not None and _has_returned(record)
         if not is_current and (wait or outcome or ending):
             record = self.read(id) or record
         if outcome or ending:
@@ -133,9 +184,13 @@ class Results:
         complete(session.repeat(attempt))
 
 
+def _has_returned(record: Record) -> bool:
+    return record.status == "RUNNING" and record.finished_at is not None
+
+
 def _conclude(record: Record, outcome: Event | None, ending: Ending | None) -> Any:
     """Gives the record of a task that has ended its status, and returns the task's value."""
-    has_returned = record.status == "RUNNING" and record.finished_at is not None
+    has_returned = _has_returned(record)
     if outcome and outcome.accepted_at and record.finished_at is None:
         record.finished_at = outcome.accepted_at.timestamp()
     if outcome and outcome.type == RESULT:

@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -26,6 +26,7 @@ from ._interface import base, signals, to_json
 from ._options import PROXY
 from ._queue import Queue
 from ._record import Record
+from ._relay import Relay
 
 # A task that was pulled beyond `--max-tasks` goes back to the other workers after this time.
 SURPLUS_SNOOZE = 0.001
@@ -98,7 +99,14 @@ class Worker:
                 database.close()
         sources = [(self._options.channel(of), PROXY, partial(self._run, of)) for of in queues]
         options["stop"] = self._stop
-        with on_signal(self._stop.set):
+        outbox = self._backend._outbox
+        with on_signal(self._stop.set), ExitStack() as stack:
+            # Another thread cannot see the rows of a `TestCase`.
+            if outbox and not connections[outbox.database].in_atomic_block:
+                relay = Relay(outbox, queues)
+                stack.enter_context(relay.running())
+                if options["until_empty"]:
+                    relay.wait_for_first_pass(self._stop.is_set)
             self._client.work_many(
                 sources,
                 middleware=[self._keep_value, _like_a_request, *self._backend._middleware()],

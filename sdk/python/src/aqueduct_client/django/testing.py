@@ -22,7 +22,11 @@ def _with_client(entry: dict[str, Any], client: MemoryClient) -> dict[str, Any]:
         queue: {name: given[name] for name in PROPERTIES if name in given}
         for queue, given in options.get("QOS", {}).items()
     }
-    return {**entry, "OPTIONS": {**options, "CLIENT": client, "QOS": qos}}
+    options = {**options, "CLIENT": client, "QOS": qos}
+    # No send fails in memory, and a test may have no database.
+    if options.pop("OUTBOX", None):
+        options["ENQUEUE_ON_COMMIT"] = True
+    return {**entry, "OPTIONS": options}
 
 
 class in_memory(TestContextDecorator):
