@@ -20,6 +20,13 @@ type part[In, Out any] struct {
 	out          Out
 	err          *Error
 	done         chan struct{}
+	flight       *flight // It is nil while the part waits for a request.
+}
+
+// flight is a request under way. It ends with its last caller, so that a node that hangs keeps no sender busy.
+type flight struct {
+	callers int
+	end     context.CancelCauseFunc
 }
 
 func (p *part[In, Out]) finish(out Out, err *Error) {
@@ -30,8 +37,8 @@ func (p *part[In, Out]) finish(out Out, err *Error) {
 
 // batcher joins concurrent calls with the same key into few requests. Each waiting part has a caller that blocks.
 type batcher[In, Out any] struct {
-	senders int                                      // The most requests of a key that are under way.
-	send    func(key string, parts []*part[In, Out]) // It finishes each part.
+	senders int                                                           // The most requests of a key that are under way.
+	send    func(ctx context.Context, key string, parts []*part[In, Out]) // It finishes each part.
 
 	mu    sync.Mutex
 	lanes map[string]*lane[In, Out]
@@ -66,11 +73,13 @@ func (b *batcher[In, Out]) do(ctx context.Context, key string, in In, count, byt
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	i := slices.Index(l.waiting, p)
-	if i >= 0 {
+	if p.flight == nil {
+		i := slices.Index(l.waiting, p)
 		l.waiting = slices.Delete(l.waiting, i, i+1)
+	} else if p.flight.callers--; p.flight.callers == 0 {
+		p.flight.end(context.Cause(ctx))
 	}
-	return out, &Error{Code: "unreachable", Message: errSilent.Error(), isUnknown: i < 0}
+	return out, &Error{Code: "unreachable", Message: errSilent.Error(), isUnknown: p.flight != nil}
 }
 
 func (b *batcher[In, Out]) drain(key string, l *lane[In, Out]) {
@@ -95,7 +104,13 @@ func (b *batcher[In, Out]) drain(key string, l *lane[In, Out]) {
 			b.mu.Unlock()
 			return
 		}
+		ctx, end := context.WithCancelCause(context.Background())
+		f := &flight{callers: n, end: end}
+		for _, p := range parts {
+			p.flight = f
+		}
 		b.mu.Unlock()
-		b.send(key, parts)
+		b.send(ctx, key, parts)
+		end(nil)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -26,7 +27,11 @@ const (
 	wrongPort      = "check that this is a node's http port, and whether it needs http:// or https://"
 )
 
-var errSilent = errors.New("no answer in time")
+var (
+	errSilent = errors.New("no answer in time")
+	// errUnwanted is the cause with which a worker ends requests of its own. It says nothing about their node.
+	errUnwanted = errors.New("the worker no longer waits for an answer")
+)
 
 type node struct {
 	url       string
@@ -94,6 +99,24 @@ func (c *Client) leave(n *node) {
 	}
 }
 
+// leaveAfter leaves the node of a request that has failed, if another may do better.
+func (c *Client) leaveAfter(ctx context.Context, n *node, e *Error) {
+	ending := "caller_deadline"
+	switch {
+	case e.lacksRoom():
+		ending = "full"
+	case e.isFinal:
+		ending = "refused"
+	case ctx.Err() == nil:
+		ending = "unavailable"
+	case context.Cause(ctx) == errUnwanted:
+		ending = "unwanted"
+	}
+	if leavesNode(ending) {
+		c.leave(n)
+	}
+}
+
 // open sends a request, and returns when the answer begins.
 func (c *Client) open(ctx context.Context, n *node, r request) (*exchange, *Error) {
 	if c.life.Err() != nil {
@@ -140,9 +163,6 @@ func (c *Client) open(ctx context.Context, n *node, r request) (*exchange, *Erro
 	e := &Error{Code: "unreachable", isUnknown: wasSent.Load() && r.method != "GET", cause: err}
 	if ctx.Err() != nil {
 		e.cause = context.Cause(ctx)
-		if time.Since(began) > r.wait+usual {
-			c.leave(n)
-		}
 	} else if errors.As(err, new(*tls.CertificateVerificationError)) {
 		e.Code = "untrusted"
 		e.Hint = "give its authority's file as CAFile"
@@ -209,7 +229,7 @@ func (c *Client) checkRelease(ctx context.Context, n *node) *Error {
 		return nil
 	}
 	e := c.send(ctx, n, request{method: "GET", path: proxyPath("default", queueProxy) + "/jobs/cancel"})
-	if e.has(404) && strings.HasPrefix(e.Message, "there is no route") {
+	if e.isOfOlderNode() {
 		return &Error{Code: "version_mismatch", Message: n.url + " is older than release 0.5.0", Hint: "upgrade all nodes"}
 	}
 	if !e.has(403, 405) {
@@ -219,15 +239,15 @@ func (c *Client) checkRelease(ctx context.Context, n *node) *Error {
 	return nil
 }
 
-// atNode makes an attempt at the current node, and leaves it if another may do better.
+// atNode makes an attempt at the current node.
 func (c *Client) atNode(ctx context.Context, attempt func(*node) *Error) *Error {
 	n := c.current.Load()
 	e := c.checkRelease(ctx, n)
 	if e == nil {
 		e = attempt(n)
 	}
-	if e != nil && ctx.Err() == nil && !e.isFinal && !e.lacksRoom() {
-		c.leave(n)
+	if e != nil {
+		c.leaveAfter(ctx, n, e)
 	}
 	return e
 }
@@ -294,6 +314,31 @@ func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func
 		}
 	}
 	return ended(ctx, last)
+}
+
+// canvass asks another node every second, until ask returns true or ctx ends.
+// Earlier requests stay open, because the cluster may only be slow.
+func (c *Client) canvass(ctx context.Context, ask func(context.Context) bool) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	for ctx.Err() == nil {
+		n := c.current.Load()
+		turn, next := context.WithTimeout(ctx, time.Second)
+		spawn(&requests, func() {
+			if ask(ctx) {
+				end(errUnwanted)
+			} else if sleep(turn, tick) {
+				next()
+			}
+		})
+		<-turn.Done()
+		if turn.Err() == context.DeadlineExceeded {
+			c.leave(n)
+		}
+		next()
+	}
 }
 
 // ended returns the error of a call whose context has ended.

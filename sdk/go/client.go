@@ -169,13 +169,13 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // outlive returns a context that ends some time after parent.
 func outlive(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	forget := context.AfterFunc(parent, func() {
 		sleep(ctx, d)
-		cancel()
+		cancel(errUnwanted)
 	})
 	return ctx, func() {
 		forget()
-		cancel()
+		cancel(errUnwanted)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -166,6 +167,50 @@ func TestAPullIsRepeatedUnderItsIDAndASuspectRunsAlone(t *testing.T) {
 	}, &WorkOptions{Concurrency: 4, NoInterrupt: true}))
 	equal(t, <-ids, <-ids)
 	equal(t, story, []string{"run 2", "ack 2", "run 3", "ack 3"})
+}
+
+func TestADeadlineOnAPublishLeavesANodeThatHangs(t *testing.T) {
+	t.Parallel()
+	arrived := make(chan bool)
+	abandoned := make(chan bool, 1)
+	hung := mock(t, func(_ http.ResponseWriter, r *http.Request) {
+		must(io.ReadAll(r.Body))
+		close(arrived)
+		<-r.Context().Done()
+		abandoned <- true
+	})
+	healthy := mock(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"accepted":[{"seq":7}]}`) })
+	r := rigOf(t, Config{URLs: []string{hung, healthy}})
+	ctx, cancel := context.WithCancel(r.ctx)
+	go func() {
+		<-arrived
+		cancel()
+	}()
+	_, err := r.Publish(ctx, "c", 1, nil)
+	is(t, err, ErrOutcomeUnknown)
+	equal(t, r.current.Load().url, healthy)
+	equal(t, must(r.Publish(r.ctx, "c", 2, nil)).Seq, uint64(7))
+	receive(t, abandoned)
+}
+
+type address string
+
+func decoded[T any](text string) (value T, err error) {
+	err = (&Event{Body: []byte(text), format: "text"}).Decode(&value)
+	return value, err
+}
+
+func TestTextFitsEveryTypeThatTakesAJSONString(t *testing.T) {
+	for _, text := range []string{"ada@example.com", "", "42", "null", `"<é>"`} {
+		equal(t, must(decoded[address](text)), address(text))
+		equal(t, *must(decoded[*string](text)), text)
+	}
+	equal(t, must(decoded[time.Time]("2027-01-31T12:00:00Z")), time.Date(2027, 1, 31, 12, 0, 0, 0, time.UTC))
+	equal(t, must(decoded[netip.Addr]("127.0.0.1")), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	equal(t, must(decoded[int]("42")), 42)
+	equal(t, must(decoded[map[string]int](`{"a": 1}`)), map[string]int{"a": 1})
+	_, err := decoded[time.Time]("soon")
+	says(t, err, "parsing time")
 }
 
 func TestRefusalsMatchTheirErrors(t *testing.T) {

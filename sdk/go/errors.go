@@ -101,6 +101,12 @@ func (e *Error) lacksRoom() bool {
 	return e.has(429) || e != nil && e.Code == "partly_accepted"
 }
 
+// isOfOlderNode says whether a request was refused because the node or its leader lacks a route or a field.
+func (e *Error) isOfOlderNode() bool {
+	return e != nil && (e.Code == "version_mismatch" ||
+		e.has(404) && strings.HasPrefix(e.Message, "there is no route") || strings.Contains(e.Message, "unknown field `"))
+}
+
 // orNil keeps a nil pointer from becoming an error that is not nil.
 func (e *Error) orNil() error {
 	if e == nil {

@@ -59,7 +59,8 @@ type Event struct {
 
 // Decode stores the data in what into points to. A []byte or a json.RawMessage gets the body as it is,
 // and so does a string unless the event is JSON. An any gets text as a string, bytes as a []byte,
-// and a number as a json.Number. For all other types, the body is read as JSON.
+// and a number as a json.Number. Other types get text as a JSON string if they take that, as time.Time does.
+// In all other cases, the body is read as JSON.
 func (e *Event) Decode(into any) error {
 	switch into := into.(type) {
 	case *[]byte:
@@ -86,16 +87,28 @@ func (e *Event) Decode(into any) error {
 	if e.format == "none" {
 		return nil
 	}
-	decoder := json.NewDecoder(bytes.NewReader(e.Body))
-	decoder.UseNumber()
-	err := decoder.Decode(into)
-	if err == nil && len(bytes.TrimSpace(e.Body[decoder.InputOffset():])) > 0 {
-		err = errors.New("more follows the JSON value")
+	var err error
+	if e.format == "text" {
+		err = unmarshal(jsonOf(string(e.Body)), into)
+	}
+	if e.format != "text" || err != nil && json.Valid(e.Body) {
+		err = unmarshal(e.Body, into)
 	}
 	if err != nil {
 		return fmt.Errorf("aqueduct: the %s data of event %d does not fit %T: %w", or(e.format, "json"), e.Seq, into, err)
 	}
 	return nil
+}
+
+// unmarshal is json.Unmarshal without the rounding of numbers.
+func unmarshal(text []byte, into any) error {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	err := decoder.Decode(into)
+	if err == nil && len(bytes.TrimSpace(text[decoder.InputOffset():])) > 0 {
+		return errors.New("more follows the JSON value")
+	}
+	return err
 }
 
 // listed is an event in a node's answer.
@@ -123,7 +136,7 @@ func (l *listed) event() Event {
 			e.Attributes[name] = string(raw[1 : len(raw)-1])
 		default:
 			var value any
-			_ = (&Event{Body: raw}).Decode(&value)
+			_ = unmarshal(raw, &value)
 			e.Attributes[name] = value
 		}
 	}
@@ -151,6 +164,14 @@ func (l *listed) event() Event {
 		e.Body = data
 	}
 	return e
+}
+
+func (l *listed) eventOrNil() *Event {
+	if l == nil {
+		return nil
+	}
+	event := l.event()
+	return &event
 }
 
 func (e *Event) attribute(name string) string {

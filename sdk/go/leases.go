@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -76,13 +75,13 @@ func (w *worker) settleRequest(body []byte, answer *settled) request {
 	return request{method: "POST", path: w.path + "/settle", body: body, silence: silence, into: answer}
 }
 
-func (w *worker) sendSettlement(key string, parts []*part[string, struct{}]) {
+func (w *worker) sendSettlement(ctx context.Context, key string, parts []*part[string, struct{}]) {
 	tokens := make([]string, len(parts))
 	for i, p := range parts {
 		tokens[i] = p.in
 	}
 	answer := &settled{count: len(parts)}
-	e := w.client.attempt(w.settling, w.settleRequest(fmt.Appendf(nil, "%s%s}", key, jsonOf(tokens)), answer))
+	e := w.client.attempt(ctx, w.settleRequest(fmt.Appendf(nil, "%s%s}", key, jsonOf(tokens)), answer))
 	for i, p := range parts {
 		if e == nil && answer.Results[i].Error != nil && answer.Results[i].Error.Code != "already_settled" {
 			p.finish(struct{}{}, answer.Results[i].Error.ofItem())
@@ -96,6 +95,7 @@ func (w *worker) renewalInterval() time.Duration {
 	return max(renewalInterval(time.Duration(w.lease.Load()), !w.options.NoInterrupt), time.Millisecond)
 }
 
+// renewLeases does not wait for a silent node, because a new leader waits only five seconds for a renewal.
 func (w *worker) renewLeases() {
 	interval := w.renewalInterval()
 	ticker := time.NewTicker(interval)
@@ -105,38 +105,13 @@ func (w *worker) renewLeases() {
 		case <-w.settling.Done():
 			return
 		case <-ticker.C:
-			w.renewUntilAnswered()
+			w.client.canvass(w.settling, w.renew)
 		case <-w.leaseChanged:
 			// Renewals never get rarer, because leases of the former length may be held.
 			interval = min(interval, w.renewalInterval())
 			ticker.Reset(interval)
-			w.renewUntilAnswered()
+			w.client.canvass(w.settling, w.renew)
 		}
-	}
-}
-
-// renewUntilAnswered asks another node every second, because a new leader waits only five for a renewal.
-// Earlier renewals stay open, because the cluster may only be slow.
-func (w *worker) renewUntilAnswered() {
-	ctx, answered := context.WithCancel(w.settling)
-	defer answered()
-	var renewals sync.WaitGroup
-	defer renewals.Wait()
-	for ctx.Err() == nil {
-		n := w.client.current.Load()
-		turn, next := context.WithTimeout(ctx, time.Second)
-		spawn(&renewals, func() {
-			if w.renew(ctx) {
-				answered()
-			} else if sleep(turn, tick) {
-				next()
-			}
-		})
-		<-turn.Done()
-		if turn.Err() == context.DeadlineExceeded {
-			w.client.leave(n)
-		}
-		next()
 	}
 }
 

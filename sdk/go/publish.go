@@ -17,6 +17,19 @@ type Accepted struct {
 	Seq uint64
 	// Duplicate says that the channel had the event already.
 	Duplicate bool
+
+	subject string // Only a duplicate has it, because Seq may then be that of an event with another id.
+}
+
+// of completes what a node has answered for an event.
+func (a Accepted) of(channel, id string, options *PublishOptions) Accepted {
+	a.Channel = channel
+	a.ID = id
+	if a.Duplicate && options != nil {
+		attribute, _ := options.Attributes["subject"].(string)
+		a.subject = or(options.Subject, attribute)
+	}
+	return a
 }
 
 // Message is an event of a batch.
@@ -66,23 +79,21 @@ func (c *Client) Publish(ctx context.Context, channel string, data any, options 
 	}
 	var accepted Accepted
 	e := c.repeat(ctx, c.timeout, func(ctx context.Context) (e *Error) {
-		accepted, e = c.publishes.do(ctx, channel, event, 1, len(event))
+		accepted, e = c.share(ctx, channel, event)
 		return e
 	})
 	if e != nil {
 		e.IDs = []string{id}
 		return Accepted{}, e
 	}
-	accepted.Channel = channel
-	accepted.ID = id
-	return accepted, nil
+	return accepted.of(channel, id, options), nil
 }
 
 // offer publishes an event that does not wait for room.
 func (c *Client) offer(ctx context.Context, channel string, event []byte) *Error {
 	var full *Error
 	e := c.repeat(ctx, c.timeout, func(ctx context.Context) *Error {
-		_, e := c.publishes.do(ctx, channel, event, 1, len(event))
+		_, e := c.share(ctx, channel, event)
 		if e.has(429) {
 			full = e
 			return nil
@@ -92,14 +103,24 @@ func (c *Client) offer(ctx context.Context, channel string, event []byte) *Error
 	return or(e, full)
 }
 
+// share makes one attempt, in a request that may go on for other callers when ctx has ended.
+func (c *Client) share(ctx context.Context, channel string, event []byte) (Accepted, *Error) {
+	n := c.current.Load()
+	accepted, e := c.publishes.do(ctx, channel, event, 1, len(event))
+	if e != nil && ctx.Err() != nil {
+		c.leaveAfter(ctx, n, e)
+	}
+	return accepted, e
+}
+
 // sendEvents makes one attempt. Only events that were certainly not taken are sent a second time.
-func (c *Client) sendEvents(channel string, parts []*part[[]byte, Accepted]) {
+func (c *Client) sendEvents(ctx context.Context, channel string, parts []*part[[]byte, Accepted]) {
 	events := make([][]byte, len(parts))
 	for i, p := range parts {
 		events[i] = p.in
 	}
 	r, answer := publishRequest(channel, events)
-	e := c.attempt(c.life, r)
+	e := c.attempt(ctx, r)
 	results := answer.Accepted
 	if e != nil {
 		results = e.results
@@ -120,7 +141,7 @@ func (c *Client) sendEvents(channel string, parts []*part[[]byte, Accepted]) {
 	}
 	for _, half := range [][]*part[[]byte, Accepted]{rest[:len(rest)/2], rest[len(rest)/2:]} {
 		if len(half) > 0 {
-			c.sendEvents(channel, half)
+			c.sendEvents(ctx, channel, half)
 		}
 	}
 }
@@ -159,7 +180,7 @@ func (c *Client) PublishBatch(ctx context.Context, channel string, messages []Me
 	}
 	accepted := make([]Accepted, len(ids))
 	for i, result := range results {
-		accepted[i] = Accepted{Channel: channel, ID: ids[i], Seq: result.Seq, Duplicate: result.Duplicate}
+		accepted[i] = Accepted{Seq: result.Seq, Duplicate: result.Duplicate}.of(channel, ids[i], messages[i].Options)
 		switch {
 		case e == nil || result.Error == nil:
 		case e.results == nil: // The results are those of an earlier attempt, and a later one may have taken the event.

@@ -37,16 +37,6 @@ type queuePart struct {
 	isOptional          bool // A user who only enqueues needs no right on it.
 }
 
-// JobState is the state in which [Queue.Cancel] has found a job.
-type JobState string
-
-// The states of a job.
-const (
-	JobWaiting JobState = "waiting"
-	JobRunning JobState = "running"
-	JobEnded   JobState = "ended"
-)
-
 // NewQueue returns a queue, and creates those of its parts that are missing.
 func NewQueue[T any](ctx context.Context, client *Client, name string, options *QueueOptions) (*Queue[T], error) {
 	o := or(options, &QueueOptions{})
@@ -149,9 +139,8 @@ func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOp
 	e := q.ensure(ctx, q.client.insist)
 	if e == nil && q.results != "" {
 		w.results = newResultWriter(q.client, q.results)
-		defer w.results.cancel()
-		// Without this channel, or a right on it, every result would be dropped.
-		_, e = caller(q.client.insist).report(ctx, channelPath(q.results)+"/qos")
+		defer w.results.cancel(nil)
+		e = w.results.check(ctx)
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -165,54 +154,4 @@ func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOp
 // Backlog counts the jobs that have not ended.
 func (q *Queue[T]) Backlog(ctx context.Context) (Backlog, error) {
 	return guarded(ctx, q, func() (Backlog, error) { return q.client.Backlog(ctx, q.name, queueProxy) })
-}
-
-// own refuses the job of another queue, whose sequence would name a wrong job here.
-func (q *Queue[T]) own(job Accepted) (Accepted, error) {
-	if job.Channel = or(job.Channel, q.name); job.Channel != q.name {
-		return job, fmt.Errorf("aqueduct: this job is of %q, and not of the queue %q", job.Channel, q.name)
-	}
-	if job.ID == "" {
-		return job, errors.New("aqueduct: the job has no ID; give what Enqueue has returned, or Accepted{ID: id}")
-	}
-	return job, nil
-}
-
-type cancelled struct {
-	warned
-	Jobs []struct{ Was JobState }
-	Next uint64
-}
-
-func (c *cancelled) isOfNode() bool { return c.Jobs != nil }
-
-// Cancel cancels a job, and returns the state that it was in. An id that no pending job has counts as ended.
-func (q *Queue[T]) Cancel(ctx context.Context, job Accepted) (JobState, error) {
-	job, err := q.own(job)
-	if err != nil {
-		return "", err
-	}
-	body := object{"id": job.ID}
-	if job.Seq != 0 {
-		body = object{"seqs": []uint64{job.Seq}}
-	}
-	for {
-		answer, err := guarded(ctx, q, func() (*cancelled, error) {
-			answer := &cancelled{}
-			path := proxyPath(q.name, queueProxy) + "/jobs/cancel"
-			return answer, q.client.call(ctx, request{method: "POST", path: path, body: jsonOf(body), into: answer}).orNil()
-		})
-		if err != nil {
-			return "", err
-		}
-		for _, found := range answer.Jobs {
-			if found.Was != JobEnded {
-				return found.Was, nil
-			}
-		}
-		if len(answer.Jobs) > 0 || answer.Next == 0 {
-			return JobEnded, nil
-		}
-		body["from"] = answer.Next
-	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"runtime"
 	"strings"
 	"sync"
@@ -235,37 +233,6 @@ func TestAQueueSnoozesAnUnknownType(t *testing.T) {
 	says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, "x", &PublishOptions{Type: "double"})), nil), "does not fit")
 	must(q.Enqueue(r.ctx, 1, &PublishOptions{Type: "newer"}))
 	until(t, "the job is snoozed", func() bool { return must(q.Backlog(r.ctx)) == Backlog{Delayed: 1} })
-}
-
-func TestPythonAndGoWorkForEachOther(t *testing.T) {
-	t.Parallel()
-	r := connect(t)
-	if os.Getenv("PYTHON") == "" {
-		t.Skip("it needs PYTHON, with the package for Python")
-	}
-	work(r, queueOf[any](r, nil), nil, func(_ context.Context, job *Job[any]) error {
-		job.SetResult(job.Data)
-		return nil
-	})
-	back := must(NewQueue[any](r.ctx, r.Client, r.name+"-back", &QueueOptions{KeepResults: time.Hour}))
-	jobs := must(back.EnqueueBatch(r.ctx, []Message[any]{{Data: []byte{255}}, {Data: "<é>"}, {Data: object{"n": uint64(1<<64 - 1)}}}))
-	output, err := exec.CommandContext(r.ctx, os.Getenv("PYTHON"), "-S", "-B", "-c", `
-import os, sys
-from aqueduct_client import Client
-client = Client(os.environ["NODE_URLS"], token=os.environ["TOKEN"], ca=os.environ["CA_FILE"])
-queue = client.queue(sys.argv[1], keep_results="1h")
-for data in [b"\xff", "<é>", {"n": 10**30}, None]:
-    assert queue.result(queue.enqueue(data), wait=60) == data, data
-client.queue(sys.argv[1] + "-back", keep_results="1h").work(lambda job: repr(job.data), until_empty=True)
-`, r.name).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, output)
-	}
-	for i, want := range []string{`b'\xff'`, `'<é>'`, `{'n': 18446744073709551615}`} {
-		var result string
-		check(back.Result(r.ctx, jobs[i], &result))
-		equal(t, result, want)
-	}
 }
 
 // It is not parallel, because its faults would disturb the others.

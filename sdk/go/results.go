@@ -1,12 +1,12 @@
 package aqueduct
 
-// Results, failures and progress. Each is the last event of a subject, in a channel with keep_last.
+// How a worker stores results, failures and progress. Each is the last event of a subject, in a channel with keep_last.
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"sync"
@@ -20,7 +20,7 @@ type resultWriter struct {
 	client   *Client
 	channel  string
 	ctx      context.Context
-	cancel   func()
+	cancel   context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	places   chan struct{}
 	explains chan struct{}
@@ -30,8 +30,49 @@ func newResultWriter(client *Client, channel string) *resultWriter {
 	r := &resultWriter{client: client, channel: channel}
 	r.places = make(chan struct{}, backgroundMax)
 	r.explains = make(chan struct{}, 16)
-	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	return r
+}
+
+// identity is a node's report on the caller.
+type identity struct {
+	warned
+	Name   string
+	Rights *struct {
+		Role    string
+		Publish []string
+	}
+}
+
+func (i *identity) isOfNode() bool { return i.Rights != nil }
+
+func (i *identity) mayPublish(channel string) bool {
+	return i.Rights.Role == "operator" || slices.ContainsFunc(i.Rights.Publish, func(pattern string) bool {
+		matches, _ := path.Match(pattern, channel) // Names have none of its other special characters.
+		return matches
+	})
+}
+
+// check refuses a worker that would drop every result, for lack of the channel or of the right.
+func (r *resultWriter) check(ctx context.Context) *Error {
+	user := &identity{}
+	e := r.client.repeat(ctx, NoLimit, func(ctx context.Context) *Error {
+		e := r.client.attempt(ctx, request{method: "GET", path: "/v1/whoami", into: user})
+		if e != nil && e.Status != 0 && e.Status < 500 {
+			e.isFinal = true // A gateway may pass on only the routes that a worker cannot do without.
+		}
+		return e
+	})
+	if e == nil && !user.mayPublish(r.channel) {
+		return &Error{
+			Code: "not_allowed", Status: 403,
+			Message: fmt.Sprintf("a worker needs the right `publish` on channel '%s' to store its results, and '%s' lacks it", r.channel, user.Name),
+			Hint: fmt.Sprintf("an operator can grant it with `aqueduct user set %s --publish %s`; "+
+				"a flag replaces what it was before, so repeat the patterns that are to stay", user.Name, r.channel),
+		}
+	}
+	_, e = caller(r.client.insist).report(ctx, channelPath(r.channel)+"/qos")
+	return e
 }
 
 func (r *resultWriter) background(f func()) bool {
@@ -50,7 +91,7 @@ func (r *resultWriter) background(f func()) bool {
 
 // close waits briefly for what is not yet stored.
 func (r *resultWriter) close() {
-	defer time.AfterFunc(interruptionGrace, r.cancel).Stop()
+	defer time.AfterFunc(interruptionGrace, func() { r.cancel(errUnwanted) }).Stop()
 	r.tasks.Wait()
 }
 
@@ -170,117 +211,4 @@ func (c *Client) explain(ctx context.Context, job *Accepted) (fate, *Error) {
 	}
 	job.Seq = answer.Seq
 	return answer.Proxies[0], nil
-}
-
-// last returns a subject's last event if it follows the sequence after, and else nil.
-func (c *Client) last(ctx context.Context, channel, subject string, after uint64, wait time.Duration) (*Event, error) {
-	path := fmt.Sprintf("%s/subjects/%s?wait_ms=%d&after=%d", channelPath(channel), url.PathEscape(subject), wait.Milliseconds(), after)
-	answer := &listed{}
-	e := c.call(ctx, request{method: "GET", path: path, wait: wait, into: answer})
-	if e.has(404) && e.Code != "unknown_channel" {
-		return nil, nil
-	}
-	if e != nil {
-		return nil, e
-	}
-	event := answer.event()
-	return &event, nil
-}
-
-// storedAs returns the job as its results name it. Under keep_first, a duplicate stands for an earlier job with another id.
-func (q *Queue[T]) storedAs(ctx context.Context, job Accepted) (Accepted, error) {
-	if q.results == "" {
-		return job, fmt.Errorf("aqueduct: the queue %q keeps no results or progress; give it KeepResults, here and in its workers", q.name)
-	}
-	job, err := q.own(job)
-	if err != nil || !job.Duplicate || job.Seq == 0 {
-		return job, err
-	}
-	answer := &listed{}
-	e := q.client.call(ctx, request{method: "GET", path: fmt.Sprintf("%s/events/%d", channelPath(q.name), job.Seq), into: answer})
-	if e == nil {
-		job.ID = answer.event().ID
-	} else if !e.has(400, 403, 404, 410) {
-		return job, e
-	}
-	return job, nil
-}
-
-// Progress stores a job's last progress in into, as [Event.Decode] does, and returns whether there is any.
-func (q *Queue[T]) Progress(ctx context.Context, job Accepted, into any) (bool, error) {
-	job, err := q.storedAs(ctx, job)
-	if err != nil {
-		return false, err
-	}
-	event, err := guarded(ctx, q, func() (*Event, error) { return q.client.last(ctx, q.results, job.ID+".progress", 0, 0) })
-	if event == nil || event.Type != progressType || isOfEarlierJob(event.attribute("aqueductjob"), job) {
-		return false, err
-	}
-	return true, event.Decode(into)
-}
-
-// Result waits until the job or ctx has ended. It stores the result in into, as [Event.Decode] does, unless into is nil.
-// It returns a [JobFailedError] if the job has failed for good or is cancelled,
-// and [ErrNotFound] if it is done and has no stored result.
-func (q *Queue[T]) Result(ctx context.Context, job Accepted, into any) error {
-	job, err := q.storedAs(ctx, job)
-	if err != nil {
-		return err
-	}
-	event, err := guarded(ctx, q, func() (*Event, error) { return q.awaitResult(ctx, job) })
-	switch {
-	case err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return fmt.Errorf("aqueduct: the job %q has no result yet: %w", job.ID, ctx.Err())
-	case err != nil:
-		return err
-	case event.Type == failureType:
-		var failure struct{ Reason string }
-		if event.Decode(&failure) != nil {
-			failure.Reason = string(event.Body)
-		}
-		return &JobFailedError{ID: job.ID, Reason: failure.Reason}
-	case into == nil:
-		return nil
-	}
-	return event.Decode(into)
-}
-
-// awaitResult also asks the job's channel, because no worker stores the failure of a job that is cancelled or has expired.
-func (q *Queue[T]) awaitResult(ctx context.Context, job Accepted) (*Event, error) {
-	var after uint64
-	var end error // It counts if the job still has no result, which a worker may have stored meanwhile.
-	asked := job
-	mayAsk := true
-	for wait := 100 * time.Millisecond; ; {
-		event, err := q.client.last(ctx, q.results, job.ID, after, wait)
-		if err != nil || event != nil && countsAsResult(event.Type, event.attribute("aqueductjob"), job) {
-			return event, err
-		}
-		if event != nil {
-			after = event.Seq
-			continue
-		}
-		if end != nil {
-			return nil, end
-		}
-		if wait = time.Second; !mayAsk {
-			continue
-		}
-		f, e := q.client.explain(ctx, &asked)
-		if e != nil && !e.has(400, 403, 404, 410) {
-			return nil, e
-		}
-		mayAsk = !e.has(403)
-		if reason, hasFailed := f.failure(); hasFailed {
-			end = &JobFailedError{ID: job.ID, Reason: reason}
-		} else if or(f.ReplayState, f.State) == "acked" || f.Cause == "acked_or_filtered" {
-			end = &Error{
-				Code: "not_found", Message: fmt.Sprintf("the job %q is done, but has no stored result", job.ID),
-				Hint: "the result is older than KeepResults, the channel of results was full, or the job's worker keeps no results",
-			}
-		}
-		if end != nil {
-			wait = 0
-		}
-	}
 }

@@ -14,6 +14,7 @@ const (
 	queueJobTimeout   = 30 * time.Minute
 	queueStopTimeout  = 25 * time.Second
 	interruptionGrace = 3 * time.Second
+	lastPullTimeout   = 5 * time.Second
 	suspectSnooze     = 5 * time.Second
 
 	resultType   = "aqueduct.result"
@@ -92,6 +93,17 @@ func verdictFor(ending string, interruption error) string {
 		return "ack"
 	}
 	return ending
+}
+
+// repeatsSettlement says whether a worker still repeats a settlement that has no answer. stopping is negative before a stop.
+func repeatsSettlement(stopping, timeout time.Duration) bool {
+	return stopping < timeout
+}
+
+// leavesNode says whether the client goes to another node after a request with this ending.
+// Callers with short deadlines would otherwise never leave a node that hangs.
+func leavesNode(ending string) bool {
+	return ending == "unavailable" || ending == "caller_deadline"
 }
 
 // unknownTypeSnooze says for how long a queue snoozes a job that it has no handler for. With 0, the attempt fails.

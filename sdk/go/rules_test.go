@@ -26,14 +26,14 @@ type sharedCase struct {
 	Suspect *struct {
 		GivenBack *seconds `json:"given_back"`
 	}
-	MayPull                                bool `json:"may_pull"`
-	Interrupt, Retryable, Counts           bool
-	Lease, Interval, Age, Stopping, Snooze *seconds
-	JobTimeout                             *seconds `json:"job_timeout"`
-	StopTimeout                            *seconds `json:"stop_timeout"`
-	Code                                   *string
-	Delivery                               int
-	Job                                    Accepted
+	MayPull                                         bool `json:"may_pull"`
+	Interrupt, Retryable, Counts, Repeats, Leaves   bool
+	Lease, Interval, Age, Stopping, Snooze, Timeout *seconds
+	JobTimeout                                      *seconds `json:"job_timeout"`
+	StopTimeout                                     *seconds `json:"stop_timeout"`
+	Code                                            *string
+	Delivery                                        int
+	Job                                             Accepted
 }
 
 var interruptions = map[string]error{
@@ -72,6 +72,10 @@ var sharedRules = map[string]func(*testing.T, sharedCase){
 	"endings": func(t *testing.T, c sharedCase) {
 		equal(t, verdictFor(c.Ending, interruptions[c.Interruption]), c.Verdict)
 	},
+	"settlements": func(t *testing.T, c sharedCase) {
+		equal(t, repeatsSettlement(c.Stopping.or(-1), c.Timeout.or(0)), c.Repeats)
+	},
+	"departures":    func(t *testing.T, c sharedCase) { equal(t, leavesNode(c.Ending), c.Leaves) },
 	"unknown_types": func(t *testing.T, c sharedCase) { equal(t, unknownTypeSnooze(c.Delivery), c.Snooze.or(0)) },
 	"results":       func(t *testing.T, c sharedCase) { equal(t, countsAsResult(c.Type, c.Of, c.Job), c.Counts) },
 }
@@ -84,6 +88,7 @@ func TestTheRulesFollowTheSharedCases(t *testing.T) {
 	equal(t, string(jsonOf(queue)), string(jsonOf(object{
 		"proxy": queueProxy, "qos": queueQoS(), "job_timeout": queueJobTimeout.Seconds(),
 		"stop_timeout": queueStopTimeout.Seconds(), "interruption_grace": interruptionGrace.Seconds(),
+		"last_pull_timeout": lastPullTimeout.Seconds(),
 	})))
 	delete(lists, "queue")
 	delete(lists, "about")

@@ -49,7 +49,7 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 		}
 		var e *Error
 		if wasFull {
-			e = w.transact([]*step{s}) // By itself, it delays no others.
+			e = w.transact(w.settling, []*step{s}) // By itself, it delays no others.
 		} else {
 			_, e = w.steps.do(w.settling, "", s, max(len(s.events), 1), out.bytes+len(result))
 		}
@@ -95,7 +95,7 @@ func (s *step) isResultRefused(e *Error) bool {
 
 // sendSteps halves a refused transaction until each step has its own outcome.
 // New ids are safe, because only one transaction can acknowledge an event.
-func (w *worker) sendSteps(_ string, parts []*part[*step, struct{}]) {
+func (w *worker) sendSteps(ctx context.Context, _ string, parts []*part[*step, struct{}]) {
 	steps := make([]*step, len(parts))
 	seqs := map[uint64]bool{}
 	for i, p := range parts {
@@ -104,19 +104,19 @@ func (w *worker) sendSteps(_ string, parts []*part[*step, struct{}]) {
 	}
 	// Two deliveries of one event must not succeed together.
 	if len(seqs) == len(parts) {
-		if e := w.transact(steps); e == nil || len(parts) == 1 {
+		if e := w.transact(ctx, steps); e == nil || len(parts) == 1 {
 			for _, p := range parts {
 				p.finish(struct{}{}, e)
 			}
 			return
 		}
 	}
-	w.sendSteps("", parts[:len(parts)/2])
-	w.sendSteps("", parts[len(parts)/2:])
+	w.sendSteps(ctx, "", parts[:len(parts)/2])
+	w.sendSteps(ctx, "", parts[len(parts)/2:])
 }
 
 // transact repeats one transaction until the cluster answers.
-func (w *worker) transact(steps []*step) *Error {
+func (w *worker) transact(ctx context.Context, steps []*step) *Error {
 	var acks []object
 	var events [][]byte
 	var owners []*task
@@ -130,7 +130,7 @@ func (w *worker) transact(steps []*step) *Error {
 	body := fmt.Appendf(nil, `{"id":%q,"ack":%s,"publish":%s}`, newID(), jsonOf(acks), jsonList(events))
 	answer := &published{count: len(events)}
 	var refusal *Error
-	e := w.client.repeat(w.settling, NoLimit, func(ctx context.Context) *Error {
+	e := w.client.repeat(ctx, NoLimit, func(ctx context.Context) *Error {
 		e := w.client.attempt(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer})
 		if e != nil && (e.has(429) || e.isFinal && e.Status != 0) {
 			refusal = e

@@ -137,26 +137,30 @@ func (w *worker) run(ctx context.Context, o WorkOptions) error {
 		w.fail(e)
 		return w.fault
 	}
-	var cancel, endSettling func()
 	if w.expired = context.Background(); o.StopTimeout != NoLimit {
+		var cancel func()
 		w.expired, cancel = outlive(w.stopping, o.StopTimeout)
 		defer cancel()
 	}
-	w.settling, endSettling = context.WithCancel(context.WithoutCancel(ctx))
+	var endSettling context.CancelCauseFunc
+	w.settling, endSettling = context.WithCancelCause(context.WithoutCancel(ctx))
 	var upkeep sync.WaitGroup
 	spawn(&upkeep, w.renewLeases)
 	spawn(&upkeep, w.followSettings)
 
-	open := w.pullUntilStopped()
-	w.stop(nil)
+	w.pullUntilStopped()
 	w.carry(false)
-	closing := time.AfterFunc(open, func() { close(w.pullsClosed) })
+	close(w.pullsClosed)
 	w.handlers.Wait()
-	giveUp := time.AfterFunc(w.client.timeout+open, endSettling)
+	// The time counts from here, or a slow handler's job would get no attempt at all.
+	began := time.Now()
+	spawn(&upkeep, func() {
+		for repeatsSettlement(time.Since(began), w.client.timeout) && sleep(w.settling, tick) {
+		}
+		endSettling(errSilent)
+	})
 	w.jobs.Wait()
-	closing.Stop()
-	giveUp.Stop()
-	endSettling()
+	endSettling(errUnwanted)
 	upkeep.Wait()
 	if w.results != nil {
 		w.results.close()
@@ -221,8 +225,7 @@ func (w *worker) followSettings() {
 	}
 }
 
-// pullUntilStopped returns for how long its last pull may still take events at the leader.
-func (w *worker) pullUntilStopped() (open time.Duration) {
+func (w *worker) pullUntilStopped() {
 	// A pull that is under way may be bringing events, so a stop waits for it briefly.
 	ctx, cancel := outlive(w.stopping, tick)
 	defer cancel()
@@ -269,22 +272,20 @@ func (w *worker) pullUntilStopped() (open time.Duration) {
 			tasks, e := w.pull(ctx, free, wait)
 			if e != nil {
 				w.fail(e)
-				open = wait + 2*tick
 			} else if len(tasks) == 1 && tasks[0].Suspect {
 				suspect = tasks[0]
 			} else if len(tasks) > 0 {
 				w.start(tasks)
 			} else if w.options.UntilEmpty {
 				if proxy, e := caller(w.client.attempt).report(ctx, w.path); e == nil && proxy.Backlog == (Backlog{}) {
-					w.stop(nil)
+					w.stop(errUnwanted)
 				}
 			}
 		}
 	}
 	if suspect != nil {
-		spawn(&w.jobs, func() { w.settle(suspect, verdict{action: "release"}) })
+		w.release(suspect)
 	}
-	return open
 }
 
 // state returns how many events the worker can start. It does not await the last acks, so that a pull can carry them.
@@ -323,18 +324,15 @@ func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*ta
 		w.carries = len(acks) > 0
 	})
 	var answer *pulled
+	var unanswered *node // The last one at which the pull may have taken events.
 	attempt := func(ctx context.Context, wait time.Duration, settle object) *Error {
-		body := object{
-			"id": id, "max": count, "wait_ms": wait.Milliseconds(), "consumer": w.name, "body_base64": true,
-			"lease_ms": time.Duration(w.lease.Load()).Milliseconds(),
-		}
-		if settle != nil {
-			body["settle"] = settle
-		}
 		answer = &pulled{}
-		return w.client.attempt(ctx, request{
-			method: "POST", path: w.path + "/pull", body: jsonOf(body), headers: map[string]string{"Prefer": "body-once"},
-			wait: wait, silence: 3 * time.Second, into: answer,
+		return w.client.atNode(ctx, func(n *node) *Error {
+			e := w.client.send(ctx, n, w.pullRequest(id, count, wait, settle, answer))
+			if e != nil && (e.isUnknown || e.has(503)) {
+				unanswered = n
+			}
+			return e
 		})
 	}
 	isDone := false
@@ -356,6 +354,10 @@ func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*ta
 	if !isDone {
 		w.carry(false)
 		if e := w.client.repeat(ctx, NoLimit, func(ctx context.Context) *Error { return attempt(ctx, wait, nil) }); e != nil {
+			if ctx.Err() != nil && unanswered != nil {
+				w.client.leave(unanswered)
+				w.giveBack(id, count)
+			}
 			return nil, e
 		}
 	}
@@ -366,6 +368,50 @@ func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*ta
 		}
 	})
 	return answer.Deliveries, nil
+}
+
+func (w *worker) pullRequest(id string, count int, wait time.Duration, settle object, answer *pulled) request {
+	body := object{
+		"id": id, "max": count, "wait_ms": wait.Milliseconds(), "consumer": w.name, "body_base64": true,
+		"lease_ms": time.Duration(w.lease.Load()).Milliseconds(),
+	}
+	if settle != nil {
+		body["settle"] = settle
+	}
+	return request{
+		method: "POST", path: w.path + "/pull", body: jsonOf(body), headers: map[string]string{"Prefer": "body-once"},
+		wait: wait, silence: 3 * time.Second, into: answer,
+	}
+}
+
+// giveBack repeats the pull that a stop has cut off, and releases its events, which would otherwise lose an attempt.
+// The repeat also ends that pull at the leader.
+func (w *worker) giveBack(id string, count int) {
+	ctx, cancel := context.WithTimeout(w.settling, lastPullTimeout)
+	defer cancel()
+	tasks := map[string]*task{} // Several nodes may answer with the same tokens.
+	w.client.canvass(ctx, func(ctx context.Context) bool {
+		answer := &pulled{}
+		if e := w.client.attempt(ctx, w.pullRequest(id, count, 0, nil, answer)); e != nil {
+			return e.isFinal
+		}
+		w.locked(func() {
+			for _, t := range answer.Deliveries {
+				tasks[t.Token] = t
+			}
+		})
+		return true
+	})
+	for _, t := range tasks {
+		w.release(t)
+	}
+}
+
+// release gives back an event that no handler has seen.
+func (w *worker) release(t *task) {
+	t.isEnding.Store(true)
+	w.locked(func() { w.leases[t] = struct{}{} })
+	spawn(&w.jobs, func() { w.settle(t, verdict{action: "release"}) })
 }
 
 func (w *worker) start(tasks []*task) {
