@@ -63,19 +63,16 @@ export function exchange(
   cancellation: Cancellation,
 ) {
   return new Promise<Answer | Broken>((resolve) => {
-    const body = Buffer.from(message.body ?? "");
-    const isSecure = address.target.protocol === "https:";
-    const headers = {
-      "content-type": "application/json",
-      "content-length": body.length,
-      ...address.headers,
-      ...message.headers,
-    };
-    const path = address.prefix + message.path;
-    const open = () =>
-      untraced(() =>
-        (isSecure ? https : http).request({ ...address.target, agent, method: message.method, path, headers }),
-      );
+    const { method, body: text = "" } = message;
+    const length = Buffer.byteLength(text);
+    // `node:http` joins a text to the head in the text's encoding. So only ASCII goes as text, in that of the head.
+    const body = length === text.length && length <= PART_BYTES ? text : Buffer.from(text);
+    const { protocol, hostname, port } = address.target;
+    const isSecure = protocol === "https:";
+    const headers = { "content-type": "application/json", "content-length": length };
+    Object.assign(headers, address.headers, message.headers);
+    const options = { protocol, hostname, port, agent, method, path: address.prefix + message.path, headers };
+    const open = () => untraced(() => (isSecure ? https : http).request(options));
     const request = message.isShared ? outsideCalls.runInAsyncScope(open) : open();
     // Other tracers than OpenTelemetry add this header too, and a node would give it to all of the events.
     if (message.isShared && !request.headersSent) request.removeHeader("traceparent");
@@ -119,20 +116,20 @@ export function exchange(
         if (needsOtherNode(status) || !request.writableEnded) socket.destroy();
         finish({
           status,
-          text: Buffer.concat(parts).toString(),
+          text: (parts.length === 1 ? parts[0] : Buffer.concat(parts)).toString(),
           repeated: "aqueduct-repeated" in response.headers,
           silenceMs: silence.longestMs,
         });
       });
     }
 
-    function write(from: number): void {
+    function write(body: Buffer, from: number): void {
       const to = from + PART_BYTES;
       if (to >= body.length) return void request.end(body.subarray(from));
       request.write(body.subarray(from, to), (error) => {
         if (error || isOver) return;
         silence.reset();
-        write(to);
+        write(body, to);
       });
     }
 
@@ -146,6 +143,7 @@ export function exchange(
         silence.reset();
       });
     });
-    write(0);
+    if (typeof body === "string") request.end(body, "latin1");
+    else write(body, 0);
   });
 }

@@ -30,8 +30,11 @@ export type ToJson = (value: object) => unknown;
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(\\d+)"`, "g");
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** A `number` holds every value of up to 15 digits without an exponent. */
-const MAYBE_LONG_NUMBER = /(?:^|[:,[\s])-?(?:[\d.]{16}|[\d.]{1,15}[eE])/;
+/**
+ * A `number` holds every value of up to 15 digits without an exponent. It also holds an integer of 16 digits that does
+ * not begin with 9, such as the time in microseconds that comes with each event.
+ */
+const MAYBE_LONG_NUMBER = /(?:^|[:,[\s])-?(?:(?![1-8]\d{15}(?![\d.eE]))[\d.]{16}|[\d.]{1,15}[eE])/;
 /** From here on, JavaScript writes a number with an exponent. Below it, it pads a long integer with zeros. */
 const EXPONENT_FROM = 1e21;
 

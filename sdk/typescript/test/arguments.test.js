@@ -239,3 +239,9 @@ test("makeDelivery gives what a worker gives", async () => {
     assert.equal(made.attributes.region, "eu");
   }
 });
+
+test("a lone number of 16 digits keeps its value", () => {
+  const numbers = [8999999999999999, 9007199254740991, 9007199254740993n, 10000000000000001n];
+  for (const number of [...numbers, new LongNumber("8999999999999999.1"), new LongNumber("1000000000000000e999")])
+    assert.deepEqual(makeDelivery(number).data, number);
+});
