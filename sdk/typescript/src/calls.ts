@@ -1,8 +1,9 @@
 // Calls: attempts that are repeated until one succeeds, a node refuses, or the time is up.
 
 import { AqueductError, OutcomeUnknown } from "./errors.js";
-import type { Nodes, Request } from "./nodes.js";
+import type { Nodes, Request, Send } from "./nodes.js";
 import { isFull, lacksRoom, type Failure, type Outcome } from "./outcomes.js";
+import { repeatsSettlement } from "./rules.js";
 import { Cancellation, onAbort, pause } from "./signals.js";
 import { after, now } from "./timers.js";
 
@@ -10,8 +11,12 @@ import { after, now } from "./timers.js";
 export interface Patience {
   /** Ends the call, which then throws the signal's reason. */
   signal?: AbortSignal;
+  /** The signal is the program's, and not one by which a worker ends its own requests. */
+  isCallers?: boolean;
   /** It outlasts any outage, as workers and streams do, and its caller does not care what failed attempts have done. */
   isEndless?: boolean;
+  /** It settles a job, so only the time for which its worker has been stopping counts towards the timeout. */
+  stoppingMs?: () => number | undefined;
 }
 
 /** One attempt of a call. */
@@ -34,10 +39,22 @@ export function call<T>(nodes: Nodes, request: Request, patience?: Patience): Pr
   return repeat(nodes, (cancellation) => nodes.attempt<T>(request, cancellation), patience);
 }
 
+/** Repeats a caller's request that may wait at the node. Then it must not take a connection from those who publish. */
+export function poll<T>(nodes: Nodes, send: Send, request: Request, signal?: AbortSignal): Promise<T> {
+  return request.waitMs ? call<T>(nodes, request, { signal, isCallers: true }) : send<T>(request, signal);
+}
+
+/** How long the next `poll` waits. A node that hangs is noticed only when its answer is overdue, so that is brief. */
+export function pollMs(nodes: Nodes, end: number, maxMs: number): number {
+  return Math.ceil(Math.max(Math.min(end - now(), maxMs, nodes.timeoutMs / 4), 0));
+}
+
 /** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */
-export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isEndless }: Patience = {}): Promise<T> {
+export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, patience: Patience = {}): Promise<T> {
+  const { signal, isEndless, stoppingMs } = patience;
   const began = now();
   const deadline = isEndless ? Infinity : began + nodes.timeoutMs;
+  const leftMs = () => Math.max(stoppingMs ? nodes.timeoutMs - (stoppingMs() ?? 0) : deadline - now(), ATTEMPT_MS_MIN);
   const nodeCount = nodes.addresses.length;
   let untrusted: Set<string> | undefined;
   let mayHaveEffect = false;
@@ -45,11 +62,7 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
   for (let attempts = 1; ; attempts++) {
     signal?.throwIfAborted();
     // An attempt at a full channel is not cut short, which would make its outcome unknown.
-    const outcome: Outcome<T> = await within(
-      lackedRoom ? Infinity : Math.max(deadline - now(), ATTEMPT_MS_MIN),
-      attempt,
-      signal,
-    );
+    const outcome: Outcome<T> = await within(lackedRoom ? Infinity : leftMs(), attempt, patience);
     if ("value" in outcome) return outcome.value;
     signal?.throwIfAborted();
     const { status = 0 } = outcome;
@@ -65,25 +78,30 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, { signal, isE
     const isFinal = outcome.isFinal || isWrongAddress || untrusted?.size === nodeCount;
     const isFirstRound = attempts < nodeCount && !wasFull;
     const pauseMs = isFirstRound ? 0 : Math.min(50 * attempts, PAUSE_MS_MAX) * (1 + Math.random());
-    if (isFinal || now() + pauseMs >= deadline) {
+    const goesOn = stoppingMs ? repeatsSettlement(stoppingMs(), nodes.timeoutMs) : now() + pauseMs < deadline;
+    if (isFinal || !goesOn) {
       const error = new AqueductError(problem, outcome.status, outcome.results);
       throw (isFinal || wasFull || isForeign) && !mayHaveEffect ? error : new OutcomeUnknown(error);
     }
     if ((attempts - nodeCount - 1) % ATTEMPTS_PER_WARNING === 0)
       nodes.log.warn({ message: problem.message, hint: "trying again" });
-    if (pauseMs > 0) await pause(pauseMs, signal);
+    if (pauseMs > 0) await pause(Math.min(pauseMs, leftMs()), signal);
   }
 }
 
 /** Makes one attempt, and cancels it after a time or at the abort. */
-export async function within<T>(ms: number, attempt: Attempt<T>, signal?: AbortSignal): Promise<Outcome<T>> {
+export async function within<T>(
+  ms: number,
+  attempt: Attempt<T>,
+  { signal, isCallers }: Pick<Patience, "signal" | "isCallers"> = {},
+): Promise<Outcome<T>> {
   const cancellation = new Cancellation();
   let cancel = () => {};
   const outcome = new Promise<Outcome<T>>((resolve, reject) => {
     attempt(cancellation).then(resolve, reject);
     cancel = () => {
       resolve(TOO_LATE);
-      cancellation.cancel();
+      cancellation.cancel(isCallers && signal?.aborted);
     };
   });
   const endTimer = after(ms, cancel);

@@ -6,12 +6,13 @@ import { repeat, TOO_LATE } from "./calls.js";
 import { DEFAULT_TYPE, encode, FIELDS } from "./cloud-events.js";
 import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent } from "./events.js";
 import type { Handlers, JobHandler } from "./handlers.js";
+import { acceptedIn, handleOf } from "./handles.js";
 import { Log, type JobFields } from "./log.js";
 import { warnOfOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
 import { ClientQueue, type Backend, type Guard, type Queue, type QueueOptions } from "./queue.js";
-import { acceptedIn, result, type ResultOptions } from "./results.js";
+import { result, type ResultOptions } from "./results.js";
 import {
   ensureSchedule,
   removeSchedule,
@@ -169,13 +170,14 @@ export class Client {
   /** Encodes the data before `guard` waits, because the program may go on to change it. */
   async #publish(channel: string, data: unknown, options: EventOptions | undefined, guard: Guard): Promise<Accepted> {
     const path = channelPath(channel);
+    const subject = options?.subject;
     warnOfOptionsAsData(this.#nodes.log, data, options, FIELDS);
     const accepted = await inSendSpan(channel, (span) => {
       const event = encode(data, options, this.#toJson);
       span?.setAttributes(eventAttributes(event.id, options?.type ?? DEFAULT_TYPE));
       return guard(() => this.#publisher.publish(path, event));
     });
-    return acceptedIn(channel, accepted);
+    return acceptedIn(channel, accepted, subject);
   }
 
   /** Publishes up to 1,000 events in their order, in one request. It is no transaction. */
@@ -184,15 +186,17 @@ export class Client {
   }
 
   async #publishBatch(channel: string, events: Iterable<NewEvent>, guard: Guard): Promise<Accepted[]> {
+    const subjects: (string | undefined)[] = [];
     const accepted = await inSendSpan(channel, (span) => {
       const batch = [...events].map((event, index) => {
         if (!("data" in Object(event))) throw new TypeError(`event ${index + 1} of the batch has no field 'data'`);
+        subjects.push(event.subject);
         return encode(event.data, event, this.#toJson);
       });
       span?.setAttributes({ "messaging.batch.message_count": batch.length });
       return guard(() => this.#publisher.publishBatch(channelPath(channel), batch, this.#send));
     });
-    return accepted.map((each) => acceptedIn(channel, each));
+    return accepted.map((each, index) => acceptedIn(channel, each, subjects[index]));
   }
 
   /** Publishes all of up to 1,000 events, for any channels, or none. */
@@ -202,7 +206,7 @@ export class Client {
       span?.setAttributes({ "messaging.batch.message_count": listed.length });
       return transact(this.#send, listed, options, this.#toJson);
     });
-    return accepted.map((each, index) => acceptedIn(listed[index].channel, each));
+    return accepted.map((each, index) => acceptedIn(listed[index].channel, each, listed[index].subject));
   }
 
   /** Cancels a subject's delayed event, and forgets its last one. */
@@ -249,7 +253,7 @@ export class Client {
    * Throws `JobFailed` if the job has failed for good, and an error with the name `TimeoutError` if it has no result in time.
    */
   async result<T = unknown>(results: string, job: Accepted | string, options: ResultOptions = {}): Promise<T> {
-    return await result<T>(this.#nodes, this.#send, channelPath(results), job, options);
+    return await result<T>(this.#nodes, this.#send, channelPath(results), handleOf(job), options);
   }
 
   /** Reads a channel without consuming it. It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed. */
@@ -265,6 +269,6 @@ export class Client {
         this.#slots.run(async () =>
           cancellation.isCancelled ? TOO_LATE : this.#nodes.attempt<T>(request, cancellation),
         ),
-      { signal },
+      { signal, isCallers: true },
     );
 }

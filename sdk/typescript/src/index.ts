@@ -19,6 +19,7 @@ export type {
 export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
 export type { JobFields } from "./log.js";
+export type { JobPhase, JobStatus } from "./queue-jobs.js";
 export type { Queue, QueueHandler, QueueHandlers, QueueOptions, QueueWorkOptions } from "./queue.js";
 export type { ResultOptions } from "./results.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";

@@ -10,7 +10,7 @@ import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
 import { afterRenewal, renewalIntervalMs } from "./rules.js";
-import { onAbort, pause, type Cancellation } from "./signals.js";
+import { onAbort, pause, StopClock, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
 import { every, nextTurn, now } from "./timers.js";
 
@@ -74,6 +74,7 @@ export class Leases {
   readonly #settling = new Set<string>();
   readonly #joiner = new Joiner<void>(new Slots(SETTLEMENTS_MAX), (...request) => this.#send(...request));
   readonly #closed = new AbortController();
+  readonly #stopClock: StopClock;
   #leaseMs = 0;
   #periodMs = Infinity;
   #endRenewals = () => {};
@@ -94,6 +95,7 @@ export class Leases {
     /** Whether a refused renewal interrupts its job. */
     private readonly interrupts: boolean,
   ) {
+    this.#stopClock = new StopClock(stop);
     allLeases.add(this);
   }
 
@@ -119,10 +121,12 @@ export class Leases {
 
   /** Settles an event, and logs a failure. Resolves with whether it is settled. */
   async settle(pulled: Pulled, verdict: Verdict): Promise<boolean> {
-    const key = JSON.stringify(verdict);
+    const key = verdict.action === "ack" ? ACK_KEY : JSON.stringify(verdict);
+    const endedAt = now();
+    const patience = { stoppingMs: () => this.#stopClock.stoppingMs(endedAt) };
     this.expectEnd(pulled);
     try {
-      await this.#repeatUntilStopped((cancellation) => this.#joiner.attempt(key, pulled.token, cancellation));
+      await repeat(this.nodes, (cancellation) => this.#joiner.attempt(key, pulled.token, cancellation), patience);
       return true;
     } catch (error) {
       this.nodes.log.write(`event ${pulled.seq} could not be settled: ${(error as Error).message}`);
@@ -136,7 +140,8 @@ export class Leases {
   async trySnooze(pulled: Pulled, ms: number): Promise<boolean> {
     const request = this.#request({ snooze: [pulled.token], delay_ms: ms }, []);
     this.expectEnd(pulled);
-    const outcome = await within<Settled>(ms, (cancellation) => this.nodes.attempt(request, cancellation), this.stop);
+    const attempt: Attempt<Settled> = (cancellation) => this.nodes.attempt(request, cancellation);
+    const outcome = await within(ms, attempt, { signal: this.stop });
     const hasEnded = "value" in outcome && !outcome.value.results[0].error;
     if (hasEnded) this.end(pulled);
     else this.#settling.delete(pulled.token);
@@ -200,23 +205,6 @@ export class Leases {
     allLeases.delete(this);
     this.#endRenewals();
     this.#closed.abort();
-  }
-
-  /** Outlasts an outage, after which an unsettled job would run again. */
-  async #repeatUntilStopped(attempt: Attempt<void>): Promise<void> {
-    let isFinal = false;
-    const noted: Attempt<void> = async (cancellation) => {
-      const outcome = await attempt(cancellation);
-      isFinal = "problem" in outcome && outcome.isFinal;
-      return outcome;
-    };
-    for (;;) {
-      try {
-        return await repeat(this.nodes, noted);
-      } catch (error) {
-        if (isFinal || this.stop.aborted || !(error instanceof AqueductError)) throw error;
-      }
-    }
   }
 
   #renewUnlessRenewing(): void {

@@ -28,10 +28,12 @@ export interface Stored {
 }
 
 /** An event at one proxy. */
-interface Entry extends Stored {
+export interface Entry extends Stored {
   state: "waiting" | "in_flight" | "acked" | "dead_lettered" | "expired" | "skipped";
   deliveries: number;
   failures: number;
+  /** The deliveries that count: a snooze or a release uses up none. */
+  attempts: number;
   reason: string;
 }
 
@@ -126,7 +128,7 @@ export class MemoryProxy {
   /** Takes an event if it selects its type. */
   offer(stored: Stored): void {
     if (this.types.length > 0 && !this.types.some((pattern) => matchesType(pattern, stored.event.type))) return;
-    const entry: Entry = { ...stored, state: "waiting", deliveries: 0, failures: 0, reason: "" };
+    const entry: Entry = { ...stored, state: "waiting", deliveries: 0, failures: 0, attempts: 0, reason: "" };
     this.#entries.set(entry.seq, entry);
     this.#pending.push(entry);
   }
@@ -184,6 +186,7 @@ export class MemoryProxy {
       .map((entry) => {
         entry.state = "in_flight";
         entry.deliveries++;
+        entry.attempts++;
         const { seq, event, accepted_us, deliveries: delivery } = entry;
         return {
           seq,
@@ -197,10 +200,19 @@ export class MemoryProxy {
       });
   }
 
-  /** Cancels the jobs with these sequences, or the pending ones with this id. */
-  cancel({ seqs, id }: { seqs?: number[]; id?: string }): { seq: number; was: string }[] {
+  /** Of the jobs with this id, the one with this sequence, or else a pending one, or else the latest. */
+  find(id: string | undefined, seq?: number): Entry | undefined {
+    const hasId = ({ event }: Entry) => event.id === id;
+    const all = [...this.#entries.values()].filter(hasId);
+    const pending = this.pending().findLast(hasId);
+    return all.find((entry) => entry.seq === seq) ?? pending ?? all.at(-1);
+  }
+
+  /** Cancels the jobs with these sequences, the one that an id and a sequence name, or all pending ones with an id. */
+  cancel({ seqs, id, seq }: { seqs?: number[]; id?: string; seq?: number }): { seq: number; was: string }[] {
     const pending = this.pending();
-    return (seqs ?? pending.filter(({ event }) => event.id === id).map(({ seq }) => seq)).map((seq) => {
+    const named = seq ? [this.find(id, seq) ?? []].flat() : pending.filter(({ event }) => event.id === id);
+    return (seqs ?? named.map(({ seq }) => seq)).map((seq) => {
       if (!this.channel.events[seq - 1])
         refuse(400, "bad_request", `channel '${this.channel.name}' has no event ${seq}`);
       const entry = pending.find((each) => each.seq === seq);
@@ -225,6 +237,7 @@ export class MemoryProxy {
       this.#entries.get(Number(token)) ?? refuse(400, "bad_request", `'${token}' is no token of proxy '${this.name}'`);
     const limit = this.properties.max_deliveries || Infinity;
     if (action === "nack") entry.failures++;
+    if (action === "snooze" || action === "release") entry.attempts--;
     entry.state = action === "ack" ? "acked" : "waiting";
     entry.reason = reason;
     entry.dueAt = this.channel.clock() + (back_off ? backOffMs(this.properties, entry.failures) : delay_ms);

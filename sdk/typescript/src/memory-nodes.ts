@@ -7,6 +7,7 @@ import { AqueductError } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import { MemoryChannel, MemoryProxy } from "./memory-channel.js";
 import { checkEvent, checkName, lack, readQos, refuse, type Properties, type Sent } from "./memory-rules.js";
+import { statusOf } from "./memory-status.js";
 import { Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Qos } from "./settings.js";
@@ -82,6 +83,7 @@ export class MemoryNodes extends Nodes {
     const query = new URLSearchParams(search);
     const [, , root, name, kind, item, ...actions] = route.split("/").map(decodeURIComponent);
     const wait = () => waitMs && new Promise<void>((resolve) => after(WAIT_MS, resolve));
+    if (root === "whoami") return { name: "root", rights: { role: "operator" } };
     if (root === "transactions") return this.#transact(parse(body));
     switch ([method, kind, item && "*", ...actions].filter(Boolean).join(" ")) {
       case "PUT":
@@ -125,6 +127,15 @@ export class MemoryNodes extends Nodes {
         const deliveries = this.#pull(proxy, max);
         if (deliveries.length === 0) await wait();
         return { deliveries };
+      }
+      case "GET proxies * jobs status": {
+        const id = String(query.get("id"));
+        const job = this.#proxy(name, item).find(id, Number(query.get("seq")));
+        const given = query.get("results");
+        const results = given ? this.channel(given) : this.#channels.get(`${name}.results`);
+        const status = statusOf(id, job, this.channel(name), results);
+        if (!["succeeded", "failed", "cancelled"].includes(status.phase)) await wait();
+        return status;
       }
       case "POST proxies * jobs cancel":
         return { jobs: this.#proxy(name, item).cancel(parse(body)) };

@@ -3,11 +3,13 @@
 import { isJsonType, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import { stringify } from "./json.js";
+import { matches } from "./rights.js";
 import type { Qos } from "./settings.js";
 
 /** A CloudEvent as the client has sent it. */
 export type Sent = Listed["event"] & {
   datacontenttype?: string;
+  aqueductjob?: string;
   aqpriority?: number;
   aqstartms?: string;
   aqtimeoutms?: number | string;
@@ -120,9 +122,7 @@ export function checkEvent(event: Sent): void {
 /** Whether a type fits a pattern. Both may have a domain before `::`. */
 export function matchesType(pattern: string, type: string): boolean {
   if (pattern === "%ALL") return true;
-  const parts = (pattern.includes("::") ? pattern : `*::${pattern}`).split("*");
-  const expression = parts.map((part) => part.replace(/\W/g, "\\$&")).join(".*");
-  return new RegExp(`^${expression}$`, "s").test(type.includes("::") ? type : `::${type}`);
+  return matches(pattern.includes("::") ? pattern : `*::${pattern}`, type.includes("::") ? type : `::${type}`);
 }
 
 /** The delay after so many failed attempts, without the part that a node leaves to chance. */

@@ -4,9 +4,10 @@ import type { Address } from "./addresses.js";
 import { lacksField, type Problem } from "./errors.js";
 import { exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
-import { blamesNode, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
+import { endingOf, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
 import type { Pool } from "./pool.js";
+import { leavesNode } from "./rules.js";
 import type { Cancellation } from "./signals.js";
 import { now } from "./timers.js";
 
@@ -22,6 +23,8 @@ export interface Request extends Message {
   isImpatient?: boolean;
   /** Keeps the request at the node of an exclusive proxy's worker. */
   pin?: Pin;
+  /** The node that gets it in place of the current one, unless it is pinned. */
+  to?: Address;
   /** The fields of the body that a node of release 0.2.0 does not take. */
   newerFields?: string[];
   /** What the request needs, if an older node lacks its route. */
@@ -66,6 +69,11 @@ export class Nodes {
     return this.#current;
   }
 
+  /** The node whose turn follows. */
+  after(address: Address): Address {
+    return this.addresses[(this.addresses.indexOf(address) + 1) % this.addresses.length];
+  }
+
   /** How long a node may be silent now. */
   limitMs(silenceMs?: number): number {
     return Math.max(this.#usualLimitMs(silenceMs), this.#floorMs, this.#raisedMs);
@@ -81,7 +89,7 @@ export class Nodes {
   leave(address: Address): void {
     if (address !== this.#current) return;
     address.pool.closeIdle();
-    this.#current = this.#after(address);
+    this.#current = this.after(address);
   }
 
   /** Leaves a node that was silent for `limitMs`, and allows more time, in case it is the cluster or the link that is slow. */
@@ -99,7 +107,7 @@ export class Nodes {
     const { pin } = request;
     for (;;) {
       const target = pin?.target();
-      const address = target?.address ?? this.#current;
+      const address = target?.address ?? request.to ?? this.#current;
       const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
       const outcome = await this.#negotiate<T>(address, target?.pool ?? address.pool, pinned ?? request, cancellation);
       if ("value" in outcome) {
@@ -109,9 +117,9 @@ export class Nodes {
       } else if (cancellation.isCancelled) {
         return outcome;
       } else if (target && outcome.problem.code === "wrong_instance") {
-        pin?.noteMiss(target, this.#after(address));
+        pin?.noteMiss(target, this.after(address));
         continue;
-      } else if (blamesNode(outcome)) {
+      } else if (leavesNode(endingOf(outcome))) {
         this.leave(address);
         if (target) pin?.noteFailure(target);
       }
@@ -148,8 +156,12 @@ export class Nodes {
     const answer = await answering;
     if ("code" in answer) {
       if (answer.code === "SILENT") this.noteSilence(address, limitMs);
-      // Under a floor above the timeout, every call would end before it has left a node that hangs.
-      if (answer.code === "CANCELLED" && now() - began > waitMs + this.#usualLimitMs(silenceMs)) this.leave(address);
+      if (answer.code === "CANCELLED") {
+        // Under a floor above the timeout, every call would end before it has left a node that hangs.
+        const isOverdue = now() - began > waitMs + this.#usualLimitMs(silenceMs);
+        const cause = cancellation.isByCaller ? "caller_deadline" : "unwanted";
+        if (leavesNode(isOverdue ? "unavailable" : cause)) this.leave(address);
+      }
       const failure = ofBroken(address.name, answer);
       return { ...failure, problem: this.slowLookup(address) ?? failure.problem };
     }
@@ -168,9 +180,5 @@ export class Nodes {
 
   #usualLimitMs(silenceMs = SILENCE_MS): number {
     return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 4), SILENCE_MS_MIN);
-  }
-
-  #after(address: Address): Address {
-    return this.addresses[(this.addresses.indexOf(address) + 1) % this.addresses.length];
   }
 }

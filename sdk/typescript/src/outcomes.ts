@@ -3,6 +3,7 @@
 import type { Problem } from "./errors.js";
 import type { Answer, Broken } from "./exchange.js";
 import { parse } from "./json.js";
+import type { RequestEnding } from "./rules.js";
 
 /** An attempt that has not succeeded. */
 export interface Failure {
@@ -66,9 +67,10 @@ export function lacksRoom(failure: Failure): boolean {
   return isFull(failure) || failure.problem.code === "partly_accepted";
 }
 
-/** Whether another node may do better. */
-export function blamesNode(failure: Failure): boolean {
-  return !failure.isFinal && !lacksRoom(failure);
+/** How an attempt has ended that was not cancelled. */
+export function endingOf(failure: Failure): RequestEnding {
+  if (lacksRoom(failure)) return "full";
+  return failure.isFinal ? "refused" : "unavailable";
 }
 
 function parseIfJson(text: string): Record<string, unknown> | undefined {

@@ -1,13 +1,15 @@
 // A job queue: a channel with one proxy, and defaults that suit jobs. It only forwards calls.
 
-import { channelPath, proxyPath } from "./addresses.js";
+import { proxyPath } from "./addresses.js";
 import { distinctText, given } from "./arguments.js";
 import { call } from "./calls.js";
 import { AqueductError, OutcomeUnknown, Snooze } from "./errors.js";
 import type { Accepted, EventOptions, Job, NewEvent, QueueJob } from "./events.js";
+import { handleOf, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
+import { QueueJobs, type JobStatus } from "./queue-jobs.js";
 import { QueueSetup } from "./queue-setup.js";
-import { checkOwn, identify, progress, result, type ResultOptions } from "./results.js";
+import type { ResultOptions } from "./results.js";
 import { QUEUE, unknownTypeSnoozeMs } from "./rules.js";
 import { backlogOf, reportRequest, type Backlog, type Qos } from "./settings.js";
 import { WORK_OPTIONS, type WorkOptions, type WorkSource } from "./work-options.js";
@@ -49,6 +51,8 @@ export interface Queue<Data = unknown, Result = unknown> {
   enqueueBatch(jobs: Iterable<EventOptions & { data: Data }>): Promise<Accepted[]>;
   /** Runs jobs until it is stopped. With handlers by type, a job of another type is snoozed for ten minutes before it fails. */
   work(handler: QueueHandler<Data, Result> | QueueHandlers<Data, Result>, options?: QueueWorkOptions): Promise<void>;
+  /** Where the job stands, with its progress and its result. All nodes must be of release 0.6.0 or later. */
+  status(job: Accepted | string): Promise<JobStatus<Result>>;
   /**
    * What the job's handler has returned. Throws `JobFailed` if the job has failed for good or is cancelled, an
    * `AqueductError` with the code `not_found` if it is done and has no stored result, and a `TimeoutError` after `waitMs`.
@@ -74,30 +78,25 @@ export interface Backend {
   work(source: WorkSource, options: WorkOptions, hooks: QueueHooks): Promise<void>;
 }
 
-interface Cancelled {
-  jobs: { was: "waiting" | "running" | "ended" }[];
-  /** Where the search for an id goes on. */
-  next?: number;
-}
-
 /** The queue of a client. `Queue` has the descriptions of its calls. */
 export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   readonly name: string;
   readonly #backend: Backend;
   readonly #setup: QueueSetup;
-  readonly #proxyPath: string;
+  readonly #jobs: QueueJobs;
   #ensured?: Promise<void>;
+  #isEnsured = false;
 
   constructor(backend: Backend, name: string, options?: QueueOptions) {
     this.name = distinctText("the queue's name", name);
     if (this.name === "") throw new TypeError("the queue's name must not be empty");
     this.#backend = backend;
     this.#setup = new QueueSetup(this.name, options, backend.nodes.log);
-    this.#proxyPath = proxyPath(this.name, QUEUE.proxy);
+    this.#jobs = new QueueJobs(backend.nodes, backend.send, this.name);
   }
 
   ensure(): Promise<void> {
-    this.#ensured = this.#setup.ensure(this.#backend.send).catch((error: unknown) => {
+    this.#ensured = this.#ensureUntil().catch((error: unknown) => {
       this.#ensured = undefined;
       throw error;
     });
@@ -124,49 +123,44 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     );
   }
 
+  async status(job: Accepted | string): Promise<JobStatus<Result>> {
+    const handle = this.#handleOf(job);
+    return await this.#guard(() => this.#jobs.status<Result>(handle));
+  }
+
   async result(job: Accepted | string, options?: Pick<ResultOptions, "waitMs" | "signal">): Promise<Result> {
-    const { nodes, send } = this.#backend;
-    const path = this.#resultsPath();
-    checkOwn(job, this.name);
-    const all = { ...given(options, ["waitMs", "signal"]), channel: this.name, proxy: QUEUE.proxy };
-    return await this.#guard(() => result<Result>(nodes, send, path, job, all, true));
+    const results = this.#results();
+    const handle = this.#handleOf(job);
+    const { waitMs = 0, signal } = given(options, ["waitMs", "signal"]);
+    return await this.#guard(() => this.#jobs.result<Result>(handle, results, waitMs, signal), signal);
   }
 
   async progress<T = unknown>(job: Accepted | string): Promise<T | undefined> {
-    const { nodes, send } = this.#backend;
-    const path = this.#resultsPath();
-    checkOwn(job, this.name);
-    return await this.#guard(() => progress<T>(nodes, send, path, job, this.name));
+    const results = this.#results();
+    const handle = this.#handleOf(job);
+    return await this.#guard(() => this.#jobs.progress<T>(handle, results));
   }
 
   async cancel(job: Accepted | string): Promise<"waiting" | "running" | "ended"> {
-    checkOwn(job, this.name);
-    const { id, seq } = identify(job);
-    const request = {
-      method: "POST",
-      path: `${this.#proxyPath}/jobs/cancel`,
-      expects: "jobs",
-      feature: "cancellations of jobs",
-      release: "0.5.0",
-    };
-    let from: number | undefined;
-    do {
-      const body = JSON.stringify(seq ? { seqs: [seq] } : { id, from });
-      const { jobs, next } = await this.#guard(() => this.#backend.send<Cancelled>({ ...request, body }));
-      if (jobs.length > 0) return (jobs.find(({ was }) => was !== "ended") ?? jobs[0]).was;
-      from = next;
-    } while (from);
-    return "ended";
+    const handle = this.#handleOf(job);
+    return await this.#guard(() => this.#jobs.cancel(handle));
   }
 
   async backlog(): Promise<Backlog> {
-    return backlogOf(await this.#guard(() => this.#backend.send(reportRequest(this.#proxyPath))));
+    return backlogOf(await this.#guard(() => this.#backend.send(reportRequest(proxyPath(this.name, QUEUE.proxy)))));
+  }
+
+  async #ensureUntil(signal?: AbortSignal): Promise<void> {
+    await this.#setup.ensure((request) => this.#backend.send(request, signal));
+    this.#isEnsured = true;
   }
 
   /** Creates the queue at its first use, and once more if it has been removed. */
-  readonly #guard: Guard = async (request) => {
-    const ensured = this.#ensured ?? this.ensure();
-    await ensured;
+  readonly #guard = async <T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> => {
+    // A call with a signal shares no attempt, because the signal must end this call and no other.
+    if (!signal) await (this.#ensured ?? this.ensure());
+    else if (!this.#isEnsured) await this.#ensureUntil(signal);
+    const ensured = this.#ensured;
     try {
       return await request();
     } catch (error) {
@@ -196,8 +190,16 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     throw new Snooze(ms);
   }
 
-  #resultsPath(): string {
-    if (this.#setup.results) return channelPath(this.#setup.results);
+  /** Refuses the job of another queue, whose sequence means nothing here. */
+  #handleOf(job: Accepted | string): Handle {
+    const handle = handleOf(job);
+    if (handle.channel !== undefined && handle.channel !== this.name)
+      throw new TypeError(`this job is of '${handle.channel}', and not of the queue '${this.name}'`);
+    return handle;
+  }
+
+  #results(): string {
+    if (this.#setup.results) return this.#setup.results;
     throw new TypeError(
       `queue '${this.name}' keeps no results or progress; give it keepResults, such as "1d", here and in its workers`,
     );

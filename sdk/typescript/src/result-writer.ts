@@ -13,6 +13,7 @@ import { isBadEvent, type Failure } from "./outcomes.js";
 import { Progress } from "./progress.js";
 import type { Publisher } from "./publisher.js";
 import { explainRequest, failureOf, progressSubject, type Explained } from "./results.js";
+import { checkPublish } from "./rights.js";
 import { FAILURE, PROGRESS, RESULT } from "./rules.js";
 import { propertiesOf, reportRequest } from "./settings.js";
 import { pause } from "./signals.js";
@@ -44,9 +45,10 @@ export class ResultWriter {
     private readonly toJson?: ToJson,
   ) {}
 
-  /** Refuses a channel that would not keep them. */
+  /** Refuses a user who may not store them, and a channel that would not keep them. */
   async check(stop: AbortSignal): Promise<void> {
     try {
+      await checkPublish(this.nodes, this.channel, stop);
       const request = reportRequest(`${channelPath(this.channel)}/qos`);
       if (propertiesOf(await call(this.nodes, request, { signal: stop, isEndless: true })).keep_last) return;
     } catch (error) {

@@ -1,10 +1,11 @@
 // Reads the results and the progress of jobs. Each is the last event of a subject, in a channel with `keep_last`.
 
 import { channelPath } from "./addresses.js";
-import { checkType, distinctText, given } from "./arguments.js";
+import { checkType, given } from "./arguments.js";
 import type { Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
-import type { Accepted, Event } from "./events.js";
+import type { Event } from "./events.js";
+import type { Handle } from "./handles.js";
 import type { Nodes, Request, Send } from "./nodes.js";
 import { countsAsResult, FAILURE, isOfEarlierJob, PROGRESS } from "./rules.js";
 import { last } from "./subjects.js";
@@ -40,14 +41,6 @@ const EXPLAIN_MS = 1_000;
 /** The caller of a queue asks sooner for the first time, because the job may have ended long ago. */
 const FIRST_EXPLAIN_MS = 100;
 
-const channels = new WeakMap<Accepted, string>();
-
-/** Remembers the channel of an event, for `result`. */
-export function acceptedIn(channel: string, accepted: Accepted): Accepted {
-  channels.set(accepted, channel);
-  return accepted;
-}
-
 /** Asks what has become of an event. */
 export function explainRequest(channel: string, event: { seq: string } | { id: string }, proxy?: string): Request {
   return {
@@ -74,17 +67,23 @@ export function progressSubject(id: string): string {
   return `${id}.progress`;
 }
 
-/** The id of a job, and its sequence if the caller has given the answer of `publish`. */
-export function identify(job: Accepted | string): { id: string; seq?: number; accepted?: Accepted } {
-  const accepted = typeof job === "object" && job !== null && "id" in job ? job : undefined;
-  return { id: distinctText("the job's id", accepted?.id ?? job), seq: accepted?.seq ?? undefined, accepted };
+/** The error for a job that has succeeded without a result. */
+export function noResult(id: string): AqueductError {
+  const hint =
+    "the result is older than keepResults, the channel of results was full, or the job's worker keeps no results";
+  return new AqueductError({ code: "not_found", message: `the job '${id}' is done, but has no stored result`, hint });
 }
 
-/** Refuses the job of another queue, whose sequence would name a wrong job here. */
-export function checkOwn(job: Accepted | string, queue: string): void {
-  const channel = typeof job === "object" ? channels.get(job) : undefined;
-  if (channel !== undefined && channel !== queue)
-    throw new TypeError(`this job is of '${channel}', and not of the queue '${queue}'`);
+/** The error for a wait that has ended before its job. `detail` continues the sentence. */
+export function timedOut(id: string, waitMs: number, detail: string): DOMException {
+  return new DOMException(`the job '${id}' has no result after ${waitMs} ms${detail}`, "TimeoutError");
+}
+
+/** Checks the option `waitMs`, and returns when that wait ends. */
+export function endOfWait(waitMs: number): number {
+  checkType("waitMs", waitMs, "number");
+  if (Number.isNaN(waitMs)) throw new RangeError("waitMs must not be NaN");
+  return now() + waitMs;
 }
 
 /** The answer or the refusal: the caller may lack the right to read the job, and the channel may retain it no more. */
@@ -98,9 +97,9 @@ async function ask<A>(send: Send, request: Request, signal?: AbortSignal): Promi
 }
 
 /** The id under which a job runs. Under `keep_first`, a duplicate stands for an earlier job with another id. */
-async function runningId(send: Send, job: Accepted | string, channel?: string, signal?: AbortSignal): Promise<string> {
-  const { id, seq, accepted } = identify(job);
-  if (!accepted?.duplicate || !channel || !seq) return id;
+export async function runningId(send: Send, job: Handle, channel?: string, signal?: AbortSignal): Promise<string> {
+  const { id, seq, isDuplicate } = job;
+  if (!isDuplicate || !channel) return id;
   const answer = await ask<Listed>(
     send,
     { method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" },
@@ -114,36 +113,30 @@ export async function progress<T>(
   nodes: Nodes,
   send: Send,
   path: string,
-  job: Accepted | string,
+  job: Handle,
   channel: string,
 ): Promise<T | undefined> {
   const event = await last<T>(nodes, send, path, progressSubject(await runningId(send, job, channel)));
-  const isOwn =
-    event?.type === PROGRESS && !isOfEarlierJob(event.attributes.aqueductjob, { channel, seq: identify(job).seq });
+  const isOwn = event?.type === PROGRESS && !isOfEarlierJob(event.attributes.aqueductjob, { channel, seq: job.seq });
   return isOwn ? event.data : undefined;
 }
 
 /**
  * The result of a job in the channel at `path`, as soon as it has one.
- * In a queue no other worker can store one, so the wait ends once the job is acknowledged.
+ * A queue gives the end of the wait that it has begun. No other worker can store its result, so an acknowledgement ends it too.
  */
 export async function result<T>(
   nodes: Nodes,
   send: Send,
   path: string,
-  job: Accepted | string,
+  job: Handle,
   options?: ResultOptions,
-  isOfQueue = false,
+  queueEnd?: number,
 ): Promise<T> {
-  const { accepted, seq } = identify(job);
-  const {
-    waitMs = 0,
-    channel = accepted && channels.get(accepted),
-    proxy,
-    signal,
-  } = given(options, ["waitMs", "channel", "proxy", "signal"]);
-  checkType("waitMs", waitMs, "number");
-  const end = now() + waitMs;
+  const { seq } = job;
+  const { waitMs = 0, channel = job.channel, proxy, signal } = given(options, ["waitMs", "channel", "proxy", "signal"]);
+  const isOfQueue = queueEnd !== undefined;
+  const end = queueEnd ?? endOfWait(waitMs);
   const id = await runningId(send, job, channel, signal);
   let explainedSeq = seq;
   let refusal: AqueductError | undefined;
@@ -177,17 +170,9 @@ export async function result<T>(
     if (event?.type === FAILURE) throw new JobFailed(id, String(Object(event.data).reason));
     if (event) return event.data as T;
     if (reason !== undefined) throw new JobFailed(id, reason);
-    if (isDone) {
-      const hint =
-        "the result is older than keepResults, the channel of results was full, or the job's worker keeps no results";
-      throw new AqueductError({
-        code: "not_found",
-        message: `the job '${id}' is done, but has no stored result`,
-        hint,
-      });
-    }
+    if (isDone) throw noResult(id);
     explainMs = EXPLAIN_MS;
   } while (now() < end);
   const unknown = refusal ? `, and whether it has failed is unknown: ${refusal.message}` : "";
-  throw new DOMException(`the job '${id}' has no result after ${waitMs} ms${unknown}`, "TimeoutError");
+  throw timedOut(id, waitMs, unknown);
 }

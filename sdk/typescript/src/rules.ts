@@ -16,6 +16,8 @@ export const GIVE_BACK_MS = 5_000;
 const INTERRUPT_RENEWAL_MS = 3_000;
 /** How long a worker that stops waits for an interrupted handler. */
 export const INTERRUPTION_GRACE_MS = 3_000;
+/** How long a worker that stops asks for the events of a pull that has had no answer. */
+export const LAST_PULL_MS = 5_000;
 const UNKNOWN_TYPE_SNOOZE_MS = 10_000;
 const UNKNOWN_TYPE_SNOOZES = 60;
 
@@ -96,6 +98,19 @@ export function verdictFor(
   if (!interruption) return VERDICTS[ending];
   if (interruption === "timeout") return "back_off";
   return interruption === "stop" ? "release" : undefined;
+}
+
+/** Whether an unanswered settlement is repeated. Giving it up would run a finished job again. */
+export function repeatsSettlement(stoppingMs: number | undefined, timeoutMs: number): boolean {
+  return stoppingMs === undefined || stoppingMs < timeoutMs;
+}
+
+/** How a request has ended without a success. */
+export type RequestEnding = "refused" | "full" | "unavailable" | "caller_deadline" | "unwanted";
+
+/** Whether the next request goes to another node. A caller's deadline may always come before a silence is noticed. */
+export function leavesNode(ending: RequestEnding): boolean {
+  return ending === "unavailable" || ending === "caller_deadline";
 }
 
 /** For how long a queue snoozes a job that it has no handler for. Without a time, the attempt fails. */

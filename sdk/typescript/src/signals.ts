@@ -1,15 +1,18 @@
 // The ways in which calls and workers are told to stop.
 
-import { after } from "./timers.js";
+import { after, now } from "./timers.js";
 
 /** Tells one attempt that nobody awaits it any more. An `AbortSignal` for each event would cost too much. */
 export class Cancellation {
   isCancelled = false;
+  /** Whether the program's own signal has cancelled it. */
+  isByCaller = false;
   /** Set by whatever the attempt is waiting for. */
   onCancel?: () => void;
 
-  cancel(): void {
+  cancel(isByCaller = false): void {
     this.isCancelled = true;
+    this.isByCaller = isByCaller;
     this.onCancel?.();
   }
 }
@@ -29,6 +32,20 @@ export function onAbort(signal: AbortSignal | undefined, action: () => void): ()
   actions.add(action);
   if (signal.aborted) action();
   return () => actions.delete(action);
+}
+
+/** Measures a worker's stop. */
+export class StopClock {
+  #stoppedAt?: number;
+
+  constructor(stop: AbortSignal) {
+    onAbort(stop, () => (this.#stoppedAt = now()));
+  }
+
+  /** For how long the worker has been stopping since a job ended. So one that ends late still gets its attempts. */
+  stoppingMs(endedAt: number): number | undefined {
+    return this.#stoppedAt === undefined ? undefined : now() - Math.max(this.#stoppedAt, endedAt);
+  }
 }
 
 /** Resolves after a time, or at the abort. */

@@ -1,12 +1,15 @@
 // A worker's requests to one of its proxies.
 
 import { randomUUID } from "node:crypto";
-import { proxyPath } from "./addresses.js";
+import { proxyPath, type Address } from "./addresses.js";
 import { repeat, TOO_LATE, within, type Attempt } from "./calls.js";
+import type { Pulled } from "./cloud-events.js";
+import { AqueductError } from "./errors.js";
 import type { JobHandler } from "./handlers.js";
 import { LEASE_MS_MAX, Leases, type Lease, type PullAnswer } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
 import { Pin } from "./pin.js";
+import { LAST_PULL_MS } from "./rules.js";
 import { backlogOf, propertiesOf, reportRequest, type ProxyReport } from "./settings.js";
 import { onAbort, type Cancellation } from "./signals.js";
 import { after, now } from "./timers.js";
@@ -21,6 +24,8 @@ export interface Task extends Lease {
 }
 
 const PULL_SILENCE_MS = 3_000;
+/** It leaves time to ask several nodes for the events of the last pull. */
+const LAST_PULL_SILENCE_MS = 1_500;
 const LEAVE_MS = 2_000;
 /** A pull that is younger than this may be bringing events, so a stop waits for it. */
 const PULL_GRACE_MS = 250;
@@ -36,7 +41,7 @@ export class Source {
   leases!: Leases;
   hasDelays = false;
   maxDeliveries = Infinity;
-  /** Until then, a pull that the stop has cancelled may take events: the leader learns of a closed connection late or never. */
+  /** Until then, a pull that was cancelled and not repeated may take events: the leader learns of a closed connection late or never. */
   pullOpenUntil = -Infinity;
   readonly #pin: Pin;
   /** Ends the calls after the stop. They share it, because a signal is costly to make. */
@@ -77,7 +82,7 @@ export class Source {
   /** If it fails, the settings stay until the next time. The pulls report what is wrong. */
   async #readAgain(): Promise<void> {
     this.#readAt = now();
-    const outcome = await within(SETTINGS_MS, this.#report, this.stop);
+    const outcome = await within(SETTINGS_MS, this.#report, { signal: this.stop });
     if ("value" in outcome && !this.stop.aborted) this.#adopt(outcome.value);
   }
 
@@ -87,17 +92,58 @@ export class Source {
       this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
     const id = randomUUID();
     let attempts = 0;
+    /** The attempts that may have taken events. */
+    let open = 0;
+    let asked = this.nodes.current;
     const answer = await this.#call(async (cancellation) => {
-      const attempt = (settle?: object) =>
-        this.nodes.attempt<PullAnswer>(this.#pullRequest(id, max, settle ? 0 : waitMs, settle), cancellation);
+      const attempt = async (settle?: object) => {
+        const request = this.#pullRequest(id, max, settle ? 0 : waitMs, settle);
+        open++;
+        asked = this.nodes.current;
+        const outcome = await this.nodes.attempt<PullAnswer>(request, cancellation);
+        if ("problem" in outcome && !outcome.mayHaveEffect && outcome.status !== 503) open--;
+        return outcome;
+      };
       const joined = attempts++ === 0 ? await this.leases.settleWith(attempt) : undefined;
       return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
     });
-    if (!answer) this.pullOpenUntil = now() + waitMs + PULL_TRANSIT_MS;
+    if (!answer && open > 0) await this.#giveBackLast(id, max, waitMs, asked);
     const since = now();
     const tasks = (answer?.deliveries ?? []).map((pulled) => ({ source: this, pulled, since }));
     tasks.forEach((task) => this.leases.hold(task));
     return tasks;
+  }
+
+  /** Gives back the events of the pull that the stop has cancelled. If its node hangs, they would lose an attempt. */
+  async #giveBackLast(id: string, max: number, waitMs: number, asked: Address): Promise<void> {
+    this.pullOpenUntil = now() + waitMs + PULL_TRANSIT_MS;
+    // Only its own node can serve the worker of an exclusive proxy.
+    const deliveries = this.#pin.target() ? undefined : await this.#repeatLast(id, max, asked);
+    if (!deliveries) return;
+    // The repeat has ended the pull.
+    this.pullOpenUntil = -Infinity;
+    if (deliveries.length > 0) this.nodes.leave(asked);
+    await Promise.all(deliveries.map((pulled) => this.leases.settle(pulled, { action: "release" })));
+  }
+
+  /** Asks one node after another. The client keeps to its own node, which may well be healthy. */
+  async #repeatLast(id: string, max: number, asked: Address): Promise<Pulled[] | undefined> {
+    // Without its id it would be a new pull, so a node that lacks the field refuses it.
+    const request = { ...this.#pullRequest(id, max, 0), newerFields: [], silenceMs: LAST_PULL_SILENCE_MS };
+    let to = asked;
+    const attempt: Attempt<PullAnswer> = (cancellation) => {
+      to = this.nodes.after(to);
+      return this.nodes.attempt({ ...request, to, isImpatient: true }, cancellation);
+    };
+    const late = new AbortController();
+    const endTimer = after(LAST_PULL_MS, () => late.abort());
+    try {
+      return (await repeat(this.nodes, attempt, { signal: late.signal })).deliveries;
+    } catch (error) {
+      if (!late.signal.aborted && !(error instanceof AqueductError)) throw error;
+    } finally {
+      endTimer();
+    }
   }
 
   #pullRequest(id: string, max: number, waitMs: number, settle?: object): Request {
@@ -145,7 +191,7 @@ export class Source {
     return proxy !== undefined && Object.values(backlogOf(proxy)).every((count) => count === 0);
   }
 
-  /** Repeats a request while the cluster is away, until the stop. A node releases a cancelled pull's events. */
+  /** Repeats a request while the cluster is away, until the stop. */
   async #call<A>(attempt: Attempt<A>): Promise<A | undefined> {
     if (this.stop.aborted) return undefined;
     const cancel = this.#cancel;

@@ -88,7 +88,7 @@ async function* readUntil<T>(
   { path, eventsPath, until, takesStartGap }: Target,
   signal: AbortSignal,
 ): AsyncGenerator<Event<T> | Gap> {
-  const patience = { signal, isEndless: true };
+  const patience = { signal, isCallers: true, isEndless: true };
   const currentId = async () =>
     (await call<{ id: number }>(nodes, { method: "GET", path, expects: "answered_by" }, patience)).id;
   let channelId: number | undefined;

@@ -1,7 +1,7 @@
 // Reading, listing and cancelling the last event of a subject.
 
 import { checkType, given, typeList } from "./arguments.js";
-import { call } from "./calls.js";
+import { poll, pollMs } from "./calls.js";
 import { EVENTS_MAX, readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import type { Event } from "./events.js";
@@ -48,7 +48,6 @@ interface Page {
   filter_errors?: object;
 }
 
-/** A node that hangs is noticed only when its answer is overdue, so each request waits briefly. */
 const WAIT_MS_MAX = 2_000;
 const feature = "subjects";
 
@@ -94,7 +93,7 @@ export async function last<T>(
   if (Number.isNaN(totalMs)) throw new RangeError("waitMs must not be NaN");
   const end = now() + totalMs;
   do {
-    const waitMs = Math.ceil(Math.max(Math.min(end - now(), WAIT_MS_MAX, nodes.timeoutMs / 4), 0));
+    const waitMs = pollMs(nodes, end, WAIT_MS_MAX);
     const request = {
       method: "GET",
       path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,
@@ -103,10 +102,7 @@ export async function last<T>(
       feature,
     };
     try {
-      // Callers that wait must not take the connections of those that publish their results.
-      return readEvent<T>(
-        await (waitMs > 0 ? call<Listed>(nodes, request, { signal }) : send<Listed>(request, signal)),
-      );
+      return readEvent<T>(await poll<Listed>(nodes, send, request, signal));
     } catch (error) {
       if (!(error instanceof AqueductError && error.code === "not_found")) throw error;
     }

@@ -2,7 +2,7 @@
 
 import { createHash, randomUUID } from "node:crypto";
 import { distinctText, given } from "./arguments.js";
-import { repeat } from "./calls.js";
+import { repeat, type Attempt } from "./calls.js";
 import { encodeFor, EVENTS_MAX } from "./cloud-events.js";
 import type { Accepted, AddressedEvent } from "./events.js";
 import { BYTES_MAX } from "./joiner.js";
@@ -10,7 +10,7 @@ import type { ToJson } from "./json.js";
 import type { Nodes, Request, Send } from "./nodes.js";
 import { isBadEvent, isFull, type Failure } from "./outcomes.js";
 import { acceptedOf } from "./publisher.js";
-import { pause } from "./signals.js";
+import { pause, StopClock } from "./signals.js";
 import { Slots } from "./slots.js";
 import { nextTurn, now } from "./timers.js";
 
@@ -41,6 +41,7 @@ interface Step {
   events: string[];
   /** Whether the last event is the job's result. */
   hasResult: boolean;
+  endedAt: number;
 }
 
 /** The refusal of a step. */
@@ -122,18 +123,21 @@ export class Steps {
   readonly #queue: Queued[] = [];
   /** Steps that wait for room take turns here, where they delay no others. */
   readonly #resends = new Slots(1);
+  readonly #stopClock: StopClock;
   #isSending = false;
 
   constructor(
     private readonly nodes: Nodes,
     private readonly stop: AbortSignal,
-  ) {}
+  ) {
+    this.#stopClock = new StopClock(stop);
+  }
 
   /** Resolves with the refusal, or without if the worker has nothing more to do for the job. Only follow-ups wait for room. */
   async commit(seq: number, ack: Ack, followUps: string[], result?: string): Promise<Refusal | undefined> {
     const events = result ? [...followUps, result] : followUps;
-    const step = { id: randomUUID(), seq, ack, events, hasResult: result !== undefined };
-    const deadline = now() + this.nodes.timeoutMs;
+    const step = { id: randomUUID(), seq, ack, events, hasResult: result !== undefined, endedAt: now() };
+    const deadline = step.endedAt + this.nodes.timeoutMs;
     const mayWait = () => !this.stop.aborted || now() < deadline;
     let refusal = await new Promise<Refusal | undefined>((finish) => {
       this.#queue.push({ ...step, finish });
@@ -186,7 +190,7 @@ export class Steps {
     await this.#send(steps.slice(middle));
   }
 
-  /** Repeats one transaction until the cluster answers, and returns its refusal. */
+  /** Repeats one transaction until the cluster answers or a stop has lasted too long, and returns its refusal. */
   async #call(steps: Step[]): Promise<Refusal | undefined> {
     const id = steps.length === 1 ? steps[0].id : randomUUID();
     const request = transaction(
@@ -194,16 +198,18 @@ export class Steps {
       steps.map((step) => step.ack),
       steps.flatMap((step) => step.events),
     );
+    const attempt: Attempt<Refusal | undefined> = async (cancellation) => {
+      const outcome = await this.nodes.attempt<Committed>({ ...request, isShared: true }, cancellation);
+      if (!("value" in outcome))
+        return outcome.isFinal || isFull(outcome)
+          ? { value: { ...outcome, isOfResult: isOfResult(steps, outcome) } }
+          : outcome;
+      this.#logDuplicates(steps, outcome.value);
+      return { value: undefined };
+    };
+    const { endedAt } = steps[steps.length - 1];
     try {
-      return await repeat<Refusal | undefined>(this.nodes, async (cancellation) => {
-        const outcome = await this.nodes.attempt<Committed>({ ...request, isShared: true }, cancellation);
-        if (!("value" in outcome))
-          return outcome.isFinal || isFull(outcome)
-            ? { value: { ...outcome, isOfResult: isOfResult(steps, outcome) } }
-            : outcome;
-        this.#logDuplicates(steps, outcome.value);
-        return { value: undefined };
-      });
+      return await repeat(this.nodes, attempt, { stoppingMs: () => this.#stopClock.stoppingMs(endedAt) });
     } catch (error) {
       steps.forEach(({ seq }) =>
         this.nodes.log.write(`event ${seq} could not be settled: ${(error as Error).message}`),

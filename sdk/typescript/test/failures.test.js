@@ -54,6 +54,7 @@ for (const isStopped of [false, true]) {
         return reply(response, 200, { results: Object.values(JSON.parse(body))[0].map((token) => ({ token })) });
       if (!url.endsWith("/pull"))
         return reply(response, 200, { answered_by: 1, properties: [{ property: "ack_wait", effective: 400 }] });
+      if (JSON.parse(body).wait_ms === 0) return reply(response, 200, { deliveries: [] });
       const token = waiting.shift();
       if (token)
         reply(response, 200, {

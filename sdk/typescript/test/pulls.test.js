@@ -37,10 +37,11 @@ async function start(context, tokens, handler, { onJoined, concurrency } = {}) {
       return reply(response, 200, { properties: [{ property: "ack_wait", effective: node.ackWait }] });
     const resultsOf = (settlement) => Object.values(settlement)[0].map((token) => ({ token }));
     if (url.endsWith("/settle")) return reply(response, 200, { results: resultsOf(JSON.parse(body)) });
-    const { max, settle } = JSON.parse(body);
+    const { max, settle, wait_ms } = JSON.parse(body);
     if (settle && onJoined) return onJoined(response);
     const deliveries = tokens.splice(0, max).map((token) => ({ token, event: { data: token }, body_base64: "" }));
-    if (settle || deliveries.length > 0) reply(response, 200, { deliveries, results: settle && resultsOf(settle) });
+    if (wait_ms === 0 || deliveries.length > 0)
+      reply(response, 200, { deliveries, results: settle && resultsOf(settle) });
   });
   const stop = new AbortController();
   const logged = [];
@@ -110,6 +111,16 @@ for (const [fault, onJoined, expected = [{ ack: ["a"] }]] of [
 test("a stop settles the job whose pull hangs", async (context) => {
   const node = await start(context, ["a"], () => {}, { onJoined: () => {} });
   assert.deepEqual((await node.stopAfter(2)).settlements, [{ ack: ["a"] }]);
+});
+
+test("a stop repeats a waiting pull once, under its id and without a wait", async (context) => {
+  const node = await start(context, [], () => {});
+  await node.stopAfter(1);
+  const [{ id }, ...repeats] = bodies(node, "/pull");
+  assert.deepEqual(
+    repeats.map((pull) => [pull.id, pull.wait_ms]),
+    [[id, 0]],
+  );
 });
 
 test("an older node gets settlements and pulls apart", async (context) => {

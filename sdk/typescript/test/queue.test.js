@@ -5,10 +5,10 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { Client, GiveUp, makeDelivery } from "aqueduct-client";
+import { Client, GiveUp, makeDelivery, Snooze } from "aqueduct-client";
 import { MemoryClient } from "aqueduct-client/testing";
 import { access, api, events, gate, nightly, order, until } from "./cluster.js";
-import { forward, problem, reply, serve } from "./servers.js";
+import { forward, problem, refuseField, reply, serve } from "./servers.js";
 
 const MEMORY = "in memory";
 const CLUSTER = "on a cluster";
@@ -117,7 +117,8 @@ testIn([MEMORY, CLUSTER], "a waiting job is cancelled by its handle or its id", 
   const states = [];
   for (const job of [first, second.id, first, second.id]) states.push(await queue.cancel(job));
   assert.deepEqual(states, ["waiting", "waiting", "ended", "ended"]);
-  await assert.rejects(queue.cancel({ id: "x", seq: 99 }), { code: "bad_request", message: /no event 99/ });
+  // A restore can give a handle's sequence to another job, or to none yet.
+  for (const seq of [3, 99]) assert.equal(await queue.cancel({ id: "lost", seq, duplicate: false }), "ended");
   await assert.rejects(queue.result(first, soon), { name: "JobFailed" });
   const done = [];
   await queue.work(({ data }) => done.push(data), drain);
@@ -288,7 +289,8 @@ testIn([MEMORY], "the job of another queue is refused", async ({ client, name })
   const job = await client.queue(name).enqueue(1);
   const other = client.queue(`${name}2`, KEEP);
   await other.enqueue(1);
-  for (const call of ["cancel", "result", "progress"]) await assert.rejects(other[call](job), /not of the queue/);
+  for (const call of ["cancel", "status", "result", "progress"])
+    await assert.rejects(other[call](job), /not of the queue/);
 });
 
 testIn([MEMORY], "a default does not hide a property of the channel", async ({ client, name }) => {
@@ -315,7 +317,8 @@ testIn(
     await queue.enqueue("morning", { id: "sales" });
     await queue.work((job) => (job.progress(1), job.data), drain);
     const job = await queue.enqueue("evening", { id: "sales", source: "other" });
-    assert.deepEqual([await queue.progress("sales"), await queue.progress(job)], [1, undefined]);
+    assert.deepEqual([await queue.progress("sales"), await queue.progress(job)], [undefined, undefined]);
+    await assert.rejects(queue.result("sales"), { name: "TimeoutError", message: /its phase is waiting/ });
     await assert.rejects(client.result(`${name}.results`, job), { name: "TimeoutError" });
     await client.publish(`${name}.results`, "running", { subject: "sales" });
     await assert.rejects(queue.result(job), { name: "TimeoutError" });
@@ -331,8 +334,94 @@ testIn([CLUSTER], "the handle of a duplicate stands for the job that runs", asyn
   const [done, cancelled] = [await twice("a"), await twice("b")];
   assert.deepEqual([done.duplicate, await queue.cancel(cancelled)], [true, "waiting"]);
   await queue.work((job) => (job.progress("half"), job.data), drain);
-  assert.deepEqual([await queue.result(done), await queue.progress(done)], [1, "half"]);
+  // A copy has lost the subject.
+  for (const job of [done, { ...done }]) {
+    assert.deepEqual([await queue.result(job), await queue.progress(job)], [1, "half"]);
+    assert.equal((await queue.status(job)).phase, "succeeded");
+  }
+  const [, batched] = await queue.enqueueBatch([1, 2].map((data) => ({ data, subject: "c" })));
+  assert.equal((await queue.status(batched)).phase, "waiting");
+  assert.equal(await queue.cancel({ ...batched }), "waiting");
 });
+
+testIn(
+  [MEMORY, CLUSTER],
+  "a status has the attempts, the reason and the values of its job",
+  async ({ client, name }) => {
+    const queue = client.queue(name, { ...KEEP, qos: { redelivery_delay: "1h" } });
+    const kinds = ["succeeds", "retries", "snoozes", "gives up", "is unstorable", "is cancelled"];
+    const jobs = await queue.enqueueBatch(kinds.map((id) => ({ data: 1, id })));
+    const none = { reason: undefined, progress: undefined, result: undefined };
+    assert.deepEqual(await queue.status(jobs[0]), { ...none, id: "succeeds", phase: "waiting", seq: 1, attempts: 0 });
+    await queue.cancel("is cancelled");
+    const stop = new AbortController();
+    let running;
+    async function handle(job) {
+      if (job.id === "retries") throw new Error("no card");
+      if (job.id === "snoozes") throw new Snooze(60_000);
+      if (job.id === "gives up") throw new GiveUp("no account");
+      if (job.id === "is unstorable") return (stop.abort(), new Map());
+      job.progress("half");
+      running = await queue.status(job.id);
+      return Buffer.of(255);
+    }
+    await queue.work(handle, { signal: stop.signal });
+    const [done, ...others] = await Promise.all([...jobs, "never"].map((job) => queue.status(job)));
+    assert.deepEqual([running.phase, running.attempts], ["running", 1]);
+    assert.deepEqual([done.phase, done.progress, done.result], ["succeeded", "half", Buffer.of(255)]);
+    assert.deepEqual(
+      others.map(({ phase }) => phase),
+      ["retrying", "delayed", "failed", "failed", "cancelled", "unknown"],
+    );
+    assert.deepEqual([others[0].attempts, others[1].attempts], [1, 0]);
+    assert.match(others.map(({ reason }) => reason).join(), /no card.*no account.*could not be stored.*cancelled/);
+  },
+);
+
+testIn([CLUSTER], "a user who may only read results gets them", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  const job = await queue.enqueue(1);
+  await queue.work((job) => (job.progress("half"), 2), drain);
+  const { token } = await api("POST", "/v1/users", JSON.stringify({ name, consume: [`${name}.results`] }), 201);
+  const reader = new Client(process.env.NODE_URLS, { ...access, token }).queue(name, KEEP);
+  assert.deepEqual([await reader.result(job), await reader.progress(job)], [2, "half"]);
+  await assert.rejects(reader.status(job), { code: "not_allowed" });
+});
+
+testIn([CLUSTER], "a pattern gives a worker its right on results", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  const job = await queue.enqueue(1);
+  const rights = { name, consume: [name], publish: ["other", "q*.results"] };
+  const { token } = await api("POST", "/v1/users", JSON.stringify(rights), 201);
+  await new Client(process.env.NODE_URLS, { ...access, token }).queue(name, KEEP).work(() => 2, drain);
+  assert.equal(await queue.result(job), 2);
+});
+
+for (const older of ["node", "leader"]) {
+  testIn([CLUSTER], `an older ${older} serves all calls but status`, async ({ name, context }) => {
+    const [leader] = (await order("urls")).split(",");
+    const gateway = await serve(context, (request, response) => {
+      const isStatus = request.url.includes("/jobs/status");
+      const isNewer = isStatus || (request.url.endsWith("/cancel") && "seq" in JSON.parse(request.body));
+      if (!isNewer) forward(leader, request, response);
+      else if (older === "leader") reply(response, 409, { error: problem("version_mismatch") });
+      else if (isStatus) reply(response, 404, { error: { ...problem("not_found"), message: "there is no route" } });
+      else refuseField(response, "seq");
+    });
+    const client = new Client(gateway.url, { token: access.token });
+    const queue = client.queue(name, { ...KEEP, channelQos: { on_same_subject: "keep_first" } });
+    const jobs = [];
+    for (const subject of "abcc") jobs.push(await queue.enqueue(subject, { subject }));
+    const [done, cancelled, , duplicate] = jobs;
+    const states = [];
+    for (const job of [{ ...done, id: "lost" }, cancelled, duplicate]) states.push(await queue.cancel(job));
+    assert.deepEqual(states, ["ended", "waiting", "waiting"]);
+    await queue.work((job) => (job.progress("half"), job.data), drain);
+    assert.deepEqual([await queue.result(done), await queue.progress(done)], ["a", "half"]);
+    await assert.rejects(queue.result(cancelled, soon), { name: "JobFailed" });
+    await assert.rejects(queue.status(done), { code: "version_mismatch", message: /all nodes .* release 0\.6\.0/ });
+  });
+}
 
 testIn(
   [MEMORY, CLUSTER],

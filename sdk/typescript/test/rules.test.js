@@ -30,6 +30,8 @@ const LISTS = {
   ],
   unknown_types: ({ delivery, snooze }) => [rules.unknownTypeSnoozeMs(delivery), ms(snooze)],
   results: ({ type, of, job, counts }) => [rules.countsAsResult(type, of ?? undefined, job), counts],
+  settlements: ({ stopping, timeout, repeats }) => [rules.repeatsSettlement(ms(stopping), ms(timeout)), repeats],
+  departures: ({ ending, leaves }) => [rules.leavesNode(ending), leaves],
 };
 
 for (const [list, each] of Object.entries(cases).filter(([, value]) => Array.isArray(value))) {
@@ -37,7 +39,8 @@ for (const [list, each] of Object.entries(cases).filter(([, value]) => Array.isA
 }
 
 test("a queue has the shared defaults", () => {
-  const { proxy, qos, job_timeout, stop_timeout, interruption_grace } = cases.queue;
+  const { proxy, qos, job_timeout, stop_timeout, interruption_grace, last_pull_timeout } = cases.queue;
   assert.deepEqual(rules.QUEUE, { proxy, qos, jobTimeoutMs: ms(job_timeout), stopTimeoutMs: ms(stop_timeout) });
   assert.equal(rules.INTERRUPTION_GRACE_MS, ms(interruption_grace));
+  assert.equal(rules.LAST_PULL_MS, ms(last_pull_timeout));
 });

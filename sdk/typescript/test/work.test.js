@@ -106,6 +106,7 @@ for (const [count, concurrency] of [
     nightly(count === 2),
     async (context) => {
       const { client, channel } = await setUp();
+      await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
       await client.publishBatch(channel, events("x".repeat(count)));
       const words = ["--input-type=module", "-e", WORKER, channel, concurrency];
       const worker = spawn(process.execPath, words, { stdio: ["pipe", "pipe", "inherit"] });
@@ -120,9 +121,11 @@ for (const [count, concurrency] of [
       assert.deepEqual([await once(worker, "close"), started], [[0, null], ".."]);
       assert.equal((await api("GET", `${channel}/proxies/p`)).acked, 2);
       const { deliveries } = await api("POST", `${channel}/proxies/p/pull`, '{"wait_ms": 5000}');
+      // The repeat of the last pull may have taken the late event and given it back, which leaves it its only attempt.
+      assert.equal(deliveries.pop().event.data, "late");
       assert.deepEqual(
         deliveries.map((pulled) => pulled.delivery),
-        Array(count - 1).fill(1),
+        Array(count - 2).fill(1),
       );
     },
   );

@@ -1,0 +1,48 @@
+// The status of a job of `MemoryClient`, as a node reports it.
+
+import type { Listed } from "./cloud-events.js";
+import type { Entry, MemoryChannel } from "./memory-channel.js";
+import type { JobPhase, Reported } from "./queue-jobs.js";
+import { progressSubject } from "./results.js";
+import { FAILURE, isOfEarlierJob, PROGRESS, RESULT } from "./rules.js";
+
+const PHASES = {
+  in_flight: "running",
+  acked: "succeeded",
+  dead_lettered: "failed",
+  expired: "failed",
+  skipped: "cancelled",
+} as const;
+
+function phaseOf({ state, failures, dueAt }: Entry, time: number): JobPhase {
+  if (state !== "waiting") return PHASES[state];
+  if (failures > 0) return "retrying";
+  return dueAt > time ? "delayed" : "waiting";
+}
+
+/** Reports a job of `channel`, or that none has the id. */
+export function statusOf(
+  id: string,
+  job: Entry | undefined,
+  channel: MemoryChannel,
+  results?: MemoryChannel,
+): Reported {
+  if (!job) return { id, phase: "unknown", seq: null, attempts: null, reason: null, progress: null, result: null };
+  const { seq, attempts } = job;
+
+  function last(subject: string, type: string): Listed | null {
+    const stored = results?.qos.keep_last ? results.last(subject, 0) : undefined;
+    const isOwn =
+      stored?.event.type === type && !isOfEarlierJob(stored.event.aqueductjob, { channel: channel.name, seq });
+    return isOwn ? { seq: stored.seq, event: stored.event } : null;
+  }
+
+  const phase = phaseOf(job, channel.clock());
+  const progress = last(progressSubject(id), PROGRESS);
+  const status = { id, phase, seq, attempts, reason: job.reason || null, progress, result: null };
+  if (phase !== "succeeded") return status;
+  const failure = last(id, FAILURE);
+  return failure
+    ? { ...status, phase: "failed", reason: String(Object(failure.event.data).reason) }
+    : { ...status, result: last(id, RESULT) };
+}

@@ -1,0 +1,168 @@
+// Asks the cluster about one job of a queue, and cancels it.
+
+import { channelPath, proxyPath } from "./addresses.js";
+import { poll, pollMs } from "./calls.js";
+import { readEvent, type Listed } from "./cloud-events.js";
+import { AqueductError, JobFailed, lacksField } from "./errors.js";
+import { mayLackSubject, type Handle } from "./handles.js";
+import type { Nodes, Send } from "./nodes.js";
+import { endOfWait, noResult, progress, result, runningId, timedOut } from "./results.js";
+import { QUEUE } from "./rules.js";
+import { now } from "./timers.js";
+
+/** Where a job stands. An expired or discarded job has `failed`, and a purged or replaced one is `cancelled`. Later nodes may add words. */
+export type JobPhase =
+  "waiting" | "delayed" | "running" | "retrying" | "succeeded" | "failed" | "cancelled" | "unknown";
+
+/** What the cluster knows of a job. */
+export interface JobStatus<Result = unknown> {
+  /** The id of the job that was found. For a duplicate by subject, it is that of the earlier job. */
+  id: string;
+  phase: JobPhase;
+  /** Its position in the channel, which a replay changes. */
+  seq?: number;
+  /** The attempts that have begun, if that is still known. */
+  attempts?: number;
+  /** The last error of a pending job, or why it has failed or was cancelled. */
+  reason?: string;
+  /** The last value that its handler has given to `progress`. */
+  progress?: unknown;
+  /** What its handler has returned, if it has succeeded, and its result is kept and may be read. */
+  result?: Result;
+}
+
+/** A node's answer. */
+export interface Reported {
+  id: string | null;
+  phase: JobPhase;
+  seq: number | null;
+  attempts: number | null;
+  reason: string | null;
+  progress: Listed | null;
+  result: Listed | null;
+}
+
+/** The state in which a cancellation has found its job. */
+export type Was = "waiting" | "running" | "ended";
+
+interface Cancelled {
+  jobs: { was: Was }[];
+  /** Where the search for an id goes on. */
+  next?: number;
+}
+
+const WAIT_MS_MAX = 1_000;
+/** After these refusals the channel of results may still tell: it needs no newer node, and no right on the queue. */
+const ONLY_OF_STATUS = ["version_mismatch", "not_allowed", "unknown_proxy"];
+
+/** The jobs of one queue. */
+export class QueueJobs {
+  readonly #path: string;
+
+  constructor(
+    private readonly nodes: Nodes,
+    private readonly send: Send,
+    private readonly channel: string,
+  ) {
+    this.#path = `${proxyPath(channel, QUEUE.proxy)}/jobs`;
+  }
+
+  async status<T>(job: Handle): Promise<JobStatus<T>> {
+    const id = mayLackSubject(job) ? await runningId(this.send, job, this.channel) : job.id;
+    const answer = await this.#ask({ ...job, id }).catch((error: unknown) => {
+      if (!(error instanceof AqueductError && error.code === "version_mismatch")) throw error;
+      const message = `the status of a job needs all nodes to be of release 0.6.0 or later: ${error.message}`;
+      throw new AqueductError({ code: error.code, message, hint: "upgrade all nodes" }, error.status);
+    });
+    return {
+      id: answer.id ?? id,
+      phase: answer.phase,
+      seq: answer.seq ?? undefined,
+      attempts: answer.attempts ?? undefined,
+      reason: answer.reason ?? undefined,
+      progress: answer.progress ? readEvent(answer.progress).data : undefined,
+      result: answer.result ? readEvent<T>(answer.result).data : undefined,
+    };
+  }
+
+  async result<T>(job: Handle, results: string, waitMs: number, signal?: AbortSignal): Promise<T> {
+    const end = endOfWait(waitMs);
+    for (;;) {
+      const answer = await this.#askForValues(job, results, pollMs(this.nodes, end, WAIT_MS_MAX), signal);
+      if (!answer) {
+        const options = { waitMs, signal, channel: this.channel, proxy: QUEUE.proxy };
+        return await result<T>(this.nodes, this.send, channelPath(results), job, options, end);
+      }
+      const { phase, reason } = answer;
+      const id = answer.id ?? job.id;
+      if (answer.result) return readEvent<T>(answer.result).data;
+      if (phase === "succeeded") throw noResult(id);
+      if (phase === "failed" || phase === "cancelled") throw new JobFailed(id, reason ?? phase);
+      if (now() >= end) throw timedOut(id, waitMs, `, and its phase is ${phase}`);
+    }
+  }
+
+  async progress<T>(job: Handle, results: string): Promise<T | undefined> {
+    const answer = await this.#askForValues(job, results);
+    if (!answer) return await progress<T>(this.nodes, this.send, channelPath(results), job, this.channel);
+    return answer.progress ? readEvent<T>(answer.progress).data : undefined;
+  }
+
+  async cancel(job: Handle): Promise<Was> {
+    const { id, seq, subject } = job;
+    if (mayLackSubject(job)) return await this.#cancel({ seqs: [seq] });
+    try {
+      return await this.#cancel({ id, seq, subject });
+    } catch (error) {
+      const isOlder =
+        error instanceof AqueductError && (error.code === "version_mismatch" || lacksField(error, "seq", "subject"));
+      if (!isOlder || !seq) throw error;
+      // After a restore the sequence may be another job's, but a duplicate may have another id than its job.
+      return await this.#cancel(job.isDuplicate ? { seqs: [seq] } : { id });
+    }
+  }
+
+  async #cancel(choice: object): Promise<Was> {
+    const request = {
+      method: "POST",
+      path: `${this.#path}/cancel`,
+      expects: "jobs",
+      feature: "cancellations of jobs",
+      release: "0.5.0",
+    };
+    let from: number | undefined;
+    do {
+      const { jobs, next } = await this.send<Cancelled>({ ...request, body: JSON.stringify({ ...choice, from }) });
+      if (jobs.length > 0) return (jobs.find(({ was }) => was !== "ended") ?? jobs[0]).was;
+      from = next;
+    } while (from);
+    return "ended";
+  }
+
+  /** Resolves without an answer if the channel of results has to be read instead. */
+  async #askForValues(job: Handle, results: string, waitMs = 0, signal?: AbortSignal): Promise<Reported | undefined> {
+    if (mayLackSubject(job)) return undefined;
+    try {
+      return await this.#ask(job, results, waitMs, signal);
+    } catch (error) {
+      if (!(error instanceof AqueductError && ONLY_OF_STATUS.includes(error.code))) throw error;
+    }
+  }
+
+  /** With `results`, a caller that may not read that channel is refused. Otherwise it gets no values. */
+  #ask({ id, seq, subject }: Handle, results?: string, waitMs = 0, signal?: AbortSignal): Promise<Reported> {
+    const query = new URLSearchParams({ id });
+    for (const [name, value] of Object.entries({ seq, subject, results, wait_ms: waitMs })) {
+      if (value) query.set(name, String(value));
+    }
+    const request = {
+      method: "GET",
+      path: `${this.#path}/status?${query}`,
+      expects: "phase",
+      waitMs,
+      feature: "statuses of jobs",
+      release: "0.6.0",
+    };
+    return poll<Reported>(this.nodes, this.send, request, signal);
+  }
+}
