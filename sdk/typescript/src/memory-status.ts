@@ -1,7 +1,6 @@
 // The status of a job of `MemoryClient`, as a node reports it.
 
-import type { Listed } from "./cloud-events.js";
-import type { Entry, MemoryChannel } from "./memory-channel.js";
+import type { Entry, MemoryChannel, Stored } from "./memory-channel.js";
 import type { JobPhase, Reported } from "./queue-jobs.js";
 import { progressSubject } from "./results.js";
 import { FAILURE, isOfEarlierJob, PROGRESS, RESULT } from "./rules.js";
@@ -13,6 +12,10 @@ const PHASES = {
   expired: "failed",
   skipped: "cancelled",
 } as const;
+const REASONS: Record<string, string | undefined> = {
+  expired: "the job expired before a worker had finished it",
+  skipped: "the job was cancelled",
+};
 
 function phaseOf({ state, failures, dueAt }: Entry, time: number): JobPhase {
   if (state !== "waiting") return PHASES[state];
@@ -28,9 +31,11 @@ export function statusOf(
   results?: MemoryChannel,
 ): Reported {
   if (!job) return { id, phase: "unknown", seq: null, attempts: null, reason: null, progress: null, result: null };
-  const { seq, attempts } = job;
+  const { seq, state } = job;
+  const attempts = ["acked", "expired", "skipped"].includes(state) ? null : job.attempts;
+  const reason = REASONS[state] ?? (job.reason || null);
 
-  function last(subject: string, type: string): Listed | null {
+  function last(subject: string, type: string): Pick<Stored, "seq" | "event"> | null {
     const stored = results?.qos.keep_last ? results.last(subject, 0) : undefined;
     const isOwn =
       stored?.event.type === type && !isOfEarlierJob(stored.event.aqueductjob, { channel: channel.name, seq });
@@ -39,10 +44,11 @@ export function statusOf(
 
   const phase = phaseOf(job, channel.clock());
   const progress = last(progressSubject(id), PROGRESS);
-  const status = { id, phase, seq, attempts, reason: job.reason || null, progress, result: null };
+  const status = { id, phase, seq, attempts, reason, progress, result: null };
   if (phase !== "succeeded") return status;
   const failure = last(id, FAILURE);
-  return failure
+  // A later job with the id may have failed.
+  return failure?.event.aqueductjob === `${channel.name}/${seq}`
     ? { ...status, phase: "failed", reason: String(Object(failure.event.data).reason) }
     : { ...status, result: last(id, RESULT) };
 }

@@ -71,7 +71,7 @@ export class QueueJobs {
     const id = mayLackSubject(job) ? await runningId(this.send, job, this.channel) : job.id;
     const answer = await this.#ask({ ...job, id }).catch((error: unknown) => {
       if (!(error instanceof AqueductError && error.code === "version_mismatch")) throw error;
-      const message = `the status of a job needs all nodes to be of release 0.6.0 or later: ${error.message}`;
+      const message = "the status of a job needs all nodes to be of release 0.6.0 or later";
       throw new AqueductError({ code: error.code, message, hint: "upgrade all nodes" }, error.status);
     });
     return {

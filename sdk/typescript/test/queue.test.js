@@ -373,7 +373,10 @@ testIn(
       others.map(({ phase }) => phase),
       ["retrying", "delayed", "failed", "failed", "cancelled", "unknown"],
     );
-    assert.deepEqual([others[0].attempts, others[1].attempts], [1, 0]);
+    assert.deepEqual(
+      others.map(({ attempts }) => attempts),
+      [1, 0, 1, undefined, undefined, undefined],
+    );
     assert.match(others.map(({ reason }) => reason).join(), /no card.*no account.*could not be stored.*cancelled/);
   },
 );
