@@ -17,9 +17,9 @@ const REASONS: Record<string, string | undefined> = {
   skipped: "the job was cancelled",
 };
 
-function phaseOf({ state, failures, dueAt }: Entry, time: number): JobPhase {
+function phaseOf({ state, deliveries, dueAt }: Entry, time: number): JobPhase {
   if (state !== "waiting") return PHASES[state];
-  if (failures > 0) return "retrying";
+  if (deliveries > 0) return "retrying";
   return dueAt > time ? "delayed" : "waiting";
 }
 

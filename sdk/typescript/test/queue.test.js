@@ -354,6 +354,8 @@ testIn(
     const none = { reason: undefined, progress: undefined, result: undefined };
     assert.deepEqual(await queue.status(jobs[0]), { ...none, id: "succeeds", phase: "waiting", seq: 1, attempts: 0 });
     await queue.cancel("is cancelled");
+    const later = await queue.enqueue(1, { delayMs: 600_000 });
+    assert.equal((await queue.status(later)).phase, "delayed");
     const stop = new AbortController();
     let running;
     async function handle(job) {
@@ -371,7 +373,7 @@ testIn(
     assert.deepEqual([done.phase, done.progress, done.result], ["succeeded", "half", Buffer.of(255)]);
     assert.deepEqual(
       others.map(({ phase }) => phase),
-      ["retrying", "delayed", "failed", "failed", "cancelled", "unknown"],
+      ["retrying", "retrying", "failed", "failed", "cancelled", "unknown"],
     );
     assert.deepEqual(
       others.map(({ attempts }) => attempts),
