@@ -63,7 +63,7 @@ def test_a_failure_has_a_stack_trace_without_data(
     client.ensure_proxy(channel, "q", qos={"max_deliveries": 1})
     client.publish(channel, "a secret")
     client.work(channel, "q", handle, until_empty=True)
-    trace = cluster.api("GET", f"{channel}/explain?seq=1")["proxies"][0]["stack_trace"]
+    trace = cluster.api("GET", f"{channel}/explain?seq=1&proxy=q")["proxies"][0]["stack_trace"]
     assert trace.index("in look_up") < trace.index("\nKeyError") < trace.index("\nValueError")
     assert "a secret" not in trace
 

@@ -9,7 +9,16 @@ import pytest
 from conftest import SOON, Cluster
 from gateway import Gateway
 
-from aqueduct_client import AqueductError, Client, Delivery, GiveUp, JobFailed, JobStatus, Retry
+from aqueduct_client import (
+    AqueductError,
+    Client,
+    Delivery,
+    GiveUp,
+    JobFailed,
+    JobStatus,
+    Retry,
+    Snooze,
+)
 from aqueduct_client.testing import MemoryClient
 
 
@@ -26,7 +35,7 @@ def name() -> str:
 def test_a_status_follows_its_job(either: Client, name: str) -> None:
     queue = either.queue(name, keep_results="1d")
     queue.enqueue(0, id="later", delay=3600)
-    ids = ["good", "bad", "odd", "unwanted", "flaky"]
+    ids = ["good", "bad", "odd", "unwanted", "early", "flaky"]
     good, *_ = [queue.enqueue(0, id=id) for id in ids]
     assert queue.status("other") == JobStatus("other", "unknown")
     assert queue.status("later") == JobStatus("later", "delayed", 1, 0)
@@ -44,16 +53,21 @@ def test_a_status_follows_its_job(either: Client, name: str) -> None:
             raise GiveUp("no mailbox")
         if job.id == "odd":
             return object()
+        if job.id == "early":
+            raise Snooze(3600)
         stop.set()
         raise Retry(3600) from OSError("busy")
 
     queue.work(handle, stop=stop)
     assert running == [JobStatus("good", "running", 2, 1)]
-    assert queue.status(good) == JobStatus("good", "succeeded", 2, 1, None, {"done": 1}, b"\xff")
+    assert queue.status(good) == JobStatus(
+        "good", "succeeded", 2, progress={"done": 1}, result=b"\xff"
+    )
+    assert queue.status("early") == JobStatus("early", "retrying", 6, 0)
     for id, phase, attempts, reason in [
         ("bad", "failed", 1, "no mailbox"),
-        ("odd", "failed", 1, "could not be stored"),
-        ("unwanted", "cancelled", 0, "cancelled"),
+        ("odd", "failed", None, "could not be stored"),
+        ("unwanted", "cancelled", None, "cancelled"),
         ("flaky", "retrying", 1, "OSError: busy"),
     ]:
         status = queue.status(id)
@@ -77,10 +91,11 @@ def test_a_handle_names_no_other_job_with_its_sequence(either: Client, name: str
 
 def test_a_handle_chooses_among_the_jobs_with_its_id(either: Client, name: str) -> None:
     queue = either.queue(name)
-    first, second = [queue.enqueue(0, id="sales", source=source) for source in "ab"]
-    assert queue.cancel(second) == "waiting"
-    phases = [queue.status(job).phase for job in (first, second, "sales")]
-    assert phases == ["waiting", "cancelled", "waiting"]
+    jobs = [queue.enqueue(0, id="sales", source=source) for source in "abc"]
+    assert queue.cancel(jobs[2]) == "waiting"
+    assert [queue.status(job).phase for job in jobs] == ["waiting", "waiting", "cancelled"]
+    assert (queue.status("sales").seq, queue.cancel("sales")) == (2, "waiting")
+    assert queue.backlog() == (0, 0, 0)
 
 
 def test_values_need_a_right_on_the_results(cluster: Cluster, client: Client, name: str) -> None:

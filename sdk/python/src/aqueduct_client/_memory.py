@@ -157,15 +157,15 @@ class Memory:
 
     def _status(self, channel: str, proxy: Proxy, query: dict[str, str]) -> Any:
         id = query.get("id", "")
-        entry = _memory_status.find(proxy, id, int(query.get("seq", 0)))
+        found = _memory_status.find(proxy, id, int(query.get("seq", 0)))
         results = self._channels.get(f"{channel}.results")
         if "results" in query:
             results = self.channel(query["results"])
-        return _memory_status.report(channel, id, entry, results, self._now())
+        return _memory_status.report(channel, id, found, results, self._now())
 
     def _cancel(self, proxy: Proxy, body: Any) -> Any:
-        entry = _memory_status.find(proxy, body["id"], body.get("seq"))
-        return {"jobs": [proxy.cancel(entry.stored.seq)] if entry else []}
+        found = _memory_status.find(proxy, body["id"], body.get("seq"))
+        return {"jobs": [proxy.cancel(entry.stored.seq) for entry in found]}
 
     def _ensure_channel(self, name: str, qos: dict[str, Any]) -> None:
         _check_name(name)

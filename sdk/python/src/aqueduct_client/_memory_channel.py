@@ -69,8 +69,6 @@ class Entry:
     reason: str = ""
     settled: float = 0
     """The time of its latest settlement."""
-    had_last_attempt: bool = False
-    """Whether it has ended during an attempt that `failures` does not count."""
 
 
 @dataclass
@@ -94,7 +92,6 @@ class Proxy:
 
     def end(self, seq: int, state: str, reason: str = "") -> None:
         entry = self.pending.pop(seq)
-        entry.had_last_attempt = entry.state == "in_flight"
         entry.state = state
         entry.reason = reason
 
@@ -148,8 +145,6 @@ class Proxy:
         entry.settled = now
         if action in ("nack", "give_up"):
             entry.reason = options.get("reason", "no reason given")
-        if action == "nack":
-            entry.state = "waiting"
             entry.failures += 1
         limit = self.qos["max_deliveries"]
         if action == "ack":

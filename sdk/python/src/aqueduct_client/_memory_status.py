@@ -13,56 +13,63 @@ PHASES = {
     "expired": "failed",
     "skipped": "cancelled",
 }
+REASONS = {
+    "expired": "the job expired before a worker had finished it",
+    "skipped": "the job was cancelled",
+}
 OPTIONAL = ("seq", "attempts", "reason", "ended_us", "result", "progress")
 
 
-def find(proxy: Proxy, id: str, seq: int | None) -> Entry | None:
-    """Of the jobs with this id, the one with this sequence, or a pending one, or the latest."""
-
-    def rank(entry: Entry) -> tuple[bool, bool, int]:
-        return entry.stored.seq == seq, entry.stored.seq in proxy.pending, entry.stored.seq
-
-    with_id = (entry for entry in proxy.entries.values() if entry.stored.attributes["id"] == id)
-    return max(with_id, key=rank, default=None)
+def find(proxy: Proxy, id: str, seq: int | None) -> list[Entry]:
+    """Of the jobs with this id, the one with this sequence, or all pending ones, or the latest."""
+    with_id = [entry for entry in proxy.entries.values() if entry.stored.attributes["id"] == id]
+    named = [entry for entry in with_id if entry.stored.seq == seq]
+    pending = [entry for entry in with_id if entry.stored.seq in proxy.pending]
+    return named or pending or with_id[-1:]
 
 
 def report(
-    channel: str, id: str, entry: Entry | None, results: Channel | None, now: float
+    channel: str, id: str, found: list[Entry], results: Channel | None, now: float
 ) -> dict[str, Any]:
-    """The answer for what `find` has found."""
+    """The answer for the latest job that `find` has found."""
     answer: dict[str, Any] = dict.fromkeys(OPTIONAL) | {"id": id, "phase": "unknown"}
-    if entry is None:
+    if not found:
         return answer
+    entry = found[-1]
     seq = entry.stored.seq
 
-    def last(subject: str, *types: str) -> Stored | None:
+    def last(subject: str, type: str) -> Stored | None:
         stored = results.kept(subject, now) if results else None
         if stored is None or _rules.is_of_earlier_job(stored.attributes.get(JOB), channel, seq):
             return None
-        return stored if stored.attributes["type"] in types else None
+        return stored if stored.attributes["type"] == type else None
 
     answer["seq"] = seq
     answer["phase"] = _phase(entry, now)
-    answer["attempts"] = entry.failures + (entry.state == "in_flight" or entry.had_last_attempt)
-    answer["reason"] = entry.reason or None
+    answer["reason"] = REASONS.get(entry.state, entry.reason or None)
+    if entry.state in ("waiting", "in_flight", "dead_lettered"):  # a node forgets those of others
+        answer["attempts"] = entry.failures + (entry.state == "in_flight")
     if progress := last(progress_subject(id), PROGRESS):
         answer["progress"] = progress.listed()
     if entry.state == "dead_lettered":
         answer["ended_us"] = round(1000 * entry.settled)
-    elif entry.state == "acked" and (outcome := last(id, _rules.RESULT, _rules.FAILURE)):
-        listed = outcome.listed()
+    if entry.state != "acked":
+        return answer
+    own = f"{channel}/{seq}"  # a later job with the id may have failed
+    if result := last(id, _rules.RESULT):
+        answer["result"] = result.listed()
+        answer["ended_us"] = answer["result"]["accepted_us"]
+    elif (failure := last(id, _rules.FAILURE)) and failure.attributes.get(JOB, own) == own:
+        listed = failure.listed()
+        answer["phase"] = "failed"
+        answer["reason"] = failure_reason(listed["event"].get("data"))
         answer["ended_us"] = listed["accepted_us"]
-        if outcome.attributes["type"] == _rules.RESULT:
-            answer["result"] = listed
-        else:
-            answer["phase"] = "failed"
-            answer["reason"] = failure_reason(listed["event"].get("data"))
     return answer
 
 
 def _phase(entry: Entry, now: float) -> str:
     if entry.state != "waiting":
         return PHASES[entry.state]
-    if entry.failures:
+    if entry.deliveries:  # also after a snooze
         return "retrying"
     return "delayed" if entry.due > now else "waiting"
