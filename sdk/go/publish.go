@@ -17,8 +17,8 @@ type Accepted struct {
 	Seq uint64
 	// Duplicate says that the channel had the event already.
 	Duplicate bool
-
-	subject string // Only a duplicate has it, because Seq may then be that of an event with another id.
+	// Subject is set only for a duplicate, because Seq may then be that of an event with another id.
+	Subject string `json:",omitempty"`
 }
 
 // of completes what a node has answered for an event.
@@ -27,7 +27,7 @@ func (a Accepted) of(channel, id string, options *PublishOptions) Accepted {
 	a.ID = id
 	if a.Duplicate && options != nil {
 		attribute, _ := options.Attributes["subject"].(string)
-		a.subject = or(options.Subject, attribute)
+		a.Subject = or(options.Subject, attribute)
 	}
 	return a
 }

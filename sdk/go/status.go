@@ -70,10 +70,10 @@ func (q *Queue[T]) toRead(ctx context.Context, job Accepted, needsResults bool) 
 		return job, fmt.Errorf("aqueduct: the queue %q keeps no results or progress; give it KeepResults, here and in its workers", q.name)
 	}
 	job, err := q.own(job)
-	if err != nil || job.subject != "" {
+	if err != nil || job.Subject != "" {
 		return job, err
 	}
-	// A duplicate that a program has stored and read again has lost its subject.
+	// A duplicate that a program has stored with release 0.5.0 has no subject.
 	job, e := q.storedAs(ctx, job)
 	return job, e.orNil()
 }
@@ -83,8 +83,8 @@ func (a Accepted) selector() object {
 	fields := object{"id": a.ID}
 	if a.Seq != 0 {
 		fields["seq"] = a.Seq
-		if a.subject != "" {
-			fields["subject"] = a.subject
+		if a.Subject != "" {
+			fields["subject"] = a.Subject
 		}
 	}
 	return fields

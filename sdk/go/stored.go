@@ -38,7 +38,7 @@ func (q *Queue[T]) storedAs(ctx context.Context, job Accepted) (Accepted, *Error
 		return job, e
 	}
 	// After a restore, the sequence may be that of an unrelated job.
-	if event := answer.event(); event.Subject != "" && event.Subject == or(job.subject, event.Subject) {
+	if event := answer.event(); event.Subject != "" && event.Subject == or(job.Subject, event.Subject) {
 		job.ID = event.ID
 	}
 	return job, nil
