@@ -30,3 +30,7 @@ pub mod rpc {
 pub mod tls {
     pub use crate::transport::tls::*;
 }
+
+pub mod results {
+    pub use crate::wire::results::*;
+}

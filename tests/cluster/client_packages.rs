@@ -134,16 +134,10 @@ async fn the_installed_tarball_passes_its_tests() {
 /// One test does all, so that its steps share what Go has compiled.
 #[tokio::test]
 async fn the_go_module_passes_its_linters_and_tests_and_serves_programs_outside_it() {
-    let Some((python, path)) = tools::python_program("python").zip(packages::python()) else {
-        return;
-    };
     if tools::go().is_none() {
         return;
     }
     let script = r#"
-        export GOCACHE=$GOPATH/cache GOTOOLCHAIN=local GOPROXY=off GOWORK=off CGO_ENABLED=1 CC=cc
-        # Under the race detector, a TLS handshake would take most of a second.
-        export GOFLAGS='-race -gcflags=crypto/...=-race=false -buildvcs=false'
         mkdir released guide
         cp "$ROOT"/tests/release/sdk/*.go released
         awk '/^```/ { file = $0 == "```go" ? "guide/" ++n ".go" : ""; next } file { print > file }' \
@@ -158,9 +152,9 @@ async fn the_go_module_passes_its_linters_and_tests_and_serves_programs_outside_
         go test -count=1 -parallel=8 -v"#;
     let dir = tempfile::tempdir().unwrap();
     let mut tests = Command::new("bash");
-    tests.args(["-euc", script]).current_dir(dir.path());
-    tests.env("GOPATH", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go"));
-    let printed = run_tests(tests.env("PYTHON", python).env("PYTHONPATH", path)).await;
+    tests.args(["-euc", &[packages::GO_SETTINGS, script].concat()]).current_dir(dir.path());
+    tests.env("GOPATH", packages::go_path());
+    let printed = run_tests(&mut tests).await;
     assert!(printed.contains("--- PASS: Example") && !printed.contains("--- SKIP"), "{printed}");
 }
 

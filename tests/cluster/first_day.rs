@@ -1,4 +1,4 @@
-//! Runs the three programs with which `docs/guides/rust.md` begins.
+//! Runs the three programs with which `docs/guides/rust.md` begins, and the Rust examples of other guides.
 
 use std::process::Stdio;
 
@@ -12,6 +12,12 @@ use crate::support::{Cluster, SOON, cluster};
 const PROGRAM: &str = "FIRST_DAY_PROGRAM";
 const TEST: &str = "first_day::the_programs_of_the_guide_publish_work_and_watch_through_a_hang";
 
+const GUIDES: &str = concat!(
+    include_str!("../../docs/guides/rust.md"),
+    include_str!("../../docs/guides/work-queues.md"),
+    include_str!("../../docs/guides/results.md"),
+);
+
 macro_rules! programs {
     ($($name:ident),*) => {
         $(mod $name {
@@ -21,11 +27,11 @@ macro_rules! programs {
                 main().unwrap();
             }
         })*
-        const PROGRAMS: [(&str, &str, fn()); 3] = [$((stringify!($name), $name::TEXT, $name::run)),*];
+        const PROGRAMS: [(&str, &str, fn()); 6] = [$((stringify!($name), $name::TEXT, $name::run)),*];
     };
 }
 
-programs!(publish, work, watch);
+programs!(publish, work, watch, queue, types, results);
 
 struct Program(Child, Lines<BufReader<ChildStdout>>);
 
@@ -49,10 +55,7 @@ impl Program {
 #[test]
 fn the_programs_of_the_guide_publish_work_and_watch_through_a_hang() {
     for (name, text, run) in PROGRAMS {
-        assert!(
-            include_str!("../../docs/guides/rust.md").contains(text),
-            "the guide has another {name}"
-        );
+        assert!(GUIDES.contains(text), "the guides have another {name}");
         if std::env::var(PROGRAM).is_ok_and(|wanted| wanted == name) {
             return run();
         }
@@ -88,4 +91,17 @@ fn the_programs_of_the_guide_publish_work_and_watch_through_a_hang() {
             .iter()
             .for_each(|(name, value)| assert_eq!(event[name], *value));
     });
+}
+
+#[tokio::test]
+async fn the_examples_of_queues_print_what_their_guides_say() {
+    let cluster = cluster(1, &[]).await;
+    for (name, text, _) in &PROGRAMS[3..] {
+        let after = GUIDES.split_once(text).unwrap().1.split_once("```text\n").unwrap().1;
+        let mut program = Program::start(name, &cluster);
+        for wanted in after.lines().take_while(|line| *line != "```") {
+            program.until_it_prints(|line| line.ends_with(wanted)).await;
+        }
+        assert!(program.0.wait().await.unwrap().success(), "{name}");
+    }
 }

@@ -304,3 +304,24 @@ async fn a_publisher_for_each_event_leaves_few_lanes_and_survives_the_loss_of_th
         assert!((1..20).contains(&lanes), "{lanes} lanes");
     }
 }
+
+#[tokio::test]
+async fn a_job_that_ends_long_after_the_stop_is_settled_with_its_events() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["channel", "create", "next"]).await;
+    cluster.lines(&["pub", "default", "slow"]).await;
+    let patience = Duration::from_secs(2);
+    let (started, mut has_started) = mpsc::channel(1);
+    let handler = move |job: Job| {
+        let started = started.clone();
+        async move {
+            started.send(()).await?;
+            tokio::time::sleep(2 * patience).await;
+            Ok(job.publish(Name::new("next")?, &Event::of_body("done"))?)
+        }
+    };
+    let options = SubscribeOptions { deadline: patience, ..jobs() };
+    let worker = connect(&cluster).await.worker(Name::default_channel(), options);
+    soon(worker.until(async move { has_started.recv().await }).run(handler)).await.unwrap();
+    assert_eq!(cluster.lines(&["proxy", "show", "default", "w"]).await[0]["acked"], 1);
+}

@@ -82,6 +82,12 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   await tab.find("region", "Dead letter 1").waitFor();
   await tab.find("table", "Dead letters").getByText(id).waitFor();
 
+  await api("POST", `${proxy}/jobs/cancel`, { id: "order-1" });
+  await tab.open(proxy);
+  await find("order-1");
+  await tab.find("dialog", "Job order-1").getByText("the job was cancelled").waitFor();
+  await tab.find("button", "Close").click();
+
   await tab.open("channels/found/events");
   await tab.page.getByLabel("Filter", { exact: true }).fill("order-1");
   await tab.find("button", "Try").click();

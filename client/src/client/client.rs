@@ -32,6 +32,9 @@ pub struct Client {
 pub(super) struct ClientGuard {
     pub shared: Arc<Shared>,
     check_servers: switch::Check,
+    /// For queues. It connects at its first request.
+    #[cfg(feature = "admin")]
+    admin: parking_lot::Mutex<super::queue::Admin>,
 }
 
 impl Drop for ClientGuard {
@@ -126,12 +129,25 @@ impl Client {
         let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
         let check_servers = switch::checker(net.clone(), env.clone(), options.clone(), version_max);
+        #[cfg(feature = "admin")]
+        let admin = super::queue::admin_for(net.clone(), &options).knowing(members.clone()).into();
         let driver =
             Driver { net, env: env.clone(), options, version_max, members, shared: shared.clone() };
         env.spawn(driver.run());
-        let client = Client { client_guard: Arc::new(ClientGuard { shared, check_servers }) };
+        let guard = ClientGuard {
+            shared,
+            check_servers,
+            #[cfg(feature = "admin")]
+            admin,
+        };
+        let client = Client { client_guard: Arc::new(guard) };
         client.connected().await?;
         Ok(client)
+    }
+
+    #[cfg(feature = "admin")]
+    pub(super) fn admin(&self) -> super::queue::Admin {
+        self.client_guard.admin.lock().clone()
     }
 
     /// Waits for the first successful handshake.
@@ -164,10 +180,15 @@ impl Client {
         servers: impl IntoIterator<Item = S>,
     ) -> Result<(), Rejection> {
         let servers: Vec<String> = servers.into_iter().map(Into::into).collect();
-        let ClientGuard { shared, check_servers } = &*self.client_guard;
+        let ClientGuard { shared, check_servers, .. } = &*self.client_guard;
         let ended = shared.lock().conversation.ended().cloned();
         ended.map_or(Ok(()), Err)?;
         check_servers(servers.clone(), self.cluster()).await?;
+        #[cfg(feature = "admin")]
+        {
+            let mut admin = self.client_guard.admin.lock();
+            *admin = admin.moved_to(servers.clone());
+        }
         shared.lock().next_servers = Some(servers);
         shared.wake.notify_one();
         let moved = shared.wait(&shared.changed, |state| match state.conversation.ended() {

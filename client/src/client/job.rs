@@ -1,14 +1,19 @@
 //! What a [`Worker`](super::Worker) gives its handler, and how the handler reports a failure.
 
+use std::borrow::Cow;
 use std::error::Error;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use super::{Delivery, Transaction};
+use super::trace::Propagation;
+use super::worker::Progress;
+use super::{Delivery, Transaction, job_data};
 use crate::types::{Code, Event, Name, Rejection};
 use crate::wire::Transact;
 
@@ -16,13 +21,16 @@ use crate::wire::Transact;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Job {
-    /// The event. [`Event::json`] reads its data.
+    /// The event. [`Job::data`] reads its data.
     pub event: Event,
     /// The event's sequence, the attempt's number, and whether it may be a repeat.
     pub delivery: Delivery,
     /// What the handler has published. `None` once it has ended.
     pub(super) transaction: Arc<Mutex<Option<Transaction>>>,
     pub(super) signal: Signal,
+    /// Present if the worker keeps results.
+    pub(super) progress: Option<Progress>,
+    pub(super) trace: Option<Propagation>,
 }
 
 /// Why a handler is told to end. An interrupted job is never acknowledged, and publishes nothing.
@@ -75,6 +83,28 @@ impl Signal {
 }
 
 impl Job {
+    /// Reads the event's data as the clients of all languages write it: JSON as JSON, a text as a string, and
+    /// bytes as a `Vec<u8>` or `Bytes`.
+    ///
+    /// # Errors
+    /// The data does not fit `T`.
+    pub fn data<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        job_data::decode(&self.event)
+    }
+
+    /// Reports how far the job has come, and never waits. At most one value a second is stored, and always the
+    /// last. It is dropped with a warning unless the job is of a queue that keeps results.
+    pub fn progress(&self, value: &(impl Serialize + ?Sized)) {
+        static WARNED: Once = Once::new();
+        match (&self.progress, job_data::encode(value)) {
+            (Some(progress), Ok(value)) => progress.set(value),
+            (_, Err(error)) => tracing::warn!(%error, "a job's progress cannot be written as JSON"),
+            (None, _) => WARNED.call_once(|| {
+                tracing::warn!("a job's progress is dropped: give its queue `keep_results`");
+            }),
+        }
+    }
+
     /// Completes when the job is interrupted, and otherwise never. The handler then has 3 s to end
     /// before its future is dropped. At its timeout it is dropped at once, so only a clone of the job
     /// in another task sees that. Cancel-safe.
@@ -96,6 +126,10 @@ impl Job {
     /// # Errors
     /// `bad_request` if the event is invalid, the job has too many, or its handler has ended.
     pub fn publish(&self, channel: Name, event: &Event) -> Result<(), Rejection> {
+        let mut event = Cow::Borrowed(event);
+        if let Some(trace) = &self.trace {
+            trace.add_to(event.to_mut());
+        }
         let event =
             event.encode().map_err(|why| Rejection::new(Code::BadRequest, why.to_string()))?;
         let mut transaction = self.transaction.lock();

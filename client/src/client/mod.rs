@@ -6,6 +6,7 @@
 //! - [`PullSupplier`] publishes events when the cluster polls for them.
 //! - [`Subscriber`] receives events as they arrive, and [`Puller`] fetches them on request.
 //! - [`Worker`] runs a handler for each event, with retries and a clean stop.
+//! - `Queue` enqueues jobs, makes their workers, and has their states and results. It needs the feature `admin`.
 //! - [`Settler`] acknowledges or rejects the events that a durable consumer received.
 //!
 //! A lost connection or a change of leader is a pause, not an error. The client reconnects, reopens
@@ -67,12 +68,15 @@ mod fallback;
 pub(crate) mod greet;
 pub mod handshake;
 mod job;
+mod job_data;
 pub(crate) mod members;
 mod options;
 mod outcome;
 mod publisher;
 mod pull_supplier;
 mod puller;
+#[cfg(feature = "admin")]
+mod queue;
 mod resume;
 pub(crate) mod search;
 mod settle_tokens;
@@ -84,6 +88,7 @@ mod switch;
 mod tests;
 mod tls_failures;
 mod token;
+mod trace;
 mod transaction;
 mod worker;
 
@@ -99,11 +104,17 @@ pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 pub use publisher::{Publisher, Receipt};
 pub use pull_supplier::{PullSupplier, Source};
 pub use puller::Puller;
+#[cfg(feature = "admin")]
+pub use queue::{Queue, QueueError, QueueOptions};
 pub use settler::{LeaseGuard, Settler};
 pub use subscriber::Subscriber;
 pub use token::{DeliveryToken, TokenError};
 pub use transaction::{Committed, Transaction, TransactionError};
-pub use worker::Worker;
+pub use worker::{Handlers, Worker};
+
+#[cfg(feature = "admin")]
+#[doc(inline)]
+pub use crate::wire::admin::{JobPhase, JobRef, JobStage, JobStatus};
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;

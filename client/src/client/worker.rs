@@ -1,44 +1,50 @@
 //! [`Worker`]: runs a handler for each event of a durable consumer.
 
+mod attempt;
+mod commit;
 mod ended;
+mod handlers;
 mod interrupts;
+#[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only a queue makes results"))]
+mod results;
 mod rules;
 mod running;
 
-use std::any::Any;
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 
-use self::ended::{Ended, Ending};
+use self::attempt::Attempts;
+use self::ended::Ended;
+pub use self::handlers::Handlers;
 use self::interrupts::Interrupts;
+pub(super) use self::results::{Progress, Results};
 use self::rules::{Limits, Step, WAIT};
 use self::running::Running;
-use super::job::{Job, JobError, Signal};
-use super::transaction::{Transaction, commit};
-use super::{
-    Client, Delivery, DeliveryToken, LeaseGuard, LeaseTerms, Puller, Settler, SubscribeOptions,
-};
+use super::job::{Job, JobError};
+use super::trace::Propagation;
+use super::{Client, Delivery, LeaseTerms, Puller, SubscribeOptions};
 use crate::types::{Code, Name, Rejection, Seq};
 use crate::wire::{Nack, RECORDED_LEASES_SINCE};
 
 /// How long one fetch waits for an event.
 const FETCH_WAIT: Duration = Duration::from_secs(20);
+/// The same for a worker that stops when nothing is pending.
+const FETCH_WAIT_UNTIL_EMPTY: Duration = Duration::from_millis(100);
 /// How long a suspect waits until earlier verdicts are confirmed.
 const FLUSH_WAIT: Duration = Duration::from_secs(5);
 /// How often the ages of the jobs are checked while a suspect keeps the worker from fetching.
 const SUSPECT_CHECK: Duration = Duration::from_millis(100);
 
-type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync;
+/// Asks whether nothing is pending for the consumer.
+type IsEmpty = Box<dyn Fn() -> BoxFuture<'static, Result<bool, Rejection>> + Send + Sync>;
 
 /// Runs a handler for each event of a durable consumer. Created by [`Client::worker`].
 ///
@@ -54,20 +60,24 @@ type Handler = dyn Fn(Job) -> BoxFuture<'static, Result<(), JobError>> + Send + 
 ///
 /// A worker fetches only the events that it can start at once, and renews their leases while they run.
 /// A job's verdict and the next fetch share one round trip and one commit.
-/// The worker keeps trying while the cluster is away. A [suspect](Puller::is_suspect) runs alone, unless a
+/// The worker keeps trying while the cluster is away, also to settle the jobs that are finished. A [suspect](Puller::is_suspect) runs alone, unless a
 /// job hangs.
 ///
 /// Each job runs in a `tracing` span named `job`, with the fields `channel`, `proxy`, `seq`, `attempt`,
 /// and the event's `type` and `id` if it has them.
 #[must_use = "a worker does nothing until `run` is awaited"]
 pub struct Worker {
-    client: Client,
-    channel: Name,
-    options: SubscribeOptions,
+    pub(super) client: Client,
+    pub(super) channel: Name,
+    pub(super) options: SubscribeOptions,
     concurrency: u32,
     limits: Limits,
     interrupt: bool,
     stop: BoxFuture<'static, ()>,
+    pub(super) is_empty: Option<IsEmpty>,
+    /// Creates the worker's queue, and gives its channel of results.
+    pub(super) queue: Option<BoxFuture<'static, Result<Option<Results>, Rejection>>>,
+    pub(super) trace: Option<Propagation>,
 }
 
 impl Client {
@@ -81,6 +91,9 @@ impl Client {
             limits: Limits { job_timeout: Duration::MAX, stop_timeout: Duration::MAX },
             interrupt: false,
             stop: std::future::pending().boxed(),
+            is_empty: None,
+            queue: None,
+            trace: None,
         }
     }
 }
@@ -130,13 +143,48 @@ impl Worker {
     where
         F: Future<Output = Result<(), JobError>> + Send + 'static,
     {
-        self.work(Arc::new(move |job| handler(job).boxed())).await
+        self.run_handlers(Handlers::new().otherwise(handler)).await
     }
 
-    async fn work(mut self, handler: Arc<Handler>) -> Result<(), Rejection> {
+    /// Like [`Worker::run`], with a handler for each type of event. In a queue that keeps results, what a
+    /// handler returns is stored together with the job's acknowledgement.
+    ///
+    /// # Errors
+    /// As [`Worker::run`], and `not_allowed` if the worker may not publish its results.
+    pub async fn run_handlers(mut self, handlers: Handlers) -> Result<(), Rejection> {
+        if handlers.is_empty() {
+            return Err(Rejection::new(Code::BadRequest, "the worker has no handler")
+                .hint("add one with Handlers::on or Handlers::otherwise"));
+        }
+        let is_queue = self.queue.is_some();
+        let results = match self.queue.take() {
+            Some(prepared) => tokio::select! { biased;
+                () = &mut self.stop => return Ok(()),
+                results = prepared => results?.map(Arc::new),
+            },
+            None => None,
+        };
+        let attempts = Attempts {
+            client: self.client.clone(),
+            handlers,
+            interrupts: Arc::new(Interrupts::new(self.limits)),
+            is_queue,
+            results: results.clone(),
+            trace: self.trace.clone(),
+            patience: self.options.deadline,
+        };
+        let ended = self.work(Arc::new(attempts)).await;
+        if let Some(results) = results {
+            results.close().await;
+        }
+        ended
+    }
+
+    async fn work(mut self, attempts: Arc<Attempts>) -> Result<(), Rejection> {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
         let mut running = Running::default();
-        let interrupts = Arc::new(Interrupts::new(self.limits));
+        let interrupts = &attempts.interrupts;
+        let wait = if self.is_empty.is_some() { FETCH_WAIT_UNTIL_EMPTY } else { FETCH_WAIT };
         // Dropping the set ends its task.
         let mut checks = JoinSet::new();
         if self.interrupt {
@@ -180,26 +228,29 @@ impl Worker {
                     continue;
                 }
                 () = tokio::time::sleep(SUSPECT_CHECK), if has_suspect => continue,
-                fetched = puller.fetch_after(give, free, FETCH_WAIT, terms), if free > 0 => fetched,
+                fetched = puller.fetch_after(give, free, wait, terms), if free > 0 => fetched,
             };
             let deliveries = match fetched {
                 Ok(deliveries) => deliveries,
                 Err(rejection) if rejection.code == Code::NoLeader => continue,
                 Err(rejection) => break Err(rejection),
             };
+            let is_idle = deliveries.is_empty() && running.count() == 0;
+            if let Some(is_empty) = self.is_empty.as_ref().filter(|_| is_idle) {
+                let is_empty = tokio::select! { biased;
+                    () = &mut self.stop => Ok(true),
+                    is_empty = is_empty() => is_empty,
+                };
+                if is_empty != Ok(false) {
+                    break is_empty.map(drop);
+                }
+            }
             for delivery in deliveries {
                 let seq = delivery.seq;
                 let is_suspect = puller.is_suspect(&delivery);
                 let lease = puller.keep_leased(&[seq]);
                 let span = self.span(&delivery);
-                let job = run_job(
-                    handler.clone(),
-                    delivery,
-                    puller.settler(),
-                    lease,
-                    interrupts.clone(),
-                    span.clone(),
-                );
+                let job = attempts.clone().run(delivery, puller.settler(), lease, span.clone());
                 let job = job.instrument(span);
                 if is_suspect {
                     let settler = puller.settler();
@@ -223,12 +274,12 @@ impl Worker {
             shared.wake.notify_one();
         }
         while running.join_next().await.is_some() {}
-        ended.and(puller.finish(&[]).await)
+        ended.and(puller.finish(&[]).await).and(interrupts.check_settled())
     }
 
     /// The span of a job. Its type and id are added when the event is decoded.
     fn span(&self, delivery: &Delivery) -> Span {
-        tracing::info_span!(
+        let span = tracing::info_span!(
             "job",
             channel = self.channel.as_str(),
             proxy = self.options.name.as_ref().map(Name::as_str),
@@ -236,7 +287,11 @@ impl Worker {
             attempt = delivery.delivery,
             "type" = Empty,
             id = Empty,
-        )
+        );
+        if let Some(trace) = &self.trace {
+            trace.continue_in(&span, &delivery.event);
+        }
+        span
     }
 
     /// `None` if the worker is stopped first.
@@ -267,90 +322,4 @@ impl fmt::Debug for Worker {
             .field("concurrency", &self.concurrency)
             .finish_non_exhaustive()
     }
-}
-
-fn message_of(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
-}
-
-/// Acknowledges a job together with its events. `Ok` means that the job needs no further verdict.
-async fn commit_job(
-    settler: &Settler,
-    token: Option<DeliveryToken>,
-    mut transaction: Transaction,
-) -> Result<(), JobError> {
-    let token = token.ok_or("the consumer has ended")?;
-    transaction.ack(token).wait_for_room();
-    let error = match commit(&settler.attachment.client_guard.shared, &transaction).await {
-        Ok(committed) => {
-            let placed = transaction.events.iter().zip(committed.accepted).enumerate();
-            for (index, ((channel, _), at)) in placed.filter(|(_, (_, at))| at.duplicate) {
-                tracing::warn!(seq = token.seq, index, %channel, duplicate_of = at.seq, "an event that a job has published is left out as a duplicate");
-            }
-            return Ok(());
-        }
-        Err(error) => error,
-    };
-    match error.rejection.code {
-        Code::AlreadySettled | Code::Fenced | Code::LeaseEnded | Code::UnknownProxy => {
-            tracing::warn!(seq = token.seq, %error, "a job is no longer this worker's, so it publishes nothing");
-            Ok(())
-        }
-        _ => Err(error.into()),
-    }
-}
-
-/// Runs the handler for one delivery, and returns the verdict if the event still needs one.
-async fn run_job(
-    handler: Arc<Handler>,
-    delivery: Delivery,
-    settler: Settler,
-    lease: LeaseGuard,
-    interrupts: Arc<Interrupts>,
-    span: Span,
-) -> Option<Ended> {
-    let (seq, attempt) = (delivery.seq, delivery.delivery);
-    let token = settler.token(&delivery);
-    let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
-    let signal = Signal::new();
-    let handled = async {
-        let event = delivery.event.decode().map_err(JobError::give_up)?;
-        span.record("type", event.event_type());
-        span.record("id", event.id());
-        let job = Job {
-            event,
-            delivery: delivery.clone(),
-            transaction: transaction.clone(),
-            signal: signal.clone(),
-        };
-        handler(job).await
-    };
-    let returned = interrupts.run(token, &signal, AssertUnwindSafe(handled).catch_unwind()).await;
-    let interruption = returned.as_ref().err().copied();
-    let mut outcome: Result<(), JobError> = match returned {
-        Ok(Ok(outcome)) => outcome,
-        Ok(Err(panic)) => Err(format!("the handler panicked: {}", message_of(&*panic)).into()),
-        Err(_) => Err("the handler was interrupted".into()),
-    };
-    let published = transaction.lock().take().filter(|published| !published.events.is_empty());
-    if let (Ok(()), Some(published)) = (&outcome, published) {
-        outcome = commit_job(&settler, token, published).await;
-        if outcome.is_ok() {
-            return None;
-        }
-    }
-    let ending = interrupts.limits.verdict(attempt, outcome, interruption);
-    match (&ending, interruption) {
-        (Some(Ending::GiveUp { reason }), _) => tracing::warn!(seq, ?reason, "a job is given up"),
-        (Some(Ending::BackOff { reason, .. }), _) => {
-            tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
-        }
-        (_, Some(why)) => tracing::info!(seq, ?why, "a job was interrupted"),
-        (_, None) => {}
-    }
-    let ending = ending?;
-    let ended = Ended { settler, seq, ending, _lease: lease };
-    ended.wait_for_room().await;
-    Some(ended)
 }

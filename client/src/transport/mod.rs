@@ -20,6 +20,8 @@
 //!
 //! Timeouts and retries are up to the caller.
 
+#[cfg(feature = "admin")]
+pub(crate) mod boxed;
 pub(crate) mod by_scheme;
 mod frame;
 mod mem;

@@ -36,6 +36,7 @@ mod leases;
 mod notices;
 mod predecessors;
 mod ranges;
+pub(crate) mod results;
 mod server;
 #[cfg(test)]
 mod tests;

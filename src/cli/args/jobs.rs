@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 
 use super::ProxyName;
 use super::dead::range;
-use crate::types::{JobState, Seq, SeqRange};
+use crate::support::values::seconds;
+use crate::types::{JobState, Name, Seq, SeqRange};
 
 /// A job is an event that a proxy's workers are to process.
 #[derive(Debug, Subcommand)]
@@ -26,6 +27,32 @@ pub enum Jobs {
         /// Maximum number of jobs to list.
         #[arg(long, alias = "limit", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         max: u64,
+    },
+    /// Show the state of one job, with its progress and its result
+    #[command(
+        after_help = "The phase is waiting, delayed, running, retrying, succeeded, failed, cancelled or \
+        unknown. With --wait, the exit status is 3 unless the job has succeeded.
+
+Examples:
+  aqueduct jobs show mails workers 17
+  aqueduct jobs show mails workers --id A-17 --wait 30s"
+    )]
+    #[command(alias = "status")]
+    Show {
+        #[command(flatten)]
+        of: ProxyName,
+        /// The job's sequence as shown by `jobs ls`. With --id, it only chooses among the jobs with that id.
+        #[arg(required_unless_present = "id", value_name = "SEQ")]
+        seq: Option<Seq>,
+        /// The job's id. Without a sequence, it means a pending job, or else the latest.
+        #[arg(long, allow_hyphen_values = true)]
+        id: Option<String>,
+        /// The channel of results [default: CHANNEL.results].
+        #[arg(long, value_name = "CHANNEL")]
+        results: Option<Name>,
+        /// How long to wait until the job has ended, in seconds or with a unit (500ms, 2m), or `forever`.
+        #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
+        wait: f64,
     },
     /// Deliver jobs again now: end their leases, or their waits for a retry
     #[command(after_help = "No failure is counted. A worker that had the job cannot renew its \
@@ -65,7 +92,7 @@ Examples:
         /// Up to 1,000 sequences as shown by `jobs ls`: single (17) or inclusive ranges (20..25).
         #[arg(required_unless_present = "id", value_name = "SEQ", value_delimiter = ',', value_parser = range_not_id)]
         seqs: Vec<SeqRange>,
-        /// The job's id. It is looked for among the running jobs, and then in the backlog.
+        /// The job's id.
         #[arg(long, conflicts_with = "seqs", allow_hyphen_values = true)]
         id: Option<String>,
     },

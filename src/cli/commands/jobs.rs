@@ -1,8 +1,9 @@
-//! `jobs`: lists a proxy's jobs, retries, starts or cancels them, and gives them up.
+//! `jobs`: lists a proxy's jobs, shows one, retries, starts or cancels them, and gives them up.
 
 use std::time::Duration;
 
 use crate::args::{Common, Jobs, ProxyName};
+use crate::server::reports::job_status_report;
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
@@ -10,7 +11,9 @@ use crate::types::{
     EventIdentity, JobPage, JobQuery, JobReport, JobState, Outcome, Seq, SeqRange, SeqRanges,
     advice, limits,
 };
-use crate::wire::admin::{Answer, JobStage, JobsCancelled, JobsChanged};
+use crate::wire::admin::{
+    Answer, JobPhase, JobRef, JobStage, JobStatus, JobsCancelled, JobsChanged, RetainedEvent,
+};
 
 const NOT_STOPPED: &str =
     "A worker that still runs such a job stops it only with `interrupt`. If it hangs, restart it.";
@@ -28,6 +31,21 @@ pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
             let answer = list(&admin, of, query).await?;
             output::result(common.output, &answer, |answer| page_text(of, &answer.value));
             return Ok(Exit::Ok);
+        }
+        Jobs::Show { of, id, seq, results, wait } => {
+            let mut job = JobRef::from(match id {
+                Some(id) => id.clone(),
+                None => id_at(&admin, of, seq.unwrap_or(0)).await?,
+            });
+            job.seq = *seq;
+            let wait = Duration::try_from_secs_f64(*wait).unwrap_or(Duration::MAX);
+            let answer =
+                admin.job_status(&of.channel, &of.name, &job, results.as_ref(), wait).await?;
+            output::result(common.output, &job_status_report(&answer), |_| {
+                status_text(&answer.value)
+            });
+            let is_as_wanted = wait.is_zero() || answer.value.phase == JobPhase::Succeeded;
+            return Ok(if is_as_wanted { Exit::Ok } else { Exit::Refused });
         }
         Jobs::Retry { of, all: true, .. } => {
             let answer = retry_all(&admin, of).await?;
@@ -67,6 +85,12 @@ pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
     };
     output::result(common.output, &answer, |answer| changed_text(&answer.value, verb, note));
     Ok(if answer.value.refused.is_empty() { Exit::Ok } else { Exit::Refused })
+}
+
+/// The id of an event. One that has none, or is gone, goes by its sequence.
+async fn id_at(admin: &Admin, of: &ProxyName, seq: Seq) -> Result<String, Failure> {
+    let mut page = admin.identities(&of.channel, vec![seq]).await?.value;
+    Ok(page.events.pop().and_then(|(_, identity)| identity.id).unwrap_or_else(|| seq.to_string()))
 }
 
 /// Fetches up to `query.max` jobs, page by page.
@@ -195,6 +219,32 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
         text += &format!("\n--from {next} continues the list");
     }
     text
+}
+
+fn status_text(status: &JobStatus) -> String {
+    let time = |us: u64| output::time(us / 1000);
+    let value = |stored: &RetainedEvent| match String::from_utf8(stored.event.body().to_vec()) {
+        Ok(text) => text,
+        Err(bytes) => format!("{}, not text", output::bytes(bytes.as_bytes().len() as u64)),
+    };
+    let unknown = "no job with this id was enqueued, or it has ended too long ago";
+    let reason =
+        status.reason.clone().or((status.phase == JobPhase::Unknown).then(|| unknown.into()));
+    let facts = [
+        ("id", Some(status.id.clone())),
+        ("phase", Some(status.phase.to_string())),
+        ("seq", status.seq.map(|seq| seq.to_string())),
+        ("attempts", status.attempts.map(|attempts| attempts.to_string())),
+        ("next try", status.next_try_us.map(time)),
+        ("ended", status.ended_us.map(time)),
+        ("reason", reason),
+        ("progress", status.progress.as_ref().map(value)),
+        ("result", status.result.as_ref().map(value)),
+    ];
+    let line = |(name, text): (&str, Option<String>)| {
+        Some(format!("{name:<9} {}", output::escape(&text?)))
+    };
+    Vec::from_iter(facts.into_iter().filter_map(line)).join("\n")
 }
 
 /// A bar if the progress states a share, and what the job has reported.

@@ -61,6 +61,7 @@ mod apply;
 mod batch;
 mod block;
 mod calendar;
+mod cancelled_jobs;
 mod capacity;
 mod channel;
 mod command;
@@ -99,6 +100,7 @@ pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
 };
 pub use calendar::Calendar;
+pub use cancelled_jobs::CancelledJobs;
 pub use capacity::{is_reserved_for_others, largest_share};
 pub use channel::Channel;
 pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};

@@ -55,6 +55,7 @@ pub struct Machine {
     pub(super) move_tasks: Arc<Vec<MoveTask>>,
     /// The one that was reported last comes last.
     pub(super) stack_traces: Arc<Vec<super::StackTrace>>,
+    pub(super) cancelled_jobs: super::cancelled_jobs::Notes,
     pub(super) level: ProtocolLevel,
     /// Derived. The machine for best-effort events opens no lanes, and counts none.
     pub(super) lane_counts: LaneCounts,
@@ -106,6 +107,7 @@ impl Machine {
             spared: BTreeMap::new(),
             move_tasks: Arc::default(),
             stack_traces: Arc::default(),
+            cancelled_jobs: BTreeMap::new(),
             level: ProtocolLevel::V12,
             lane_counts: LaneCounts::default(),
             names: BTreeMap::new(),
@@ -359,6 +361,7 @@ impl Machine {
             .chain(self.schedule_terms())
             .chain(self.quota_terms())
             .chain(self.stack_trace_terms())
+            .chain(self.cancelled_job_terms())
             .chain(self.time_offset_terms())
             .chain(clusters)
             .chain(member_extras)

@@ -76,6 +76,7 @@ pub(super) enum HashKind {
     PageCopy = 102,
     Lost = 103,
     StackTrace = 104,
+    CancelledJobs = 105,
 }
 
 /// The most words in a numeric term.

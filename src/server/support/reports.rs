@@ -3,6 +3,7 @@
 mod damage;
 mod forecast;
 mod identities;
+mod job_status;
 mod search;
 mod until;
 
@@ -13,6 +14,7 @@ pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadabl
 pub(super) use self::forecast::estimate;
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
+pub use self::job_status::{JobStatusReport, job_status_report};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;

@@ -45,6 +45,8 @@ const CONSUME_OR_MANAGE: Grant =
     Grant { to: &[Consumer, Manager, Owner, Operator, Root, Node], needs: &["consume"] };
 const PUBLISH_OR_MANAGE: Grant =
     Grant { to: &[Publisher, Manager, Owner, Operator, Root, Node], needs: &["publish"] };
+const PUBLISH_OR_CONSUME: Grant =
+    Grant { to: &[Publisher, Consumer, Owner, Operator, Root, Node], needs: &["publish"] };
 const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
 const CONSUME_AND_MANAGE: Grant =
     Grant { to: &[Owner, Operator, Root, Node], needs: &["consume", "manage"] };
@@ -115,6 +117,12 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("GiveUpJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), PUBLISH_OR_MANAGE),
         ("CancelJobs", orders(json!({"proxy": "bridge.x", "seqs": [1]})), MANAGE),
+        ("CancelJob", orders(json!({"proxy": "missing", "job": {"id": "a"}})), PUBLISH_OR_MANAGE),
+        (
+            "JobStatus",
+            orders(json!({"proxy": "missing", "job": {"id": "a"}, "wait_ms": 0})),
+            PUBLISH_OR_CONSUME,
+        ),
         ("CancelJobById", orders(json!({"proxy": "missing", "id": "a"})), PUBLISH_OR_MANAGE),
         ("FindLetters", orders(json!({"filter": {}, "from": 1, "limit": 1})), CONSUME_OR_MANAGE),
         ("FindLetters", orders(json!({"filter": {"reason": "x"}, "from": 1, "limit": 1})), CONSUME),

@@ -21,6 +21,16 @@ pub fn shell(dir: &Path, variables: &[(&str, &Path)], script: &str) {
     assert!(output.status.success(), "{script}\n{}", both(&output));
 }
 
+/// The first lines of a script that runs Go with [`go_path`] as `GOPATH`. All tests share what they compile.
+pub const GO_SETTINGS: &str = r"
+    export GOCACHE=$GOPATH/cache GOTOOLCHAIN=local GOPROXY=off GOWORK=off CGO_ENABLED=1 CC=cc
+    # Under the race detector, a TLS handshake would take most of a second.
+    export GOFLAGS='-race -gcflags=crypto/...=-race=false -buildvcs=false'";
+
+pub fn go_path() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("go")
+}
+
 fn empty_directory(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = std::fs::remove_dir_all(&dir);
@@ -41,7 +51,7 @@ pub fn python() -> Option<&'static Path> {
             PYTHONPATH=alone "${PIP%pip}python" -S -B -c 'import aqueduct_client, certifi'
             "$PIP" install --no-compile --target installed aqueduct_client-*.whl \
                 pytest httpx fastapi uvicorn django gunicorn gevent opentelemetry-sdk sentry-sdk \
-                django-tasks
+                django-tasks 'psycopg[binary]'
             test -e installed/aqueduct_client/py.typed"#;
         shell(&dir, &[("PIP", &pip), ("WHEELS", &wheels)], script);
         dir.join("installed")

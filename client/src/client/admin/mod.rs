@@ -36,6 +36,7 @@ pub(crate) mod dial;
 mod events;
 mod following;
 mod generated;
+mod jobs;
 mod qos;
 mod repair;
 mod subjects;
@@ -131,6 +132,24 @@ impl<N: Net> AdminClient<N> {
         let members = KnownMembers::new(&options.servers);
         let link = Arc::new(Mutex::new(Link::new(options.servers.len())));
         AdminClient { options, net, version_max: None, members, link }
+    }
+
+    /// A clone with a connection of its own. A connection runs few requests at a time, so waits would hold up all
+    /// others.
+    fn apart(&self) -> AdminClient<N> {
+        let link = Arc::new(Mutex::new(Link::new(self.options.servers.len())));
+        AdminClient { link, ..self.clone() }
+    }
+
+    /// The part of a wait that one request takes. The rest of the patience is for a failover.
+    fn next_wait_ms(&self, left: Duration) -> u64 {
+        let part = left.min(self.options.patience / 4);
+        u64::try_from(part.as_micros().div_ceil(1000)).unwrap_or(u64::MAX)
+    }
+
+    /// The same client for other addresses of its cluster.
+    pub(super) fn moved_to(&self, servers: Vec<String>) -> AdminClient<N> {
+        AdminClient::over(self.net.clone(), AdminOptions { servers, ..self.options.clone() })
     }
 
     /// Shares what it learns with the holders of `members`.

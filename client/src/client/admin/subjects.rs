@@ -1,11 +1,8 @@
 //! The admin client's operations on the event of one subject.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
-use super::call::{Link, request};
+use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{Name, Seq};
@@ -44,15 +41,9 @@ impl<N: Net> AdminClient<N> {
         wait: Duration,
     ) -> Result<EventPage, AdminError> {
         let began = Instant::now();
-        let mut client = self.clone();
-        if !wait.is_zero() {
-            // A connection runs few requests at a time, so waits would hold up all others.
-            client.link = Arc::new(Mutex::new(Link::new(self.options.servers.len())));
-        }
+        let client = if wait.is_zero() { self.clone() } else { self.apart() };
         loop {
-            // The rest of the patience is for a failover.
-            let part = wait.saturating_sub(began.elapsed()).min(self.options.patience / 4);
-            let wait_ms = u64::try_from(part.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
+            let wait_ms = self.next_wait_ms(wait.saturating_sub(began.elapsed()));
             let answer: Answer<EventPage> = request!(
                 client,
                 LastOfSubject { channel: channel.clone(), subject: subject.into(), after, wait_ms }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -11,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::rules::{self, CHECK_INTERVAL, Limits};
 use crate::client::job::{Interruption, Signal};
 use crate::client::{Client, Delivery, DeliveryToken, Settler, Verdict};
+use crate::types::{Code, Rejection};
 
 /// Interrupts the handlers of one worker.
 pub struct Interrupts {
@@ -18,15 +21,47 @@ pub struct Interrupts {
     /// When the worker began to stop.
     stopping: watch::Sender<Option<Instant>>,
     handlers: Mutex<BTreeMap<DeliveryToken, Signal>>,
+    has_unsettled: AtomicBool,
 }
 
 impl Interrupts {
     pub fn new(limits: Limits) -> Interrupts {
-        Interrupts { limits, stopping: watch::channel(None).0, handlers: Mutex::default() }
+        Interrupts {
+            limits,
+            stopping: watch::channel(None).0,
+            handlers: Mutex::default(),
+            has_unsettled: false.into(),
+        }
     }
 
     pub fn begin_stop(&self) {
         self.stopping.send_replace(Some(Instant::now()));
+    }
+
+    /// Completes when a settlement that begins now is no longer repeated.
+    pub async fn stop_timed_out(&self, patience: Duration) {
+        let began = Instant::now();
+        let mut stop = self.stopping.subscribe();
+        loop {
+            // A handler may end long after the stop, and its settlement must still outlast a failover.
+            let stopping = stop.borrow_and_update().map(|since| since.max(began).elapsed());
+            if !rules::repeats_settlement(stopping, patience) {
+                self.has_unsettled.store(true, Ordering::Relaxed);
+                return;
+            }
+            let left = stopping.map_or(Duration::MAX, |time| patience.saturating_sub(time));
+            let _ = timeout(left, stop.changed()).await;
+        }
+    }
+
+    /// Fails if a stop has ended the settlement of a finished job.
+    pub fn check_settled(&self) -> Result<(), Rejection> {
+        if !self.has_unsettled.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let message =
+            "the worker has stopped before a finished job was settled, so that job may run again";
+        Err(Rejection::new(Code::NoLeader, message).hint("check the cluster's status"))
     }
 
     /// Renews the leases of all running handlers together, and interrupts those that are refused.

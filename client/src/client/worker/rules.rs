@@ -27,6 +27,9 @@ const APART: Duration = Duration::from_secs(300);
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long an interrupted handler has to end.
 const INTERRUPTION_GRACE: Duration = Duration::from_secs(3);
+/// A job of an unknown type waits ten minutes for a worker of a newer version of the program.
+const UNKNOWN_TYPE_SNOOZE: Duration = Duration::from_secs(10);
+const UNKNOWN_TYPE_DELIVERIES: u32 = 60;
 
 /// A suspect that has been fetched and has not started.
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +84,16 @@ pub fn after_renewal(refusal: Option<Code>) -> Option<Interruption> {
         code if code.retryable() => None,
         _ => Some(Interruption::LeaseLost),
     }
+}
+
+/// Whether a settlement without an answer is sent again, by a worker that has been `stopping` so long.
+pub fn repeats_settlement(stopping: Option<Duration>, timeout: Duration) -> bool {
+    stopping.is_none_or(|time| time < timeout)
+}
+
+/// How long a queue snoozes a job without a handler. With `None`, its attempt fails.
+pub fn snooze_of_unknown_type(delivery: u32) -> Option<Duration> {
+    (delivery <= UNKNOWN_TYPE_DELIVERIES).then_some(UNKNOWN_TYPE_SNOOZE)
 }
 
 /// A worker's limits of time. [`Duration::MAX`] is no limit.

@@ -708,8 +708,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
         kind: Idempotent, on: Leader, since: Some((17, "`jobs cancel`")), needs: of_cancellation(channel, proxy)
     }
 
-    /// Like `cancel_jobs`, for the pending job with this CloudEvents id. Without `from`, it looks at the running
-    /// jobs first. It searches one page of the backlog, so repeat it while the answer has `next`.
+    /// Like `cancel_jobs`, for the pending job with this CloudEvents id. A long backlog is searched page by
+    /// page, so repeat it while the answer has `next`.
     pub fn cancel_job_by_id(&channel: Name, &proxy: Name, id: String, from: Option<Seq>)
         -> Answer<JobsCancelled> = CancelJobById {
         kind: Idempotent, on: Leader, since: Some((17, "`jobs cancel`")), needs: of_cancellation(channel, proxy)
@@ -732,5 +732,17 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     #[doc(hidden)]
     pub fn record_stack_trace(&channel: Name, &proxy: Name, seqs: Vec<Seq>, text: String) -> () = RecordStackTrace {
         kind: Idempotent, on: Leader, since: Some((18, "a stack trace")), needs: Need::to_read(channel, Some(proxy))
+    }
+
+    /// Says what state a job is in, after waiting for up to `wait_ms` until it has ended.
+    priv fn job_status(channel: Name, proxy: Name, job: JobRef, results: Option<Name>, wait_ms: u64)
+        -> Answer<JobStatus> = JobStatus {
+        kind: Read, on: Leader, since: Some((18, "the status of a job")), needs: OnProxy(&[Right::Publish, Right::Consume], channel, proxy)
+    }
+
+    /// Like `cancel_jobs`, for the job that `job_status` finds. Without a sequence, it cancels all pending jobs with
+    /// the id. It never cancels a job with another id.
+    pub fn cancel_job(&channel: Name, &proxy: Name, &job: JobRef) -> Answer<JobsCancelled> = CancelJob {
+        kind: Idempotent, on: Leader, since: Some((18, "the cancellation of a job by its id and sequence")), needs: of_cancellation(channel, proxy)
     }
 }}}

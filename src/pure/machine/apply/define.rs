@@ -76,6 +76,7 @@ impl Machine {
         }
         self.best_effort.remove(&id);
         self.forget_stack_traces(id);
+        self.cancelled_jobs.retain(|(channel, _), _| *channel != id);
         self.schedules_mut().retain(|(channel, _), _| *channel != id);
         self.proxies.retain(|_, proxy| proxy.channel() != id);
         self.spared.retain(|id, _| self.proxies.contains_key(id));

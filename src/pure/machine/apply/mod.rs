@@ -308,6 +308,7 @@ impl Machine {
                 self.change_user(name, change, (**later).clone())
             }
             Command::RecordStackTrace(trace) => self.record_stack_trace(trace),
+            Command::NoteCancelled(jobs) => self.note_cancelled(jobs),
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)
             }

@@ -601,6 +601,8 @@ pub enum Command {
     },
     /// Records the stack trace with which these events have failed at a proxy.
     RecordStackTrace(Box<super::StackTrace>),
+    /// Notes the ids of jobs that were just cancelled.
+    NoteCancelled(Box<super::CancelledJobs>),
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -100,7 +100,8 @@ impl Command {
             | Command::CopyRecords(_)
             | Command::GiveUpLost { .. }
             | Command::ChangeUserWithAppend { .. }
-            | Command::RecordStackTrace(_) => 18,
+            | Command::RecordStackTrace(_)
+            | Command::NoteCancelled(_) => 18,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

@@ -262,4 +262,18 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &*machine.stack_traces),
         read: |machine, rest| take(rest).map(|read| machine.stack_traces = Arc::new(read)),
     },
+    // The notes of cancelled jobs.
+    Section {
+        version: 37,
+        is_needed: |machine| !machine.cancelled_jobs.is_empty(),
+        write: |machine, out| {
+            let notes = machine.cancelled_jobs.iter().map(|(owner, notes)| (owner, &**notes));
+            put(out, &Vec::from_iter(notes));
+        },
+        read: |machine, rest| {
+            let read = take::<Vec<_>>(rest)?.into_iter();
+            machine.cancelled_jobs = read.map(|(owner, notes)| (owner, Arc::new(notes))).collect();
+            Ok(())
+        },
+    },
 ];

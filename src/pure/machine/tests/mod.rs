@@ -2,6 +2,7 @@
 
 mod allowance;
 mod bridges;
+mod cancelled_jobs;
 mod capacity;
 mod codec;
 mod cron;

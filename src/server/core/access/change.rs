@@ -199,6 +199,7 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
             (Other("jobs"), "given_up", Some(channel), proxy)
         }
         Request::CancelJobs { channel, proxy, .. }
+        | Request::CancelJob { channel, proxy, .. }
         | Request::CancelJobById { channel, proxy, .. } => {
             (Other("jobs"), "cancelled", Some(channel), proxy)
         }

@@ -74,7 +74,9 @@ impl Record {
             Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
             Response::GiveUpLost(Ok(answer)) => self.set_dropped(answer.value.given_up),
             Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
-            Response::CancelJobs(Ok(answer)) | Response::CancelJobById(Ok(answer)) => {
+            Response::CancelJobs(Ok(answer))
+            | Response::CancelJob(Ok(answer))
+            | Response::CancelJobById(Ok(answer)) => {
                 let cancelled = answer.value.jobs.iter().filter(|job| job.was != JobStage::Ended);
                 self.set_dropped(cancelled.count() as u64);
             }

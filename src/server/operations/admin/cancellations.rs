@@ -3,16 +3,24 @@
 //! The dispatcher settles them, as it does a job that is given up. A `Purge` would be refused in a channel
 //! with `deletion_protection`, whose applications still cancel their own jobs.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use aqueduct_client::unstable::results;
+
 use super::context::{AdminContext, after_change};
+use super::job_status::{ENTRIES_MAX, Place, id_of};
 use super::jobs::distinct;
 use super::rejections::no_longer_leader;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::core::delivery::committed_cancellation;
-use crate::core::machine::{Channel, Proxy};
+use crate::core::machine::{CancelledJobs, Channel, Command, Proxy};
 use crate::support::reports::id_filter;
 use crate::transport::Net;
-use crate::types::{Code, Name, ProxyId, Rejection, Seq, advice};
-use crate::wire::admin::JobsCancelled;
+use crate::types::{Code, Name, ProxyId, QosKey, Rejection, Seq, advice, limits};
+use crate::wire::admin::{JobRef, JobStage, JobsCancelled};
+
+/// How long the id of a cancelled job is known in a channel without results.
+const NOTES_KEPT_MS: u64 = 24 * 3600 * 1000;
 
 impl<N: Net> AdminContext<N> {
     /// Settles pending events as `skipped`, and answers when that is committed.
@@ -32,6 +40,8 @@ impl<N: Net> AdminContext<N> {
             }
             check_has_jobs(found, proxy)
         })?;
+        // The events may be gone once they are settled.
+        let ids = self.id_hashes(channel, &seqs).await?;
         let begun = self.delivery().begin_cancellations(id, seqs.clone());
         let (stages, tenure) = begun.await.ok_or_else(no_longer_leader)?;
         self.await_settlements(tenure, id, seqs.clone()).await?;
@@ -42,10 +52,95 @@ impl<N: Net> AdminContext<N> {
             }
             Ok(cancelled)
         });
-        checked.map_err(after_change)
+        let cancelled = checked.map_err(after_change)?;
+        let now_skipped = cancelled.jobs.iter().filter(|job| job.was != JobStage::Ended);
+        let jobs = now_skipped.filter_map(|job| Some((job.seq, *ids.get(&job.seq)?)));
+        self.note_cancelled(channel, id, jobs.collect()).await.map_err(after_change)?;
+        Ok(cancelled)
     }
 
-    /// Cancels the job with this id if it runs, or lies in the page of the backlog that begins at `from`.
+    /// The hashes of the ids of those of these events that can be read.
+    async fn id_hashes(
+        &self,
+        channel: &Name,
+        seqs: &[Seq],
+    ) -> Result<BTreeMap<Seq, u64>, Rejection> {
+        let mut hashes = BTreeMap::new();
+        let mut left = BTreeSet::from_iter(seqs.iter().copied());
+        for _ in seqs {
+            let read = self.read_some(channel, left.clone()).await?;
+            hashes.extend(
+                read.events.iter().map(|event| (event.seq, CancelledJobs::hash_of(&id_of(event)))),
+            );
+            left = left.split_off(&read.next);
+            if left.is_empty() {
+                break;
+            }
+        }
+        Ok(hashes)
+    }
+
+    /// Has the ids remembered for as long as results are. A cluster with an older member keeps no notes.
+    async fn note_cancelled(
+        &self,
+        channel: &Name,
+        proxy: ProxyId,
+        jobs: Vec<(Seq, u64)>,
+    ) -> Result<(), Rejection> {
+        if jobs.is_empty() {
+            return Ok(());
+        }
+        let keep_ms = self.replica().read(|machine| {
+            let results =
+                results::channel_of(channel).and_then(|name| machine.channel_by_name(&name));
+            match results.map(|results| QosKey::KEEP_LAST_AGE.resolve(&[results.qos()])) {
+                None => NOTES_KEPT_MS,
+                Some(0) => u64::MAX,
+                Some(age_ms) => age_ms.unsigned_abs(),
+            }
+        });
+        let noted = CancelledJobs { proxy, keep_ms, jobs };
+        match self.execute(Command::NoteCancelled(Box::new(noted))).await {
+            Err(why) if matches!(why.code, Code::NoLeader | Code::TenureLost) => Err(why),
+            _ => Ok(()),
+        }
+    }
+
+    /// Cancels the job that a sequence chooses among those with an id, or else all pending ones.
+    pub(crate) async fn cancel_job(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+        job: &JobRef,
+    ) -> Result<JobsCancelled, Rejection> {
+        self.linearize().await?;
+        self.read_proxy(channel, proxy, |_, found, proxy| check_has_jobs(found, proxy))?;
+        let found = self.find_job(Place { channel, proxy, results: None }, job).await?;
+        if job.seq.is_none() && found.pending.is_empty() {
+            found.unreadable.map_or(Ok(()), Err)?;
+        }
+        let chosen = Vec::from_iter(found.job.map(|job| job.seq));
+        let seqs =
+            if job.seq.is_some() || found.pending.is_empty() { chosen } else { found.pending };
+        self.cancel_found(channel, proxy, seqs).await
+    }
+
+    async fn cancel_found(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+        mut seqs: Vec<Seq>,
+    ) -> Result<JobsCancelled, Rejection> {
+        seqs.truncate(limits::JOBS_PER_REQUEST_MAX as usize);
+        if seqs.is_empty() {
+            Ok(JobsCancelled::default())
+        } else {
+            self.cancel_jobs(channel, proxy, seqs).await
+        }
+    }
+
+    /// Cancels the pending jobs with this id. In a backlog that no index holds, it looks at the running jobs, and at
+    /// the page that begins at `from`.
     pub(crate) async fn cancel_job_by_id(
         &self,
         channel: &Name,
@@ -55,8 +150,15 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<JobsCancelled, Rejection> {
         let filter = id_filter(id);
         self.linearize().await?;
-        let proxy =
-            self.read_proxy(channel, name, |_, found, proxy| check_has_jobs(found, proxy))?;
+        let (proxy, backlog) = self.read_proxy(channel, name, |_, found, proxy| {
+            Ok((check_has_jobs(found, proxy)?, found.pending().events))
+        })?;
+        if from.is_none() && !id.is_empty() && backlog <= ENTRIES_MAX as u64 / 2 {
+            let found =
+                self.find_job(Place { channel, proxy: name, results: None }, &id.into()).await?;
+            found.unreadable.filter(|_| found.pending.is_empty()).map_or(Ok(()), Err)?;
+            return self.cancel_found(channel, name, found.pending).await;
+        }
         let mut found = Vec::new();
         if from.is_none() {
             let running = self

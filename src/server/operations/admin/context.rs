@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::copies::Processes;
+use super::job_status::IdIndexes;
 use super::report;
 use super::state::backups::Backups;
 use super::state::importers::Importers;
@@ -95,6 +96,7 @@ struct Inner<N> {
     object_locks: ObjectLocks,
     hosts: Hosts,
     processes: Processes,
+    id_indexes: IdIndexes,
     long_reads: OneAtATime,
     /// Apart from the long reads, so that no change waits for a report.
     forecasts: OneAtATime,
@@ -134,6 +136,7 @@ impl<N: Net> AdminContext<N> {
             object_locks: ObjectLocks::default(),
             hosts: Default::default(),
             processes: Processes::default(),
+            id_indexes: IdIndexes::default(),
             long_reads: OneAtATime::default(),
             forecasts: OneAtATime::default(),
             deployment,
@@ -279,6 +282,10 @@ impl<N: Net> AdminContext<N> {
 
     pub(super) fn host_state(&self) -> &Hosts {
         &self.0.hosts
+    }
+
+    pub(super) fn id_indexes(&self) -> &IdIndexes {
+        &self.0.id_indexes
     }
 
     pub(super) fn long_reads(&self) -> &OneAtATime {

@@ -177,6 +177,10 @@ impl<N: Net> Call<'_, N> {
                 call.changed(admin.give_up_jobs(call.principal, &channel, &proxy, seqs, reason).await),
             CancelJobs { channel, proxy, seqs } =>
                 call.changed(admin.cancel_jobs(&channel, &proxy, seqs).await),
+            CancelJob { channel, proxy, job } =>
+                call.changed(admin.cancel_job(&channel, &proxy, &job).await),
+            JobStatus { channel, proxy, job, results, wait_ms } =>
+                call.read(admin.job_status(call.principal, (&channel, &proxy), &job, results, wait_ms)).await,
             CancelJobById { channel, proxy, id, from } =>
                 call.changed(admin.cancel_job_by_id(&channel, &proxy, &id, from).await),
             FindLetters { channel, filter, from, limit } =>

@@ -46,6 +46,7 @@ mod handler;
 mod hosts;
 mod identities;
 mod imports;
+mod job_status;
 mod jobs;
 mod labels;
 mod lost;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aqueduct_client::unstable::split_cloud_event;
+use aqueduct_client::unstable::results;
 use serde_json::Value;
 
 use super::context::AdminContext;
@@ -12,9 +12,7 @@ use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, SubjectKey};
 use crate::transport::Net;
-use crate::types::{
-    CloudDefaults, EventIdentity, JobReport, JobState, Name, ProxyId, Rejection, Seq, Timestamp,
-};
+use crate::types::{EventIdentity, JobReport, JobState, Name, ProxyId, Rejection, Seq, Timestamp};
 use crate::wire::admin::RetainedEvent;
 
 /// How often the leader looks for the progress of jobs that have run for long.
@@ -23,7 +21,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const OLD_JOBS_EVERY: u64 = 12;
 /// The most proxies in one call, for which delivery waits.
 const PROXIES_AT_ONCE: usize = 256;
-const RESULTS_SUFFIX: &str = ".results";
 
 /// What a job has last reported.
 struct Progress {
@@ -40,7 +37,9 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         jobs: &mut [JobReport],
     ) {
-        if !results_of(channel).is_some_and(|results| principal.meets(Need::Read(&results))) {
+        if !results::channel_of(channel)
+            .is_some_and(|results| principal.meets(Need::Read(&results)))
+        {
             return;
         }
         let running = jobs.iter().filter(|job| job.state == JobState::Running);
@@ -54,12 +53,15 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Tells the dispatcher which jobs report progress, so that it does not call them stuck. Never completes.
+    /// Tells the dispatcher which jobs report progress, so that it does not call them stuck, and drops the indexes
+    /// of ids that are unused. Never completes.
     pub(crate) async fn watch_progress(self) {
         let mut rounds_led = 0_u64;
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            if self.leadership().tenure.is_none() {
+            let is_leader = self.leadership().tenure.is_some();
+            self.id_indexes().drop_unused(is_leader);
+            if !is_leader {
                 rounds_led = 0;
                 continue;
             }
@@ -110,10 +112,10 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         ids: Vec<(Seq, String)>,
     ) -> Result<BTreeMap<Seq, Progress>, Rejection> {
-        let Some(results) = results_of(channel) else { return Ok(BTreeMap::new()) };
+        let Some(results) = results::channel_of(channel) else { return Ok(BTreeMap::new()) };
         let reports: BTreeSet<Seq> = self.replica().read(|machine| {
             let found = machine.channel_by_name(&results);
-            let subjects = ids.iter().map(|(_, id)| SubjectKey::of(&format!("{id}.progress")));
+            let subjects = ids.iter().map(|(_, id)| SubjectKey::of(&results::progress_subject(id)));
             subjects.filter_map(|subject| found?.last_of_subject(subject)).collect()
         });
         if reports.is_empty() {
@@ -131,13 +133,9 @@ fn reported_id(seq: Seq, identity: &EventIdentity) -> (Seq, String) {
     (seq, identity.id.clone().unwrap_or_else(|| seq.to_string()))
 }
 
-fn results_of(channel: &Name) -> Option<Name> {
-    Name::new(format!("{channel}{RESULTS_SUFFIX}")).ok()
-}
-
 fn proxies_with_results(machine: &Machine) -> Vec<(Name, ProxyId)> {
     let queues = machine.channels().filter_map(|results| {
-        let name = results.name().as_str().strip_suffix(RESULTS_SUFFIX)?;
+        let name = results.name().as_str().strip_suffix(results::SUFFIX)?;
         machine.channel_by_name(&Name::new(name).ok()?)
     });
     queues
@@ -150,15 +148,11 @@ fn proxies_with_results(machine: &Machine) -> Vec<(Name, ProxyId)> {
 /// The job that an event is the progress of. It names its job, because an earlier one may have had the same id.
 fn parse(channel: &Name, retained: &RetainedEvent) -> Option<(Seq, Progress)> {
     let event = retained.event.decode().ok()?;
-    let (attributes, _) =
-        split_cloud_event(&event, CloudDefaults::in_channel(&event, retained.seq, "/"));
-    let (of, seq) = attributes.get("aqueductjob")?.as_str()?.rsplit_once('/')?;
-    if of != channel.as_str() || attributes.get("type")? != "aqueduct.progress" {
-        return None;
-    }
+    let seq = results::job_of(&event, channel)
+        .filter(|_| event.event_type() == Some(results::PROGRESS))?;
     let as_text = |_| String::from_utf8_lossy(&event.body).into();
     let value = serde_json::from_slice(&event.body).unwrap_or_else(as_text);
-    Some((seq.parse().ok()?, Progress { accepted: Timestamp(retained.accepted_us), value }))
+    Some((seq, Progress { accepted: Timestamp(retained.accepted_us), value }))
 }
 
 /// The share that a progress states, in the forms that `docs/guides/results.md` lists.

@@ -56,7 +56,7 @@ impl<N: Net> AdminContext<N> {
             && self.leadership().tenure.is_some()
             && self.replica().read(is_missing)
         {
-            tokio::time::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            tokio::time::sleep(pause_after(began.elapsed())).await;
         }
     }
 
@@ -139,9 +139,14 @@ impl<N: Net> AdminContext<N> {
             })
         };
         while began.elapsed() < SKIP_WAIT && self.replica().read(has_unskipped) {
-            tokio::time::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            tokio::time::sleep(pause_after(began.elapsed())).await;
         }
     }
+}
+
+/// The pause before the next lookup of something that has been awaited for so long.
+pub(super) fn pause_after(waited: Duration) -> Duration {
+    (waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 pub(super) fn subject_key(subject: &str) -> Result<SubjectKey, Rejection> {

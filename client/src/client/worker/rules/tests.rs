@@ -112,3 +112,38 @@ fn endings_follow_the_shared_cases() {
         assert_eq!(verdict, case["verdict"].as_str(), "{case}");
     }
 }
+
+#[test]
+fn settlements_follow_the_shared_cases() {
+    for case in cases("settlements") {
+        let repeats =
+            repeats_settlement(seconds(&case["stopping"]), seconds(&case["timeout"]).unwrap());
+        assert_eq!(repeats, case["repeats"], "{case}");
+    }
+}
+
+#[test]
+fn unknown_types_follow_the_shared_cases() {
+    for case in cases("unknown_types") {
+        let delivery = case["delivery"].as_u64().unwrap() as u32;
+        assert_eq!(snooze_of_unknown_type(delivery), seconds(&case["snooze"]), "{case}");
+    }
+}
+
+#[test]
+fn results_follow_the_shared_cases() {
+    use crate::types::{Event, Name, Value};
+    use crate::wire::results::{JOB, is_outcome};
+
+    for case in cases("results") {
+        let mut event = Event::default().with_type(case["type"].as_str().unwrap());
+        let of = case["of"].as_str().map(|of| (JOB.into(), Value::Text(of.into())));
+        event.header.fields.extend(of);
+        let channel = Name::new(case["job"]["channel"].as_str().unwrap()).unwrap();
+        assert_eq!(
+            is_outcome(&event, &channel, case["job"]["seq"].as_u64()),
+            case["counts"],
+            "{case}"
+        );
+    }
+}

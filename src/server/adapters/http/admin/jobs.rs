@@ -1,4 +1,6 @@
-//! A proxy's jobs: listing them, retrying, starting or cancelling them, and giving them up.
+//! A proxy's jobs: listing them, the state of one, retrying, starting or cancelling them, and giving them up.
+
+use std::time::Duration;
 
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -10,12 +12,14 @@ use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::support::reports::{JobStatusReport, job_status_report};
 use crate::types::{JobPage, JobQuery, JobState, Name, limits};
-use crate::wire::admin::{Answer, JobsCancelled, JobsChanged};
+use crate::wire::admin::{Answer, JobRef, JobsCancelled, JobsChanged};
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(list_jobs))
+        .routes(routes!(get_job_status))
         .routes(routes!(retry_jobs))
         .routes(routes!(start_jobs))
         .routes(routes!(give_up_jobs))
@@ -50,6 +54,51 @@ async fn list_jobs(
     query.from = page.from.unwrap_or_default();
     query.max = in_range("max", page.max.unwrap_or(query.max), 1, limits::JOBS_PER_REQUEST_MAX)?;
     ok(&warned(caller.admin().jobs(&channel, &proxy, query).await?, warnings))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct StatusQuery {
+    /// The job's CloudEvents id.
+    #[param(min_length = 1)]
+    id: String,
+    /// The sequence that the publish has returned. It only chooses among the jobs with this id.
+    seq: Option<u64>,
+    /// The subject of a job that was a duplicate. If the event `seq` has it, that event is the job.
+    subject: Option<String>,
+    /// The channel of results, which the caller must be allowed to read. By default `CHANNEL.results`, if it may.
+    #[param(inline)]
+    results: Option<Name>,
+    /// How long to wait until the job has ended: 0 by default.
+    wait_ms: Option<u64>,
+}
+
+/// Get the state of a job
+///
+/// It needs the right `publish` or `consume`. An id that the cluster does not know has the phase `unknown`.
+#[utoipa::path(get, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/status", tag = "proxies",
+    params(StatusQuery),
+    responses((status = 200, description = "Its state.", body = Answer<Warned<JobStatusReport>>)))]
+async fn get_job_status(
+    caller: Caller,
+    Path((channel, proxy)): Path<(Name, Name)>,
+    Query(query, warnings): Query<StatusQuery>,
+) -> Reply {
+    let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
+    let job = job_ref(query.id, query.seq, query.subject);
+    let (admin, results) = (caller.admin(), query.results.as_ref());
+    let answer = tokio::select! {
+        answer = admin.job_status(&channel, &proxy, &job, results, Duration::from_millis(wait_ms)) => answer?,
+        reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
+    };
+    ok(&warned(job_status_report(&answer), warnings))
+}
+
+fn job_ref(id: String, seq: Option<u64>, subject: Option<String>) -> JobRef {
+    let mut job = JobRef::from(id);
+    job.seq = seq;
+    job.subject = subject;
+    job
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -130,8 +179,12 @@ struct CancelJobsRequest {
     /// The sequences of the events. Give either these or `id`.
     #[schema(min_items = 1, max_items = 1000)]
     seqs: Option<Vec<u64>>,
-    /// The CloudEvents id of a job. It is looked for among the running jobs, and then in one page of the backlog.
+    /// The CloudEvents id of a job.
     id: Option<String>,
+    /// Chooses among the jobs with that id, as for a job's status.
+    seq: Option<u64>,
+    /// The subject of a job that was a duplicate, as for a job's status.
+    subject: Option<String>,
     /// The `next` of the previous answer, to continue the search for `id`.
     from: Option<u64>,
 }
@@ -148,10 +201,15 @@ async fn cancel_jobs(
     Json(body): Json<CancelJobsRequest>,
 ) -> Reply {
     let admin = caller.admin();
-    match (body.seqs, body.id, body.from) {
-        (Some(seqs), None, None) => ok(&admin.cancel_jobs(&channel, &proxy, seqs).await?),
-        (None, Some(id), from) => ok(&admin.cancel_job_by_id(&channel, &proxy, id, from).await?),
+    match (body.seqs, body.id, body.seq, body.from) {
+        (Some(seqs), None, None, None) => ok(&admin.cancel_jobs(&channel, &proxy, seqs).await?),
+        (None, Some(id), None, from) => {
+            ok(&admin.cancel_job_by_id(&channel, &proxy, id, from).await?)
+        }
+        (None, Some(id), seq, None) => {
+            ok(&admin.cancel_job(&channel, &proxy, &job_ref(id, seq, body.subject)).await?)
+        }
         _ => Err(ApiError::malformed("a cancellation names its jobs either by seqs or by id")
-            .hint(r#"send {"seqs":[17]} or {"id":"A-17"}; from belongs to id"#)),
+            .hint(r#"send {"seqs":[17]} or {"id":"A-17"}; from or seq belongs to id"#)),
     }
 }

@@ -33,7 +33,7 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     RunSchedule run_schedule, StalledSchedules get_status, \
     System get_status, ProxyFilters create_proxy, Labels get_labels, ChangeLabels change_labels, \
     Jobs list_jobs, RetryJobs retry_jobs, GiveUpJobs give_up_jobs, FindLetters list_dead_letters, \
-    CancelJobs cancel_jobs, CancelJobById cancel_jobs, \
+    CancelJobs cancel_jobs, CancelJobById cancel_jobs, CancelJob cancel_jobs, JobStatus get_job_status, \
     StartJobs start_jobs, Records get_channel, Identities list_dead_letters, \
     Backlogs list_proxies, AddAccessKey add_access_key, AccessKeys list_access_keys, \
     RemoveAccessKey remove_access_key, UpdateBridge change_bridge, CheckBridge add_bridge, \

@@ -130,6 +130,7 @@ fn feature(command: &Command) -> &'static str {
         Command::AddUser { rights, .. } if !rights.append.is_empty() => "the right `append`",
         Command::ChangeUserWithAppend { .. } => "the right `append`",
         Command::RecordStackTrace(_) => "stack traces",
+        Command::NoteCancelled(_) => "notes of cancelled jobs",
         Command::AddUser { rights, .. } if !rights.read.is_empty() => "the right `read`",
         Command::ChangeUserWithRead { .. } => "the right `read`",
         Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {

@@ -511,6 +511,7 @@ fn command_bytes(command: &Command) -> usize {
         | Command::CopyRecords(_)
         | Command::GiveUpLost { .. }
         | Command::RecordStackTrace(_)
+        | Command::NoteCancelled(_)
         | Command::SetSchedule { .. }
         | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
         Command::Delay { events, .. } => 16 * events.len(),

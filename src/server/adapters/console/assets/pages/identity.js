@@ -1,6 +1,5 @@
 // The id, type and key of jobs and dead letters, and the search by id.
 
-import { api } from "../lib/api.js";
 import { withId } from "../lib/events.js";
 import { visible } from "../lib/format.js";
 import { deadLettersOf, may } from "../lib/rights.js";
@@ -8,7 +7,7 @@ import { href } from "../lib/route.js";
 import { h } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { detail, errorNote, muted } from "../ui/parts.js";
-import { proxyPath } from "./proxy-actions.js";
+import { readStatus, showStatus } from "./job-status.js";
 
 /** The cell that tells which event a row is. */
 export function identity({ id, type, key }) {
@@ -16,15 +15,12 @@ export function identity({ id, type, key }) {
   return [id ? h("span", {}, visible(id)) : muted("–"), more && detail(visible(more))];
 }
 
-// Each of the next three returns the address of what has this id, or null.
-
-export async function findJob(channel, proxy, id) {
-  for await (const seq of withId(channel, id)) {
-    const { jobs } = await api.get(`${proxyPath(channel, proxy)}/jobs`, { from: seq, max: 1 });
-    if (jobs[0]?.seq === seq) return href(["channels", channel, "proxies", proxy], { from: seq, seq });
-  }
-  return null;
+function pendingAddress(channel, proxy, { phase, seq }) {
+  if (!["waiting", "delayed", "running", "retrying"].includes(phase)) return null;
+  return href(["channels", channel, "proxies", proxy], { state: phase, from: seq, seq });
 }
+
+// Each of the next two returns the address of what has this id, or null.
 
 export async function findLetter(channel, id) {
   const letters = deadLettersOf(channel);
@@ -44,7 +40,7 @@ export async function findEvent(channel, id) {
   return seq ? href(["channels", channel, "events"], { before: seq + 1, seq }) : null;
 }
 
-/** A search box that opens the job of `proxy` with an id, or else its dead letter, or else its event. */
+/** A search box that shows the job of `proxy` with an id, or else its dead letter, or else its event. */
 export function idSearch({ channel, proxy, signal }) {
   if (!may("consume", channel)) return null;
   const label = "Find by id";
@@ -54,8 +50,13 @@ export function idSearch({ channel, proxy, signal }) {
 
   async function find(id) {
     if (id === "") throw new Error("type an id first");
-    const job = proxy && (await findJob(channel, proxy, id));
-    const address = job ?? (await findLetter(channel, id)) ?? (await findEvent(channel, id));
+    const status = proxy ? await readStatus(channel, proxy, id) : {};
+    // Only a dead letter has its attempts after its end.
+    if (["succeeded", "failed", "cancelled"].includes(status.phase) && status.attempts === null) {
+      if (!signal.aborted) showStatus(status);
+      return;
+    }
+    const address = pendingAddress(channel, proxy, status) ?? (await findLetter(channel, id)) ?? (await findEvent(channel, id));
     if (!address) throw new Error("no retained event or dead letter of this channel has this id");
     if (!signal.aborted) location.hash = address;
   }

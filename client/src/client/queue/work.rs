@@ -1,0 +1,148 @@
+//! What a worker asks over the admin connection: its queue, its backlog, and the failures of its jobs.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+
+use super::{Queue, QueueError};
+use crate::client::worker::Results;
+use crate::client::{AdminError, Client, SubscribeOptions, Worker};
+use crate::types::{Code, Name, PropertyValue, QosKey, QosValues, Rejection, Right, Seq, Start};
+use crate::wire::admin::{JobPhase, JobRef, ProxyBacklog, Target};
+
+pub(super) const JOB_TIMEOUT: Duration = Duration::from_secs(1800);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+/// The pause between two attempts to prepare a worker while the cluster is away.
+const PREPARE_PAUSE: Duration = Duration::from_secs(1);
+/// How often, and with what pauses, a worker asks whether its verdict was a job's last.
+const FAILURE_CHECKS: u32 = 100;
+const FAILURE_PAUSE: Duration = Duration::from_millis(50);
+
+impl Queue {
+    /// Prepares a worker for the queue. It has [`interrupt`](Worker::interrupt), a
+    /// [`job_timeout`](Worker::job_timeout) of 30 minutes and a [`stop_timeout`](Worker::stop_timeout) of 25 seconds.
+    pub fn worker(&self) -> Worker {
+        let options = SubscribeOptions::durable(self.0.proxy.clone()).from(Start::All);
+        let worker = self.0.client.worker(self.0.name.clone(), options);
+        let mut worker = worker.interrupt(true).job_timeout(JOB_TIMEOUT).stop_timeout(STOP_TIMEOUT);
+        worker.trace = self.0.options.trace.clone();
+        worker.queue = Some(self.clone().prepare().boxed());
+        worker
+    }
+
+    /// Like the worker's other requests, it outlasts an outage.
+    async fn prepare(self) -> Result<Option<Results>, Rejection> {
+        loop {
+            match self.try_to_prepare().await {
+                Ok(results) => return Ok(results),
+                Err(QueueError::Admin(AdminError::Refused(why))) if !why.code.retryable() => {
+                    return Err(why);
+                }
+                Err(error) if self.0.client.is_closed() => {
+                    return Err(Rejection::new(
+                        Code::ShuttingDown,
+                        format!("the client is closed: {error}"),
+                    ));
+                }
+                Err(error) => tracing::warn!(%error, "the worker keeps trying"),
+            }
+            tokio::time::sleep(PREPARE_PAUSE).await;
+        }
+    }
+
+    async fn try_to_prepare(&self) -> Result<Option<Results>, QueueError> {
+        self.ensure().await?;
+        if self.0.options.keep_results.is_none() {
+            return Ok(None);
+        }
+        let channel = self.results()?;
+        let admin = self.0.client.admin();
+        let caller = admin.whoami().await?;
+        if !caller.rights.allow(Right::Publish, &channel) {
+            let message = format!(
+                "the worker cannot store results, because its user lacks the right --publish {channel}"
+            );
+            let hint = format!("add that to the rights of the user '{}'", caller.name);
+            return Err(QueueError::refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
+        }
+        let effective = |values: &QosValues, key: QosKey| {
+            values.properties.iter().find(|of| of.property == key).map(|of| of.effective.clone())
+        };
+        let of_results =
+            admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value;
+        if effective(&of_results, QosKey::KEEP_LAST) != Some(PropertyValue::Flag(true)) {
+            let message = format!("channel '{channel}' would not keep the results");
+            let rejection = Rejection::new(Code::BadRequest, message)
+                .hint("give it the property keep_last=true");
+            return Err(QueueError::refused(rejection));
+        }
+        let proxy = Target::Proxy { channel: self.0.name.clone(), proxy: self.0.proxy.clone() };
+        let of_proxy = admin.qos_values(&proxy).await?.value;
+        if of_proxy.best_effort {
+            let message = format!("the best-effort channel '{}' cannot keep results", self.0.name);
+            return Err(QueueError::refused(
+                Rejection::new(Code::BadRequest, message).hint("leave out keep_results"),
+            ));
+        }
+        let attempts = match effective(&of_proxy, QosKey::MAX_DELIVERIES) {
+            Some(PropertyValue::Number(attempts)) => u32::try_from(attempts).unwrap_or(0),
+            _ => 0,
+        };
+        let queue = self.clone();
+        Ok(Some(Results {
+            client: self.0.client.clone(),
+            queue: self.0.name.clone(),
+            channel,
+            attempts,
+            final_failure: Box::new(move |id, seq, own| {
+                queue.clone().final_failure(id, seq, own).boxed()
+            }),
+            runtime: tokio::runtime::Handle::current(),
+            tasks: Default::default(),
+        }))
+    }
+
+    /// Why a job has failed, if the verdict that is under way is its last.
+    async fn final_failure(self, id: String, seq: Seq, own_reason: String) -> Option<String> {
+        let job = JobRef { seq: Some(seq), ..id.into() };
+        for _ in 0..FAILURE_CHECKS {
+            tokio::time::sleep(FAILURE_PAUSE).await;
+            let status = self.ask(&job, None, Duration::ZERO).await.ok()?;
+            if status.phase != JobPhase::Running {
+                // With a `dead_letter_channel`, the cluster keeps no dead letter that has the reason.
+                let of_letter = status.reason.filter(|_| status.attempts.is_some());
+                return (status.phase == JobPhase::Failed).then(|| of_letter.unwrap_or(own_reason));
+            }
+        }
+        None
+    }
+}
+
+impl Worker {
+    /// Stops once no event is pending for the consumer: none waits, is delayed, or runs at any worker.
+    pub fn until_empty(mut self) -> Worker {
+        let (client, channel) = (self.client.clone(), self.channel.clone());
+        let proxy = self.options.name.clone();
+        self.is_empty = Some(Box::new(move || {
+            let (client, channel, proxy) = (client.clone(), channel.clone(), proxy.clone());
+            let is_empty = async move {
+                match backlog(&client, &channel, proxy).await {
+                    Ok(backlog) => Ok(backlog == ProxyBacklog::default()),
+                    Err(AdminError::Refused(why)) if !why.code.retryable() => Err(why),
+                    Err(_) => Ok(false),
+                }
+            };
+            is_empty.boxed()
+        }));
+        self
+    }
+}
+
+pub(super) async fn backlog(
+    client: &Client,
+    channel: &Name,
+    proxy: Option<Name>,
+) -> Result<ProxyBacklog, AdminError> {
+    let backlogs = client.admin().backlogs(channel, proxy).await?.value.backlogs;
+    Ok(backlogs.into_values().next().unwrap_or_default())
+}

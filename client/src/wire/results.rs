@@ -1,0 +1,41 @@
+//! The events in a channel of results, which the workers of all languages write alike.
+
+use crate::types::{Event, Name, Seq, Value};
+
+/// The types of these events.
+pub const RESULT: &str = "aqueduct.result";
+pub const FAILURE: &str = "aqueduct.failure";
+pub const PROGRESS: &str = "aqueduct.progress";
+/// The attribute that names the job, as in `mails/17`.
+pub const JOB: &str = "aqueductjob";
+/// What follows a queue's name in that of its channel of results.
+pub const SUFFIX: &str = ".results";
+
+/// A queue's channel of results, unless the name would be too long.
+pub fn channel_of(queue: &Name) -> Option<Name> {
+    Name::new(format!("{queue}{SUFFIX}")).ok()
+}
+
+/// The subject of a job's progress. That of its result is its id.
+pub fn progress_subject(id: &str) -> String {
+    format!("{id}.progress")
+}
+
+/// The sequence of the job that an event names, if that job is of `channel`.
+pub fn job_of(event: &Event, channel: &Name) -> Option<Seq> {
+    let (_, Value::Text(job)) = event.header.fields.iter().find(|(name, _)| name == JOB)? else {
+        return None;
+    };
+    let (of, seq) = job.rsplit_once('/')?;
+    seq.parse().ok().filter(|_| of == channel.as_str())
+}
+
+/// Whether an event names a job that had the same id before the job `seq`.
+pub fn is_of_earlier_job(event: &Event, channel: &Name, seq: Option<Seq>) -> bool {
+    job_of(event, channel).zip(seq).is_some_and(|(named, seq)| named < seq)
+}
+
+/// Whether the last event of a job's id is that job's result or failure.
+pub fn is_outcome(event: &Event, channel: &Name, seq: Option<Seq>) -> bool {
+    matches!(event.event_type(), Some(RESULT | FAILURE)) && !is_of_earlier_job(event, channel, seq)
+}

@@ -1,0 +1,43 @@
+// The state of one job, as the cluster gives it to all clients.
+
+import { api } from "../lib/api.js";
+import { visible } from "../lib/format.js";
+import { openDialog } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
+import { actions, badge, button, facts } from "../ui/parts.js";
+import { proxyPath } from "./proxy-actions.js";
+
+const TONES = { succeeded: "good", failed: "bad" };
+const SHOWN_MAX = 10_000;
+
+/** An older leader knows no job's state. */
+export async function readStatus(channel, proxy, id) {
+  try {
+    return await api.get(`${proxyPath(channel, proxy)}/jobs/status`, { id });
+  } catch (error) {
+    if (error.code === "version_mismatch") return { phase: "unknown" };
+    throw error;
+  }
+}
+
+/** The body itself, because parsing would round long numbers. */
+function valueView({ event, body_base64 }) {
+  const bytes = Uint8Array.from(atob(body_base64), (letter) => letter.charCodeAt(0));
+  if ("data_base64" in event) return `${bytes.length} bytes that are not text`;
+  const text = new TextDecoder().decode(bytes);
+  const shown = text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text;
+  return h("pre", { class: "body", tabindex: 0 }, visible(shown));
+}
+
+/** Opens a dialog for a job that has ended. */
+export function showStatus({ id, phase, seq, reason, progress, result }) {
+  const rows = [
+    ["State", badge(phase, TONES[phase])],
+    seq && ["Sequence", String(seq)],
+    reason && ["Reason", visible(reason)],
+    progress && ["Last progress", valueView(progress)],
+    result && ["Result", valueView(result)],
+  ];
+  const content = (close) => h("div", { class: "dialog-body" }, facts(rows), actions(button("Close", close)));
+  openDialog(["Job ", visible(id)], content);
+}

@@ -1,0 +1,297 @@
+//! The leader's indexes of the ids of jobs. The first question for an id reads the events, and later ones read
+//! only those that are new. A replicated index would keep every backlog in memory.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::core::machine::{Channel, DeadLetter, Machine, Proxy};
+use crate::operations::admin::context::AdminContext;
+use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
+use crate::transport::Net;
+use crate::types::{Name, ProxyId, Rejection, Seq, SeqRange, limits};
+use crate::wire::admin::RetainedEvent;
+
+/// The entries of all indexes, at 16 bytes each. Each question reads the events that are beyond it.
+pub(in crate::operations::admin) const ENTRIES_MAX: usize = 1_000_000;
+/// A settled job is found by its id while it is among so many of the channel's newest events.
+const HISTORY_MAX: u64 = 250_000;
+/// An index goes when nobody has asked it for this long.
+const UNUSED_MAX: Duration = Duration::from_secs(600);
+/// An index drops the events that are gone whenever it has grown by half, and by at least so many.
+const GROWTH_MIN: usize = 1024;
+
+/// How often an index drops them while there is no room, and reads damaged events again.
+const RETRY_EVERY: Duration = Duration::from_secs(10);
+/// The most events with one id that a question gets, of the pending ones and of the others.
+const MATCHES_MAX: usize = limits::JOBS_PER_REQUEST_MAX as usize;
+/// The most entries that are checked at a time under the machine's lock.
+const CHECKED_AT_ONCE: usize = 4096;
+
+/// The events of a proxy that an index has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    /// Those that are pending, and the newest of the history.
+    Events,
+    DeadLetters,
+}
+
+#[derive(Default)]
+pub(in crate::operations::admin) struct IdIndexes(Mutex<BTreeMap<(ProxyId, Part), Kept>>);
+
+struct Kept {
+    used: Instant,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    len: AtomicUsize,
+    /// Held during a question, so that concurrent ones read each event once.
+    index: tokio::sync::Mutex<Index>,
+}
+
+#[derive(Default)]
+struct Index {
+    /// With a random key, nobody can choose two ids with one hash.
+    hasher: RandomState,
+    /// The sequence of each event and the hash of its id, ascending. A search passes over all of them,
+    /// which takes a millisecond at the limit.
+    entries: Vec<(Seq, u64)>,
+    /// The first sequence that it has not read.
+    next: Seq,
+    prune_at: usize,
+    /// The events before `next` that could not be read.
+    unreadable: Vec<SeqRange>,
+    /// When it has first met one of those, or has first lacked room.
+    incomplete_since: Option<Instant>,
+}
+
+/// The events with one id.
+#[derive(Default)]
+pub(super) struct Matches {
+    /// The pending ones and the newest, ascending. Those of dead letters are sequences of the dead-letter channel.
+    pub seqs: Vec<Seq>,
+    /// The first sequence that the search has not passed.
+    pub end: Seq,
+    /// A pending event or a dead letter that cannot be read, and may have the id.
+    pub unreadable: Option<Seq>,
+}
+
+impl IdIndexes {
+    fn get(&self, key: (ProxyId, Part)) -> Arc<Shared> {
+        let mut all = self.0.lock();
+        let used = Instant::now();
+        let kept = all.entry(key).or_insert_with(|| Kept { used, shared: Arc::default() });
+        kept.used = used;
+        kept.shared.clone()
+    }
+
+    /// Makes room for `count` entries. The indexes that nobody is using go for that, the least recent first.
+    fn make_room(&self, count: usize) -> bool {
+        let mut all = self.0.lock();
+        let len = |kept: &Kept| kept.shared.len.load(Ordering::Relaxed);
+        let is_idle = |kept: &Kept| Arc::strong_count(&kept.shared) == 1;
+        if all.values().filter(|kept| !is_idle(kept)).map(len).sum::<usize>() + count > ENTRIES_MAX
+        {
+            return false;
+        }
+        while all.values().map(len).sum::<usize>() + count > ENTRIES_MAX {
+            let idle = all.iter().filter(|(_, kept)| is_idle(kept));
+            let Some((&oldest, _)) = idle.min_by_key(|(_, kept)| kept.used) else { return false };
+            all.remove(&oldest);
+        }
+        true
+    }
+
+    /// Drops the indexes that are no longer used.
+    pub fn drop_unused(&self, is_leader: bool) {
+        self.0.lock().retain(|_, kept| is_leader && kept.used.elapsed() < UNUSED_MAX);
+    }
+}
+
+/// The events of one [`Part`], as the state machine has them now.
+struct Covered<'a> {
+    machine: &'a Machine,
+    /// The channel of the events, or of the dead letters.
+    channel: &'a Channel,
+    proxy: &'a Proxy,
+    part: Part,
+}
+
+impl<'a> Covered<'a> {
+    fn new(
+        machine: &'a Machine,
+        channel: &'a Channel,
+        proxy: &'a Proxy,
+        part: Part,
+    ) -> Option<Covered<'a>> {
+        let channel = match part {
+            Part::Events => channel,
+            Part::DeadLetters => dead_letters_of(machine, channel)?,
+        };
+        Some(Covered { machine, channel, proxy, part })
+    }
+
+    fn history_start(&self) -> Seq {
+        self.channel.next_seq().saturating_sub(HISTORY_MAX)
+    }
+
+    fn first_from(&self, from: Seq) -> Option<Seq> {
+        if self.part == Part::DeadLetters {
+            let mut letters = self.channel.dead_letters_from(from);
+            return letters.find(|(_, letter)| is_letter_of(letter, self.proxy)).map(|at| at.0);
+        }
+        let newest = self.channel.next_retained(from.max(self.history_start()));
+        if from >= self.history_start() {
+            return newest;
+        }
+        let pending =
+            self.machine.next_unsettled(self.proxy.id(), from.max(self.proxy.start_seq()));
+        pending.into_iter().chain(newest).min()
+    }
+
+    /// The first event in a range whose job may still run.
+    fn first_open(&self, range: &SeqRange) -> Option<Seq> {
+        let first = match self.part {
+            Part::Events => self
+                .machine
+                .next_unsettled(self.proxy.id(), range.first.max(self.proxy.start_seq())),
+            Part::DeadLetters => self.channel.next_retained(range.first),
+        };
+        first.filter(|seq| *seq <= range.last)
+    }
+
+    fn has(&self, seq: Seq) -> bool {
+        let is_wanted = self.part == Part::DeadLetters
+            || seq >= self.history_start()
+            || self.machine.is_pending(self.proxy.id(), seq);
+        is_wanted && self.channel.retains(seq)
+    }
+}
+
+/// Dead letters outlast their channel, whose successor has the same sequences.
+pub(super) fn is_letter_of(letter: &DeadLetter, proxy: &Proxy) -> bool {
+    letter.channel == proxy.channel() && letter.proxy_name == *proxy.name()
+}
+
+pub(super) fn dead_letters_of<'a>(machine: &'a Machine, channel: &Channel) -> Option<&'a Channel> {
+    channel.is_ordinary().then(|| machine.channel_by_name(&channel.name().dead_letter()))?
+}
+
+/// The id that the event's worker sees.
+pub(in crate::operations::admin) fn id_of(retained: &RetainedEvent) -> String {
+    let own = retained.event.decode().ok().and_then(|event| event.id().map(String::from));
+    let seq = retained.dead_letter.as_ref().map_or(retained.seq, |letter| letter.seq);
+    own.filter(|id| !id.is_empty()).unwrap_or_else(|| seq.to_string())
+}
+
+impl<N: Net> AdminContext<N> {
+    /// Finds the events with this id. If the request is dropped, the index keeps what it has read.
+    pub(super) async fn with_id(
+        &self,
+        (channel, proxy): (&Name, &Name),
+        part: Part,
+        id: &str,
+    ) -> Result<Matches, Rejection> {
+        let (proxy_id, end) = self.read_proxy(channel, proxy, |machine, channel, proxy| {
+            let covered = Covered::new(machine, channel, proxy, part);
+            Ok((proxy.id(), covered.map_or(0, |covered| covered.channel.next_seq())))
+        })?;
+        let shared = self.id_indexes().get((proxy_id, part));
+        let mut index = shared.index.lock().await;
+        let wanted = index.hasher.hash_one(id);
+        let matching = |entries: &[(Seq, u64)]| {
+            Vec::from_iter(entries.iter().filter(|entry| entry.1 == wanted).map(|entry| entry.0))
+        };
+        let retries =
+            index.incomplete_since.take_if(|since| since.elapsed() >= RETRY_EVERY).is_some();
+        if retries && let Some(first) = index.unreadable.first().map(|range| range.first) {
+            index.entries.retain(|entry| entry.0 < first);
+            index.unreadable.clear();
+            index.next = first;
+        }
+        if retries || index.entries.len() >= index.prune_at {
+            let has = |covered: &Covered, entry: &(Seq, u64)| covered.has(entry.0);
+            index.entries = self.those((channel, proxy), part, &index.entries, has).await?;
+            index.prune_at = index.entries.len() + (index.entries.len() / 2).max(GROWTH_MIN);
+            shared.len.store(index.entries.len(), Ordering::Relaxed);
+        }
+        let mut unreadable = index.unreadable.clone();
+        let mut found =
+            Matches { seqs: matching(&index.entries), end: index.next, unreadable: None };
+        while found.end < end {
+            let page = self.read_proxy(channel, proxy, |machine, channel, proxy| {
+                Ok(Covered::new(machine, channel, proxy, part).map(|covered| {
+                    let after = |from| covered.first_from(from);
+                    let origin = self.origin(covered.channel);
+                    Candidates::among(machine, covered.channel, origin, &after, found.end..end)
+                }))
+            })?;
+            let Some(page) = page else { break };
+            let read = self.scan(page, Criteria::default()).await?;
+            let hasher = index.hasher.clone();
+            let entry =
+                move |event: &RetainedEvent| (event.seq, hasher.hash_one(id_of(event).as_str()));
+            let entries = if read.events.is_empty() {
+                Vec::new()
+            } else {
+                off_runtime(move || Vec::from_iter(read.events.iter().map(entry))).await?
+            };
+            found.seqs.extend(matching(&entries));
+            let damaged = read
+                .unreadable
+                .iter()
+                .map(|event| SeqRange { first: event.seq, last: event.last.unwrap_or(event.seq) });
+            unreadable.extend(damaged.clone());
+            if index.next == found.end && self.id_indexes().make_room(entries.len()) {
+                index.entries.extend(entries);
+                index.unreadable.extend(damaged);
+                index.next = read.next;
+                shared.len.store(index.entries.len(), Ordering::Relaxed);
+            }
+            found.end = read.next;
+        }
+        // Settled events that are damaged are not read again.
+        let is_open = |covered: &Covered, range: &SeqRange| covered.first_open(range).is_some();
+        index.unreadable = self.those((channel, proxy), part, &index.unreadable, is_open).await?;
+        if index.next < found.end || !index.unreadable.is_empty() {
+            index.incomplete_since.get_or_insert_with(Instant::now);
+        }
+        let unreadable = self.those((channel, proxy), part, &unreadable, is_open).await?;
+        found.unreadable = unreadable.first().map(|range| range.first);
+        let newest = found.seqs.split_off(found.seqs.len().saturating_sub(MATCHES_MAX));
+        let is_pending = |covered: &Covered, seq: &Seq| {
+            part == Part::Events && covered.machine.is_pending(covered.proxy.id(), *seq)
+        };
+        found.seqs = self.those((channel, proxy), part, &found.seqs, is_pending).await?;
+        found.seqs.truncate(MATCHES_MAX);
+        found.seqs.extend(newest);
+        Ok(found)
+    }
+
+    /// The items that are wanted. It checks some at a time, because that takes the machine's lock.
+    async fn those<T: Copy>(
+        &self,
+        (channel, proxy): (&Name, &Name),
+        part: Part,
+        items: &[T],
+        is_wanted: impl Fn(&Covered, &T) -> bool,
+    ) -> Result<Vec<T>, Rejection> {
+        let mut wanted = Vec::new();
+        for some in items.chunks(CHECKED_AT_ONCE) {
+            self.read_proxy(channel, proxy, |machine, channel, proxy| {
+                if let Some(covered) = Covered::new(machine, channel, proxy, part) {
+                    wanted.extend(some.iter().copied().filter(|item| is_wanted(&covered, item)));
+                }
+                Ok(())
+            })?;
+            tokio::task::yield_now().await;
+        }
+        Ok(wanted)
+    }
+}
