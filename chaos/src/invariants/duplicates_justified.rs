@@ -102,7 +102,9 @@ impl Consumer {
     fn disconnected(&mut self, record: &Record) {
         let client = self.client(&record.by);
         self.clients[client].disconnects.0.push(record.at);
-        self.clients[client].reads = Reads::default();
+        // It gets new credit, and may still have what it had credit for.
+        let reads = &mut self.clients[client].reads;
+        *reads = Reads { count: 0, began: [reads.began[0]; 3] };
     }
 
     /// How often a settlement of the event, or the leader's decision to drop it, may have failed.

@@ -326,13 +326,30 @@ fn repeat_between_two_kills(run: &mut History) -> Option<()> {
     Some(())
 }
 
+/// The first delivery to a client of the worker that has read three times its credit on one connection. Until
+/// then, an event may have waited unread at the client while its leases ended.
+fn delivery_on_an_old_connection(run: &History) -> Option<Record> {
+    let subscribed = run.next(0, |what| matches!(what, Subscribed { .. }))?;
+    let Subscribed { credit, .. } = subscribed.what else { return None };
+    let mut reads = std::collections::BTreeMap::new();
+    let found = run.records.iter().find(|record| {
+        let count = reads.entry(&record.by).or_insert(0);
+        match &record.what {
+            Reconnected { .. } | Detached { .. } => *count = 0,
+            what => *count += u32::from(seq_for(WORKER, what).is_some()),
+        }
+        *count > 3 * credit
+    });
+    found.cloned()
+}
+
 /// An event that was published ten seconds before its delivery arrives four times.
 fn repeat_an_event_from_a_backlog(run: &mut History) -> Option<()> {
-    let delivery = delivery_of_next_publish(run, *run.faults().get(1)? - SECOND / 3)?;
+    let delivery = delivery_on_an_old_connection(run)?;
     let Delivered { event: Some(id), .. } = delivery.what else { return None };
     let publish = run.next(0, |what| matches!(what, Publish { event, .. } if *event == id))?;
     run.remove(|record| *record == publish)?;
-    run.insert(Record { at: publish.at.saturating_sub(10 * SECOND), ..publish });
+    run.insert(Record { at: publish.at.checked_sub(10 * SECOND)?, ..publish });
     let repeats = std::iter::successors(Some(repeat(&delivery)), |before| Some(repeat(before)));
     repeats.take(3).for_each(|again| run.insert(again));
     Some(())

@@ -80,6 +80,37 @@ impl Puller {
         attachment.finish_settling().await
     }
 
+    /// Stops deliveries, so that [`Puller::await_last_pull`] can follow.
+    pub(super) fn begin_to_leave(&self) {
+        self.need_confirmed_detach(true);
+        self.settler.attachment.leave();
+    }
+
+    /// Waits until a leader knows that no pull is open, and has freed the events of one whose answer was lost.
+    pub(super) async fn await_last_pull(&self, patience: Duration) {
+        let attachment = &self.settler.attachment;
+        let detached = async {
+            loop {
+                attachment.detach_and_wait().await;
+                if !attachment.wait(|consumer| Some(consumer.is_absent())).await {
+                    return;
+                }
+                attachment.wait(|consumer| (!consumer.is_absent()).then_some(())).await;
+            }
+        };
+        let _may_be_late = tokio::time::timeout(patience, detached).await;
+        self.need_confirmed_detach(false);
+    }
+
+    fn need_confirmed_detach(&self, is_needed: bool) {
+        let attachment = &self.settler.attachment;
+        if let Some(consumer) =
+            attachment.client_guard.shared.lock().conversation.consumer(attachment.key)
+        {
+            consumer.needs_confirmed_detach = is_needed;
+        }
+    }
+
     /// Sets these fields for the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
     /// An older cluster gets none. Settle the events of a fetch with an id by token.
     #[doc(hidden)]
@@ -181,6 +212,7 @@ impl Puller {
 
 impl Drop for Puller {
     fn drop(&mut self) {
+        self.need_confirmed_detach(false);
         self.settler.attachment.leave();
     }
 }

@@ -38,6 +38,8 @@ use crate::wire::{Nack, RECORDED_LEASES_SINCE};
 const FETCH_WAIT: Duration = Duration::from_secs(20);
 /// The same for a worker that stops when nothing is pending.
 const FETCH_WAIT_UNTIL_EMPTY: Duration = Duration::from_millis(100);
+/// How long a stop tries to give back the jobs of a pull whose answer was lost.
+const LAST_PULL_WAIT: Duration = Duration::from_secs(5);
 /// How long a suspect waits until earlier verdicts are confirmed.
 const FLUSH_WAIT: Duration = Duration::from_secs(5);
 /// How often the ages of the jobs are checked while a suspect keeps the worker from fetching.
@@ -267,13 +269,14 @@ impl Worker {
         };
         verdicts.clear();
         interrupts.begin_stop();
-        puller.attachment.leave();
+        puller.begin_to_leave();
         if let Some((seq, _)) = suspect.take() {
             let shared = &puller.attachment.client_guard.shared;
             shared.lock().conversation.release_pulled(puller.attachment.key, &[seq]);
             shared.wake.notify_one();
         }
         while running.join_next().await.is_some() {}
+        puller.await_last_pull(LAST_PULL_WAIT).await;
         ended.and(puller.finish(&[]).await).and(interrupts.check_settled())
     }
 

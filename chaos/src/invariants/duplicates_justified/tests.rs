@@ -179,6 +179,8 @@ fn leases_count_from_when_a_client_had_credit() {
     holds(one(), backlog(8).redelivered(8, 8, 2));
     catches(one(), backlog(9).redelivered(9, 9, 2), "repeat 1");
     holds(one(), backlog(9).wait(2_000).redelivered(9, 9, 2));
+    let reconnected = backlog(9).then(reconnect()).delivered(10, 10).wait(1_000);
+    catches(one(), reconnected.redelivered(10, 10, 2).redelivered(10, 10, 3), "repeat 2");
     // The other client may have had it since long before.
     holds(one(), backlog(9).by("w/2").redelivered(9, 9, 2));
 }

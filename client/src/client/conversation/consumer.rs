@@ -103,6 +103,8 @@ pub struct Consumer {
     pull_id: Option<u64>,
     pub(in crate::client) pull_rule: LeaseRule,
     worker: Option<String>,
+    /// Whether it attaches again if its detach is not confirmed. Its claim then frees the events of its last pull.
+    pub(in crate::client) needs_confirmed_detach: bool,
     /// Whether its pull goes in one message with the unsent verdicts for its proxy.
     pub(in crate::client) joins_verdicts: bool,
     /// Buffered sequences from an earlier connection, which the server may send again.
@@ -162,6 +164,7 @@ impl Consumer {
             fetch: None,
             terms: LeaseTerms::default(),
             pull_id: None,
+            needs_confirmed_detach: false,
             pull_rule: LeaseRule::Native,
             worker: None,
             joins_verdicts: false,

@@ -427,6 +427,9 @@ impl Conversation {
         self.lanes_to_ask.clear();
         self.leave = None;
         self.lanes.all().values_mut().for_each(|lane| lane.disconnected());
+        for key in &self.leaving {
+            self.consumers.get_mut(key).into_iter().for_each(Consumer::detach_lost);
+        }
         self.consumers.values_mut().for_each(Consumer::disconnected);
         self.tokens.values_mut().for_each(Settling::disconnected);
         self.transactions.disconnected();

@@ -31,6 +31,10 @@ impl Consumer {
     /// Detaches the consumer. Returns whether a `Detach` must be sent.
     pub fn leave(&mut self) -> bool {
         let known = matches!(self.attach_state, AttachState::Attached | AttachState::Asked);
+        if self.needs_confirmed_detach && matches!(self.attach_state, AttachState::Absent(_)) {
+            self.fetch = None;
+            return false;
+        }
         self.attach_state = AttachState::Leaving;
         self.settling.refuse_orphans();
         if self.mode == Mode::Pull {
@@ -38,6 +42,19 @@ impl Consumer {
         }
         self.received.clear();
         known
+    }
+
+    /// Handles a connection that was lost before the detach was confirmed.
+    pub(in crate::client) fn detach_lost(&mut self) {
+        if self.needs_confirmed_detach {
+            self.attach_state = AttachState::Absent(Duration::ZERO);
+            self.fetch = None;
+        }
+    }
+
+    /// Whether it waits for a connection on which it will attach.
+    pub(in crate::client) fn is_absent(&self) -> bool {
+        self.failed.is_none() && matches!(self.attach_state, AttachState::Absent(_))
     }
 
     /// Gives the verdicts that are unconfirmed now the consumer's deadline.

@@ -115,6 +115,10 @@ fn endings_follow_the_shared_cases() {
 
 #[test]
 fn settlements_follow_the_shared_cases() {
+    assert_eq!(
+        seconds(&shared()["queue"]["last_pull_timeout"]),
+        Some(super::super::LAST_PULL_WAIT)
+    );
     for case in cases("settlements") {
         let repeats =
             repeats_settlement(seconds(&case["stopping"]), seconds(&case["timeout"]).unwrap());
