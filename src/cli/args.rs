@@ -4,6 +4,7 @@
 //! Arguments are checked here for syntax only; each command checks how they combine.
 
 mod agent;
+mod archive;
 mod bench;
 mod bridge;
 mod clusters;
@@ -33,8 +34,8 @@ use serde::Serialize;
 
 pub use self::compat::Letters;
 pub(crate) use self::{
-    agent::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*, hosts::*, jobs::*,
-    node::*, quotas::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
+    agent::*, archive::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*,
+    hosts::*, jobs::*, node::*, quotas::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -222,7 +223,10 @@ A user without a role gets the channels that it manages.")]
     Audit,
     /// Write a backup of the cluster to a file, without the events of best-effort channels
     Backup(Backup),
-    /// Create the data directory of a new cluster from a backup
+    /// Keep a continuous archive in a directory or an S3 bucket, from which any moment can be restored
+    #[command(subcommand)]
+    Archive(Archive),
+    /// Create the data directory of a new cluster from a backup or an archive
     Restore(Restore),
     /// Turn a stopped node into a new one-node cluster, after a majority is permanently lost
     Recover(Recover),

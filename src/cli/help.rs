@@ -16,7 +16,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Inspect events and jobs", &["explain", "jobs", "dead", "events", "subjects", "scheduler"]),
     ("Operate a cluster", &["cluster", "config", "health", "audit", "drill", "bench"]),
     ("Control access", &["user", "quota", "cert", "connections"]),
-    ("Back up and repair", &["backup", "restore", "recover", "log", "snapshot"]),
+    ("Back up and repair", &["backup", "archive", "restore", "recover", "log", "snapshot"]),
     ("Connect clusters and hosts", &["bridge", "clusters", "agent", "hosts"]),
     ("Set up your shell", &["completions", "manual"]),
 ];

@@ -21,6 +21,7 @@ macro_rules! eprintln {
     };
 }
 
+mod archive;
 pub mod args;
 mod bench;
 mod commands;
@@ -246,7 +247,8 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Backup(flags) => {
             unless_interrupted(backup::backup(common, flags).boxed_local()).boxed_local()
         }
-        Command::Restore(flags) => return backup::restore(common, flags),
+        Command::Archive(command) => commands::archive::run(common, command).boxed_local(),
+        Command::Restore(flags) => commands::restore::run(common, flags).boxed_local(),
         Command::Recover(flags) => return recover::run(common, flags),
         Command::Completions(flags) => return shell::completions(flags),
         Command::Manual(flags) => return shell::manual(common, flags),

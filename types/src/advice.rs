@@ -52,6 +52,9 @@ table! {
     admin_rm "admin rm CHANNEL ADMIN" "drops the events that are pending for its proxies";
     admin_subscribe "admin subscribe CHANNEL ADMIN PATTERN" "can drop pending events of other types";
     agent "agent --pool POOL";
+    archive_forget "archive forget URL";
+    archive_once "archive run URL --once";
+    archive_run "archive run URL";
     audit "audit";
     backup_to_stdout "backup - > FILE";
     bridge_add "bridge add BRIDGE --to ADDRESS OPTIONS";
@@ -115,6 +118,7 @@ table! {
     jobs_retry "jobs retry CHANNEL PROXY SEQ";
     jobs_start "jobs start CHANNEL PROXY SEQ";
     keep_last "qos set CHANNEL keep_last=true";
+    limit_age "qos set CHANNEL LIMIT" "deletes the events that are older";
     limit_history_bytes "qos set CHANNEL history_bytes=SIZE" "deletes the oldest events of its history";
     limit_history_events "qos set CHANNEL history_events=N" "deletes the oldest events of its history";
     node_bootstrap "node --data-dir DIR --bootstrap";

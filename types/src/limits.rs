@@ -207,6 +207,14 @@ pub const HTTP_CONNECTIONS_MAX: usize = 64;
 pub const BACKUPS_MAX: usize = 4;
 /// A backup is abandoned after this time without a request.
 pub const BACKUP_IDLE_MS: u64 = 60_000;
+/// Archives whose lag a cluster watches. A further one is written, but not watched.
+pub const ARCHIVES_MAX: usize = 8;
+/// Bytes of an archive's URL.
+pub const ARCHIVE_URL_BYTES_MAX: usize = 1024;
+/// The nodes keep the log for an archive that is up to this far behind. After that, the archive has a gap.
+pub const ARCHIVE_LOG_KEPT_MS: u64 = 900_000;
+/// The most log that a node keeps for an archive. It also keeps no more than it has free disk space.
+pub const ARCHIVE_LOG_KEPT_BYTES: u64 = 1 << 30;
 /// The largest ballast that a node can be configured with.
 pub const BALLAST_BYTES_MAX: u64 = 1 << 30;
 /// The free space that a node needs to open its data directory: enough for a new log database and

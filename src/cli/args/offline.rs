@@ -4,6 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::archive::{cluster_id, until};
+use crate::archive::reader::Until;
+use crate::types::ClusterId;
+
 #[derive(Debug, Subcommand)]
 pub enum Log {
     /// Print log entries and their commands; read-only. Exits with 1 if it finds corruption
@@ -47,7 +51,9 @@ pub struct Backup {
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `aqueduct backup`, or `-` for stdin. It may be compressed with gzip.
+    /// File written by `aqueduct backup`, or `-` for stdin; it may be compressed with gzip. Or the
+    /// URL of an archive: file:///DIR or s3://BUCKET/PREFIX.
+    #[arg(value_name = "FILE|URL")]
     pub file: PathBuf,
     /// Data directory to create, for `aqueduct node --data-dir`; must be absent or empty, like a new
     /// volume.
@@ -57,6 +63,20 @@ pub struct Restore {
     /// start paused.
     #[arg(long)]
     pub as_copy: bool,
+    /// The moment of an archive to restore: a time (2027-01-31T12:00:00Z, -2h), or the last log entry
+    /// as index:N [default: the newest].
+    #[arg(long, value_name = "TIME|index:N", allow_hyphen_values = true, value_parser = until)]
+    pub(crate) until: Option<Until>,
+    /// Raise every retention, history_age and keep_last_age to 3650d. Otherwise the node deletes the
+    /// history that is past those limits as soon as it starts.
+    #[arg(long)]
+    pub keep_history: bool,
+    /// The cluster's id, if the archive has several clusters.
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    pub cluster: Option<ClusterId>,
+    /// Without keys in the environment, ask the cloud for those of this machine's or pod's role.
+    #[arg(long)]
+    pub cloud_credentials: bool,
 }
 
 #[derive(Debug, Args)]

@@ -118,6 +118,10 @@ pub struct Publish {
     /// On a channel with keep_last, an event is left out and named if its subject has a newer value.
     #[arg(long, requires = "cloud_event")]
     pub rescued: bool,
+    /// Give the rescued events only to this proxy, as after a purge of it; the others skip them. They
+    /// count as no duplicates, and replace no subject's event. Needs the right to manage the channel.
+    #[arg(long, value_name = "PROXY", requires = "rescued", conflicts_with = "lane")]
+    pub only_proxy: Option<Name>,
     /// Print only the summary, not a line per event.
     #[arg(long, short)]
     pub quiet: bool,

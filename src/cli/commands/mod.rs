@@ -2,6 +2,7 @@
 
 pub mod admins;
 pub mod agent;
+pub mod archive;
 pub mod backup;
 pub mod bridge;
 pub mod cert;
@@ -31,6 +32,7 @@ pub mod receive;
 pub mod recover;
 pub mod repair;
 mod rescue;
+pub mod restore;
 pub mod scheduler;
 pub mod serve;
 pub mod shell;

@@ -62,6 +62,9 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         }
     };
     waiting.progressed();
+    if let Some(proxy) = &flags.only_proxy {
+        connect::admin(common)?.restrict_lane(&flags.channel, proxy, publisher.lane()).await?;
+    }
     if skips_nothing {
         publisher.end_at_refusal();
     }

@@ -81,9 +81,9 @@ pub struct LastValues {
 }
 
 impl LastValues {
-    /// `None` if the events are not rescued ones, or if the channel keeps no last values.
+    /// `None` unless these are rescued events that can replace last values.
     pub async fn of(common: &Common, flags: &Publish) -> Result<Option<LastValues>, Failure> {
-        if !flags.rescued {
+        if !flags.rescued || flags.only_proxy.is_some() {
             return Ok(None);
         }
         let admin = connect::admin(common)?;

@@ -15,7 +15,7 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::advice;
 use crate::wire::admin::{
-    Answer, Audit, ClusterStatus, StatusReport, StretchedTiming, TroubledProxy,
+    Answer, ArchiveReport, Audit, ClusterStatus, StatusReport, StretchedTiming, TroubledProxy,
 };
 
 /// Refresh interval of `--watch`.
@@ -71,9 +71,10 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let disks = largest_channel(status).unwrap_or_default();
     let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
+    let archives = archives(&answer.value.archives);
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
 }
 
@@ -96,6 +97,29 @@ fn largest_channel(status: &ClusterStatus) -> Option<String> {
         advice!(limit_history_bytes, name)
     );
     Some(warning(&message, &hint))
+}
+
+fn archives(archives: &[ArchiveReport]) -> String {
+    if archives.is_empty() {
+        return String::new();
+    }
+    let mut table = output::table(&["archive", "restorable until", "lag"]);
+    let mut warnings = String::new();
+    for ArchiveReport { url, restorable_until_ms, lag_ms, is_late, .. } in archives {
+        let lag =
+            humantime::format_duration(std::time::Duration::from_secs(lag_ms / 1000)).to_string();
+        let until = restorable_until_ms.map_or("no base yet".into(), output::time);
+        table.add_row([url, &until, &lag]);
+        if *is_late {
+            let hint = format!(
+                "read the archiver's log, or start it with {}; if the archive is no longer wanted, run {}",
+                advice!(archive_run, url),
+                advice!(archive_forget, url)
+            );
+            warnings += &warning(&format!("the archive {url} is {lag} behind"), &hint);
+        }
+    }
+    format!("\n\n{table}{warnings}")
 }
 
 fn troubled_proxies(report: &StatusReport) -> String {

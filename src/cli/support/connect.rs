@@ -18,8 +18,8 @@ use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options}
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
-use crate::types::{ClusterId, Code, Name, Right, TokenDigest};
-use crate::wire::admin::ConnectionReport;
+use crate::types::{ClusterId, Code, Name, NodeId, Right, TokenDigest};
+use crate::wire::admin::{ClusterInfo, ConnectionReport, Member};
 
 /// The admin client of all commands, which dials the addresses of every adapter.
 pub type Admin = AdminClient<Network>;
@@ -226,22 +226,47 @@ pub fn admin(common: &Common) -> Result<Admin, Failure> {
 }
 
 /// Creates an admin client for many requests, and returns it with the id of its cluster. A follower
-/// forwards each request over a new connection, so if the members are dialled at their own addresses,
-/// the client tries the leader first.
+/// forwards each request over a new connection, so the client tries the leader first.
 pub async fn admin_at_leader(common: &Common) -> Result<(Admin, ClusterId), Failure> {
     let info = admin(common)?.cluster_info().await?;
+    Ok((admin_preferring(common, &info, info.leader.as_ref())?, info.cluster_id))
+}
+
+/// Creates an admin client that first tries the member that `choose` picks among all.
+pub async fn admin_at_member(
+    common: &Common,
+    cluster: ClusterId,
+    choose: impl FnOnce(&[NodeId]) -> Option<NodeId>,
+) -> Result<Admin, Failure> {
+    let info = admin_of_cluster(common, cluster)?.cluster_info().await?;
+    let chosen = choose(&Vec::from_iter(info.members.iter().map(|member| member.id)));
+    admin_preferring(common, &info, info.members.iter().find(|member| Some(member.id) == chosen))
+}
+
+/// Creates an admin client that uses no node of another cluster.
+pub fn admin_of_cluster(common: &Common, cluster: ClusterId) -> Result<Admin, Failure> {
+    let mut options = AdminOptions::new(servers(common));
+    options.cluster = Some(cluster);
+    admin_with(common, options)
+}
+
+/// The client tries `first` before the given servers, if the members are dialled at their own addresses.
+fn admin_preferring(
+    common: &Common,
+    info: &ClusterInfo,
+    first: Option<&Member>,
+) -> Result<Admin, Failure> {
     let given = servers(common);
     let scheme = given.iter().find_map(|server| {
         let address = split_scheme(server).1;
         let is_member = info.members.iter().any(|member| member.client_addr == address);
         server.strip_suffix(address).filter(|_| is_member)
     });
-    let leader =
-        scheme.zip(info.leader).map(|(scheme, leader)| format!("{scheme}{}", leader.client_addr));
-    let others = given.iter().filter(|server| Some(*server) != leader.as_ref());
-    let mut options = AdminOptions::new(leader.iter().chain(others));
+    let first = scheme.zip(first).map(|(scheme, first)| format!("{scheme}{}", first.client_addr));
+    let others = given.iter().filter(|server| Some(*server) != first.as_ref());
+    let mut options = AdminOptions::new(first.iter().chain(others));
     options.cluster = Some(info.cluster_id);
-    Ok((admin_with(common, options)?, info.cluster_id))
+    admin_with(common, options)
 }
 
 fn admin_with(common: &Common, mut options: AdminOptions) -> Result<Admin, Failure> {

@@ -1,6 +1,7 @@
 //! Code that commands share: global options, value parsers, connections, output, exit codes and
 //! signals.
 
+pub mod backups;
 pub mod confirm;
 pub mod connect;
 pub mod exit;

@@ -200,6 +200,17 @@ pub fn time(ms: u64) -> String {
     humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + since).to_string()
 }
 
+/// A progress bar of bytes on stderr; hidden where stderr is not a terminal.
+pub fn progress(total: u64) -> indicatif::ProgressBar {
+    let bar = indicatif::ProgressBar::new(total);
+    let style = "{elapsed} {wide_bar} {bytes}/{total_bytes} ({bytes_per_sec})";
+    if let Ok(style) = indicatif::ProgressStyle::with_template(style) {
+        bar.set_style(style);
+    }
+    bar.enable_steady_tick(std::time::Duration::from_millis(200));
+    bar
+}
+
 /// Formats a byte count: `17 B`, `4.2 KiB`, `1.3 GiB`.
 pub fn bytes(count: u64) -> String {
     bytesize::ByteSize(count).display().iec().to_string()

@@ -36,6 +36,16 @@ impl Calendar {
         Calendar { earlier, present }
     }
 
+    /// The form in which an archive stores it.
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_stdvec(&(self.earlier.as_deref(), self.present)).unwrap_or_default()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Calendar> {
+        let (earlier, present): (Option<_>, _) = postcard::from_bytes(bytes).ok()?;
+        Some(Calendar::new(earlier.map(Arc::new), present))
+    }
+
     /// The date of a time of the log.
     pub fn date(&self, time: Timestamp) -> Timestamp {
         let covering = self.earlier().find(|earlier| time < earlier.until);

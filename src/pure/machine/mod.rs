@@ -58,6 +58,7 @@
 mod access_keys;
 mod admin;
 mod apply;
+mod archives;
 mod batch;
 mod block;
 mod calendar;
@@ -95,6 +96,7 @@ mod webhooks;
 
 pub use access_keys::KeyRecord;
 pub use admin::{Admin, Admins};
+pub use archives::{ArchiveNote, ArchiveRecord};
 pub use batch::BatchError;
 pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
@@ -135,6 +137,7 @@ pub use rejections::{no_system_channel, reserved_name, system_is_read_only};
 pub use reply::{
     Cancellation, DeadLetterEffect, DeadLetterRun, PublishRun, Published, Reply, Settled,
 };
+pub use restored::AgeLimit;
 pub use snapshot::SnapshotError;
 pub use stack_traces::StackTrace;
 pub use state::Machine;

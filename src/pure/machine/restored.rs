@@ -6,10 +6,24 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use super::state_hash::{self, HashKind};
 use super::{Channel, Machine, Schedule, Target};
 use crate::filter::Origin;
-use crate::types::{ClusterId, ProxyId, Rejection, Seq};
+use crate::types::{ClusterId, Name, ProxyId, QosKey, Rejection, Seq};
+
+/// A property by which a channel deletes its events when they are old.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AgeLimit {
+    pub channel: Name,
+    pub property: String,
+    pub ms: u64,
+}
+
+const AGE_PROPERTIES: [QosKey; 3] = [QosKey::RETENTION, QosKey::HISTORY_AGE, QosKey::KEEP_LAST_AGE];
+/// 3,650 days, the greatest value of those properties.
+const AGE_MAX_MS: i64 = 3650 * 24 * 3_600_000;
 
 impl Channel {
     /// The earlier clusters, oldest first, each after the last sequence that it accepted.
@@ -25,6 +39,13 @@ impl Channel {
     /// The defaults of its events' CloudEvents attributes. `cluster` is this cluster.
     pub fn event_origin(&self, cluster: ClusterId) -> Origin {
         Origin::restored(cluster, self.name(), self.id(), &self.predecessors)
+    }
+
+    /// Its limits on the age of events, in milliseconds, as far as they can be raised.
+    fn age_limits(&self) -> impl Iterator<Item = (QosKey, i64)> {
+        let limits =
+            AGE_PROPERTIES.into_iter().filter_map(|key| Some((key, self.qos().value(key)?)));
+        limits.filter(|(_, ms)| (1..AGE_MAX_MS).contains(ms))
     }
 
     /// The terms of its predecessors in the state hash.
@@ -59,12 +80,40 @@ impl Machine {
         self.channels().any(|channel| !channel.predecessors.is_empty())
     }
 
+    /// The limits by which the new cluster would delete old events as soon as it starts.
+    pub fn age_limits(&self) -> Vec<AgeLimit> {
+        let limits = self.channels().flat_map(|channel| {
+            channel.age_limits().map(|(key, ms)| AgeLimit {
+                channel: channel.name().clone(),
+                property: key.to_string(),
+                ms: ms.unsigned_abs(),
+            })
+        });
+        limits.collect()
+    }
+
+    /// Raises those limits as far as possible. Without `retention`, the default limits on a history's size
+    /// would apply, so they are not removed.
+    pub fn keep_history(&mut self) -> Result<(), Rejection> {
+        let raised = |channel: &Channel| {
+            let settings = channel.age_limits().map(|(key, _)| (key, Some(AGE_MAX_MS)));
+            (Target::Channel(channel.id()), Vec::from_iter(settings))
+        };
+        let changes = self.channels().map(raised).filter(|(_, settings)| !settings.is_empty());
+        for (target, settings) in Vec::from_iter(changes) {
+            self.set_qos(&target, &settings)?;
+        }
+        self.recount_quotas();
+        Ok(())
+    }
+
     /// Pauses the webhooks, schedules and bridges of the new cluster `cluster`, whose original still runs.
     pub fn make_copy(&mut self, cluster: ClusterId) -> Result<(), Rejection> {
         let webhooks: Vec<ProxyId> = self.webhooks.keys().copied().collect();
         for proxy in webhooks {
             self.suspend(&Target::Proxy(proxy), true)?;
         }
+        self.archives.clear();
         self.recount_quotas();
         self.schedules_mut().values_mut().for_each(Schedule::pause);
         for bridge in self.bridges.values_mut().map(Arc::make_mut) {

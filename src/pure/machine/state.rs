@@ -56,6 +56,9 @@ pub struct Machine {
     /// The one that was reported last comes last.
     pub(super) stack_traces: Arc<Vec<super::StackTrace>>,
     pub(super) cancelled_jobs: super::cancelled_jobs::Notes,
+    pub(super) archives: super::archives::Archives,
+    /// The lanes whose events go to one proxy only. It may have lanes that have ended.
+    pub(super) restricted_lanes: BTreeMap<LaneId, Name>,
     pub(super) level: ProtocolLevel,
     /// Derived. The machine for best-effort events opens no lanes, and counts none.
     pub(super) lane_counts: LaneCounts,
@@ -108,6 +111,8 @@ impl Machine {
             move_tasks: Arc::default(),
             stack_traces: Arc::default(),
             cancelled_jobs: BTreeMap::new(),
+            archives: BTreeMap::new(),
+            restricted_lanes: BTreeMap::new(),
             level: ProtocolLevel::V12,
             lane_counts: LaneCounts::default(),
             names: BTreeMap::new(),
@@ -362,6 +367,8 @@ impl Machine {
             .chain(self.quota_terms())
             .chain(self.stack_trace_terms())
             .chain(self.cancelled_job_terms())
+            .chain(self.archive_terms())
+            .chain(self.restricted_lane_terms())
             .chain(self.time_offset_terms())
             .chain(clusters)
             .chain(member_extras)

@@ -77,6 +77,8 @@ pub(super) enum HashKind {
     Lost = 103,
     StackTrace = 104,
     CancelledJobs = 105,
+    Archive = 106,
+    RestrictedLane = 107,
 }
 
 /// The most words in a numeric term.

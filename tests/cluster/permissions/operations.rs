@@ -212,6 +212,18 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("BackupPlan", json!({"backup": 1}), OPERATE),
         ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),
         ("BackupHasRemoved", json!({"backup": 1}), OPERATE),
+        ("BackupLog", none(), OPERATE),
+        (
+            "NoteArchive",
+            json!({"url": "file:///noted", "progress": {"index": 1, "time": 1}}),
+            OPERATE,
+        ),
+        ("ForgetArchive", json!({"url": "file:///missing"}), OPERATE),
+        (
+            "RestrictLane",
+            orders(json!({"proxy": "missing", "lane": {"index": 1, "position": 0}})),
+            MANAGE,
+        ),
         ("BackupEnd", json!({"backup": 1}), OPERATE),
         ("DefineBridge", json!({"name": "empty", "wish": no_bridge}), OPERATE),
         ("ChangeBridge", json!({"name": "missing", "change": "pause"}), OPERATE),

@@ -68,6 +68,7 @@ impl<N: Net> AdminClient<N> {
             stalled_schedules,
             troubled_proxies: overview.troubled_proxies,
             troubled_proxy_count: overview.totals.troubled_proxies,
+            archives: overview.archives,
         }))
     }
 

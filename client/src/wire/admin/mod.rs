@@ -10,6 +10,7 @@
 //! `aqueduct ... --output json` prints these values as they are, so scripts depend on their field
 //! names: add fields, but never rename one.
 
+mod archives;
 mod bridges;
 mod clusters;
 mod compat;
@@ -44,6 +45,7 @@ mod values;
 mod version;
 mod webhooks;
 
+pub use archives::*;
 pub use bridges::*;
 pub use clusters::*;
 pub use connections::*;

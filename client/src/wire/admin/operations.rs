@@ -745,4 +745,28 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn cancel_job(&channel: Name, &proxy: Name, &job: JobRef) -> Answer<JobsCancelled> = CancelJob {
         kind: Idempotent, on: Leader, since: Some((18, "the cancellation of a job by its id and sequence")), needs: of_cancellation(channel, proxy)
     }
+
+    /// Reads applied log entries after the index `after`, in the form in which an archive stores them. Without
+    /// that index, or if the log does not have it, the piece has no entries and says where the log ends.
+    #[doc(hidden)]
+    pub fn backup_log(after: Option<u64>) -> Answer<BackupPiece> = BackupLog {
+        kind: Read, on: Leader, since: ARCHIVES, needs: Operator
+    }
+
+    /// Records how far an archive reaches.
+    #[doc(hidden)]
+    pub fn note_archive(url: String, progress: ArchiveProgress) -> () = NoteArchive {
+        kind: Read, on: Leader, since: ARCHIVES, needs: Operator
+    }
+
+    /// Stops reporting the lag of an archive, and keeping the log for it. The archive itself stays.
+    pub fn forget_archive(url: String) -> () = ForgetArchive {
+        kind: Change, on: Leader, since: ARCHIVES, needs: Operator
+    }
+
+    /// From now on, only this proxy gets the events of a lane.
+    #[doc(hidden)]
+    pub fn restrict_lane(&channel: Name, &proxy: Name, lane: crate::types::LaneId) -> () = RestrictLane {
+        kind: Idempotent, on: Leader, since: Some((18, "`--only-proxy`")), needs: manage(channel)
+    }
 }}}

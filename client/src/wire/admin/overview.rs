@@ -93,6 +93,9 @@ pub struct Overview {
     /// Likewise, the first 20 schedules whose times get no events. Empty without the role `monitor`.
     #[serde(default)]
     pub stalled_schedules: super::ScheduleStallList,
+    /// The archives, by URL. Empty without the role `monitor`.
+    #[serde(default)]
+    pub archives: Vec<super::ArchiveReport>,
     /// Why the leader refuses the publishes of all persistent channels, while it does.
     #[serde(default)]
     pub publishes_refused: Option<String>,

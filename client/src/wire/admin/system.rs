@@ -56,6 +56,9 @@ pub struct StatusReport {
     /// How many such proxies there are.
     #[serde(default)]
     pub troubled_proxy_count: u64,
+    /// The archives, by URL. Empty in a stale answer.
+    #[serde(default)]
+    pub archives: Vec<super::ArchiveReport>,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

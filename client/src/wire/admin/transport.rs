@@ -237,9 +237,10 @@ struct EncodedReply {
 
 impl EncodedReply {
     async fn of(reply: Reply, pages: bool, turn: Turn) -> io::Result<EncodedReply> {
-        use AdminServiceResponse::{BackupPiece, DeadLetter};
+        use AdminServiceResponse::{BackupLog, BackupPiece, DeadLetter};
         // serde_json scans a whole string before it writes any of it, and so before the limit applies.
-        let has_long_string = matches!(reply.message, Ok(BackupPiece(_) | DeadLetter(_)));
+        let has_long_string =
+            matches!(reply.message, Ok(BackupLog(_) | BackupPiece(_) | DeadLetter(_)));
         if !has_long_string && let Some(text) = encode_reply(&reply, SHORT_BYTES_MAX as u64) {
             return Ok(EncodedReply { text, pages });
         }

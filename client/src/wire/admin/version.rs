@@ -13,6 +13,7 @@ pub(super) type Since = Option<(u16, &'static str)>;
 
 pub(super) const ACCESS_KEYS: Since = Some((14, "an access key"));
 pub(super) const ALWAYS: Since = None;
+pub(super) const ARCHIVES: Since = Some((18, "`archive`"));
 pub(super) const BACKLOGS: Since = Some((14, "the backlog by state"));
 pub(super) const BRIDGE_DETAILS: Since = Some((15, "the details of bridges"));
 pub(super) const CONNECTIONS: Since = Some((USERS_SINCE, "`connections`"));

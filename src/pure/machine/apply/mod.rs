@@ -25,6 +25,7 @@ mod publish;
 mod qos;
 mod quotas;
 mod redefine;
+mod restricted_lanes;
 mod revise;
 mod seek;
 mod settle;
@@ -309,6 +310,9 @@ impl Machine {
             }
             Command::RecordStackTrace(trace) => self.record_stack_trace(trace),
             Command::NoteCancelled(jobs) => self.note_cancelled(jobs),
+            Command::NoteArchive(note) => self.note_archive(note),
+            Command::ForgetArchive { url } => self.forget_archive(url),
+            Command::RestrictLane { lane, proxy } => self.restrict_lane(*lane, *proxy),
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)
             }

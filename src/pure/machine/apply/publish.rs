@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::lanes::fenced;
+use super::restricted_lanes::{accept_again, added};
 use super::step::Answer;
 use super::subjects::subjects_full;
 use crate::machine::block::Lengths;
@@ -22,6 +23,7 @@ impl Machine {
     pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
         let offset = self.time_offset();
         let backlogs = self.bridged_backlogs(publish);
+        let only = self.only_proxy(publish)?;
         let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
             let message = format!(
@@ -57,7 +59,7 @@ impl Machine {
             accept(
                 lane,
                 channel,
-                publish,
+                (publish, only.is_some()),
                 repeated,
                 (place, supply),
                 (offset, ceiling),
@@ -69,6 +71,9 @@ impl Machine {
                     self.skip_cancelled(publish.channel);
                 }
                 self.skip_loops(publish, &answer);
+                if only.is_some() {
+                    self.settle_replayed(publish.channel, only, &added(&answer));
+                }
             }
         }
         Ok(Reply::Published(answer))
@@ -170,7 +175,7 @@ fn repeat(lane: &Lane, publish: &Publish, answer: &mut Published) -> u32 {
 fn accept(
     lane: &mut Lane,
     channel: &mut Channel,
-    publish: &Publish,
+    (publish, is_restricted): (&Publish, bool),
     repeated: u32,
     (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
     (offset, ceiling): (TimeOffset, Ceiling<'_>),
@@ -193,9 +198,13 @@ fn accept(
     for _ in 0..repeated {
         lengths.next();
     }
-    let events = lengths.take(offered as usize).map(|(start, length)| {
+    let mut events = lengths.take(offered as usize).map(|(start, length)| {
         (length, publish.events.get(start..start + length as usize).unwrap_or_default())
     });
+    if is_restricted {
+        let limits = (offset, ceiling);
+        return accept_again(lane, channel, (place, &supply), limits, &mut events, answer);
+    }
     let may_reach_quota = ceiling.room(channel) < publish.events.len() as u64;
     if may_reach_quota || channel.tracks_subjects() || needs_dedup(publish) {
         return accept_once(lane, channel, (place, &supply), (offset, ceiling), events, answer);

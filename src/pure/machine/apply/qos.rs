@@ -119,7 +119,11 @@ impl Machine {
         self.check_subject_settings(found.channel, target, changes)
     }
 
-    pub(super) fn set_qos(&mut self, target: &Target, changes: &[QosSetting]) -> Answer {
+    pub(in crate::machine) fn set_qos(
+        &mut self,
+        target: &Target,
+        changes: &[QosSetting],
+    ) -> Answer {
         self.check_settings(target, changes)?;
         let found = self.find(target)?;
         match target {

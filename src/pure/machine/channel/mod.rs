@@ -383,6 +383,18 @@ impl Channel {
     /// default delivery attributes, and `extra_limits` is as for [`Channel::room`].
     pub(super) fn append<'a>(
         &mut self,
+        place: (PayloadKey, Timestamp),
+        supply: (&LaneQos, usize),
+        offset: TimeOffset,
+        events: impl Iterator<Item = (u32, &'a [u8])>,
+    ) -> (u64, Option<ExceededLimit>) {
+        self.append_with(self.tracks_subjects(), place, supply, offset, events)
+    }
+
+    /// Like [`Channel::append`], and records the events under their subjects only if `by_subject`.
+    pub(super) fn append_with<'a>(
+        &mut self,
+        by_subject: bool,
         (key, now): (PayloadKey, Timestamp),
         (supply, extra_limits): (&LaneQos, usize),
         offset: TimeOffset,
@@ -397,7 +409,7 @@ impl Channel {
             order_key: OrderKey::read(bytes),
         };
         let room = self.room(extra_limits);
-        let (count, exceeded) = if self.tracks_subjects() {
+        let (count, exceeded) = if by_subject {
             let mut arrivals = events.map(|(size, bytes)| (arrival((size, bytes)), bytes));
             self.append_by_subject(key, now, room, &mut arrivals)
         } else {

@@ -603,6 +603,17 @@ pub enum Command {
     RecordStackTrace(Box<super::StackTrace>),
     /// Notes the ids of jobs that were just cancelled.
     NoteCancelled(Box<super::CancelledJobs>),
+    /// Records how far an archive reaches.
+    NoteArchive(Box<super::ArchiveNote>),
+    /// Removes the record of an archive.
+    ForgetArchive {
+        url: String,
+    },
+    /// From here on, only this proxy gets the lane's events. The others settle them as `skipped` at once.
+    RestrictLane {
+        lane: LaneId,
+        proxy: ProxyId,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.

@@ -101,7 +101,10 @@ impl Command {
             | Command::GiveUpLost { .. }
             | Command::ChangeUserWithAppend { .. }
             | Command::RecordStackTrace(_)
-            | Command::NoteCancelled(_) => 18,
+            | Command::NoteCancelled(_)
+            | Command::NoteArchive(_)
+            | Command::ForgetArchive { .. }
+            | Command::RestrictLane { .. } => 18,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }
             | Command::DeleteProxy { .. }

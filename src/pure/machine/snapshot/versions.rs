@@ -276,4 +276,14 @@ pub(super) const SECTIONS: &[Section] = &[
             Ok(())
         },
     },
+    // Archives, and the lanes whose events go to one proxy.
+    Section {
+        version: 38,
+        is_needed: |machine| !machine.archives.is_empty() || !machine.restricted_lanes.is_empty(),
+        write: |machine, out| put(out, &(&machine.archives, &machine.restricted_lanes)),
+        read: |machine, rest| {
+            (machine.archives, machine.restricted_lanes) = take(rest)?;
+            Ok(())
+        },
+    },
 ];

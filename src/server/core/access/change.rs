@@ -210,6 +210,12 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
         | Request::RetryWaitingJobs { channel, proxy, .. } => {
             (Other("jobs"), "retried", Some(channel), proxy)
         }
+        Request::RestrictLane { channel, proxy, .. } => {
+            (Other("events"), "rescued", Some(channel), proxy)
+        }
+        Request::ForgetArchive { url } => {
+            return Some((Other("archive"), "removed", None, url.clone()));
+        }
         Request::GiveUpLost { channel, .. } => {
             (Other("lost_events"), "given_up", Some(channel), channel)
         }

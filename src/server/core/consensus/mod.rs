@@ -31,6 +31,7 @@
 //! - The log's tail in memory grows to eight times `log_tail_bytes` for a lagging follower, because
 //!   the disk serves it more slowly than the log grows at full load.
 
+mod archiving;
 mod catch_up;
 mod changes;
 mod disk;

@@ -55,8 +55,10 @@ pub(super) struct SharedState {
     audits: Mutex<BTreeMap<u64, Audit>>,
     /// Checkpoints applied since the last snapshot was begun.
     checkpoints: AtomicU64,
-    /// The applied entries that had nothing but a checkpoint.
+    /// The applied entries that had nothing but checkpoints and notes of archives.
     pub idle_entries: AtomicU64,
+    /// The free disk space above the floor, as last measured.
+    pub spare_bytes: AtomicU64,
     /// Both snapshots should cover this index soon.
     pub wanted_index: AtomicU64,
     /// Whether the last snapshot lacked the room to copy all survivors out of page files.
@@ -120,6 +122,7 @@ impl SharedState {
             audits: Mutex::default(),
             checkpoints: AtomicU64::new(0),
             idle_entries: AtomicU64::new(0),
+            spare_bytes: AtomicU64::new(u64::MAX),
             wanted_index: AtomicU64::new(0),
             has_survivors_left: AtomicBool::new(false),
             last_node: AtomicU64::new(0),
@@ -160,7 +163,6 @@ impl SharedState {
             _ => None,
         });
         let Some((index, hash)) = found else { return };
-        self.idle_entries.fetch_add(u64::from(replies.len() == 1), Ordering::Relaxed);
         if self.checkpoints.fetch_add(1, Ordering::Relaxed) + 1 == CHECKPOINTS_PER_SNAPSHOT {
             self.snapshot_due.notify_one();
         }

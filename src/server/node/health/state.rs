@@ -18,7 +18,7 @@ use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId, Timestamp};
 use crate::wire::admin::{
-    BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
+    ArchiveReport, BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
 };
 
 /// The state of a node in service, as one scrape sees it.
@@ -27,6 +27,7 @@ pub(super) struct State {
     hosts: HostList,
     stalls: Vec<ScheduleStall>,
     quotas: QuotaList,
+    archives: Vec<ArchiveReport>,
     bridges: Option<(BridgeList, BridgeDetailList)>,
     clusters: Vec<ClusterEntry>,
     subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
@@ -67,6 +68,7 @@ impl State {
             hosts: admin.hosts().unwrap_or_default(),
             stalls: admin.schedule_stalls().await.unwrap_or_default(),
             quotas: if leads { admin.quotas(&Principal::Root).await } else { QuotaList::default() },
+            archives: if leads { admin.archives() } else { Vec::new() },
             bridges: if leads { Some(admin.bridge_reports().await) } else { None },
             clusters: if leads { admin.clusters().await.clusters } else { Vec::new() },
             subscriber_errors,
@@ -80,6 +82,7 @@ impl State {
         hosts::metrics(&self.hosts, sample);
         schedules::metrics(&self.stalls, sample);
         quotas::metrics(&self.quotas, sample);
+        archive_metrics(&self.archives, sample);
         self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));
         bridges::member_metrics(&self.clusters, sample);
         filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);
@@ -120,6 +123,14 @@ fn channel_metrics(
             false => channel_counters(channel, now, sample),
         }
         proxies.channel_metrics(machines.of(channel.id()), channel, sample);
+    }
+}
+
+fn archive_metrics(archives: &[ArchiveReport], sample: &mut Sample) {
+    for archive in archives {
+        let help = "Age of the newest moment that can be restored from an archive. Only the leader reports it.";
+        let labels = [("archive", archive.url.as_str())];
+        sample.gauge_of("archive_lag_seconds", help, &labels, archive.lag_ms as f64 / 1000.0);
     }
 }
 

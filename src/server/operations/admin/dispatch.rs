@@ -60,6 +60,10 @@ impl<N: Net> Call<'_, N> {
             BackupPiece { backup, file, offset } => admin.backup_piece(backup, file, offset).await,
             BackupHasRemoved { backup } => admin.backup_has_removed(backup),
             BackupEnd { backup } => admin.backup_end(backup),
+            BackupLog { after } => call.changed(admin.backup_log(after).await),
+            NoteArchive { url, progress } => admin.note_archive(url, progress).await,
+            ForgetArchive { url } => admin.forget_archive(url).await,
+            RestrictLane { channel, proxy, lane } => admin.restrict_lane(&channel, &proxy, lane).await,
             DeadLetters { channel, from, limit } =>
                 call.read(admin.dead_letters(call.principal, &channel, from, limit)).await,
             DeadLetter { channel, seq } =>

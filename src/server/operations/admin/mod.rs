@@ -19,6 +19,7 @@
 //! This module does not stop the node after `leave`; it only calls [`LocalNode::left`].
 
 mod access_keys;
+mod archives;
 mod audit;
 mod backups;
 mod bridge_reports;

@@ -67,6 +67,7 @@ impl<N: Net> AdminContext<N> {
             overview.publishes_refused.get_or_insert(lack);
         }
         if is_monitor {
+            overview.archives = self.archives();
             overview.stalled_schedules = self.stalled_schedules().await.unwrap_or_default();
         }
         overview

@@ -537,6 +537,11 @@ impl Model {
                 unreachable!("`stack_traces.rs` tests it")
             }
             Command::NoteCancelled(_) => unreachable!("`cancelled_jobs.rs` tests it"),
+            Command::NoteArchive(_)
+            | Command::ForgetArchive { .. }
+            | Command::RestrictLane { .. } => {
+                unreachable!("`archives.rs` tests it")
+            }
             Command::ChangeUserWithProxies { .. } => unreachable!("`stored.rs` tests it"),
             Command::ChangeUserWithRead { .. }
             | Command::Redefine(_)

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -164,6 +165,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             space.short = false;
         }
         self.space.set(space);
+        self.shared.spare_bytes.store(free.saturating_sub(floor), Ordering::Relaxed);
         if space.short != before.short {
             match space.short {
                 true => warn!(free, floor, "the disk is nearly full"),

@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::BackupReader;
-use super::recover::channels;
-use super::restore::restore_on;
+use super::{BackupReader, Installing};
 use crate::support::env::disk::MemDisk;
 use crate::types::ClusterId;
 
@@ -13,7 +11,7 @@ use crate::types::ClusterId;
 pub fn restore_in_memory(file: &Path) -> Option<MemDisk> {
     let mut backup = BackupReader::open(file).ok()?;
     let disk = MemDisk::new();
-    let (_, machine) = restore_on(&mut backup, Arc::new(disk.clone()), ClusterId(1).into()).ok()?;
-    channels(&machine);
+    let installing = Installing::begin_on(backup.head.clone(), Arc::new(disk.clone())).ok()?;
+    installing.read(&mut backup).ok()?.finish(ClusterId(1).into(), false).ok()?;
     Some(disk)
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! recover   a data directory ─► replay (snapshot + log) ─┐
 //!                                                        ├─► reinit ─► a data directory
-//! restore   a backup ─► verify ──────────────────────────┘
+//! restore   a backup ─► verify ─► an archive's log ──────┘
 //! ```
 //!
 //! Recovery and restore create a new *incarnation* of the cluster, with a new cluster id and a
@@ -12,6 +12,8 @@
 //! past everything found. Handshakes and logs therefore cannot confuse the old cluster with the new
 //! one.
 
+mod archive;
+mod archive_replay;
 mod backup;
 mod dump;
 #[cfg(fuzzing)]
@@ -28,6 +30,8 @@ use std::io;
 
 use thiserror::Error;
 
+pub use archive::{ArchivedBase, ArchivedEntry, ArchivedLog, LogTime};
+pub use archive_replay::{ArchiveReplay, Observer, ReplayError};
 pub use backup::{BackupHead, BackupReader, BackupWriter};
 pub use dump::{
     Content, DumpedChannel, DumpedCommand, DumpedConsumer, DumpedEntry, DumpedPublish,
@@ -40,8 +44,8 @@ pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
 };
 pub use reinit::NewCluster;
+pub use restore::{Installing, RestoreReport, Restoring};
 pub use restore::{Restored, restore};
-pub use restore::{RestoredAccess, restore_from};
 
 use crate::core::storage::StorageError;
 

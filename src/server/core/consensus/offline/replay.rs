@@ -181,38 +181,49 @@ impl Replay {
         if planted(Bug::LogNotRecovered) && header.last.is_some() {
             return;
         }
-        let id = entry.id;
-        match unpack(entry) {
-            Ok(unpacked) => match unpacked.payload {
-                RaftPayload::Normal(Proposal(bytes)) => match Batch::decode(bytes) {
-                    Ok(batch) => drop(machine.apply_batch(id.index, &batch)),
-                    Err(error) => return self.refuse(id, error),
-                },
-                RaftPayload::Membership(membership) => {
-                    machine.pass(id.index);
-                    header.enter(log_id(id), membership);
-                }
-                RaftPayload::Blank => machine.pass(id.index),
-            },
-            Err(error @ EntryError::Kind { .. }) => {
-                self.newer = Some(error.to_string());
-                return;
-            }
-            Err(error) => return self.stop(error.to_string()),
+        match apply_entry(machine, header, entry) {
+            Ok(()) => self.replayed.linked = true,
+            Err(Unreadable::Newer(what)) => self.newer = Some(what),
+            Err(Unreadable::Damaged(why)) => self.stop(why),
         }
-        self.replayed.header.last = Some(log_id(id));
-        self.replayed.linked = true;
     }
+}
 
-    /// Handles an entry whose checksum is valid but which does not decode.
-    fn refuse(&mut self, id: EntryId, error: BatchError) {
-        match error {
-            BatchError::Version(_) | BatchError::Tag(..) => {
-                self.newer = Some(format!("log entry {id}: {error}"));
-            }
-            error => self.stop(format!("{id}: {error}")),
+/// Why an entry does not decode, although its checksum is valid.
+pub(super) enum Unreadable {
+    Newer(String),
+    Damaged(String),
+}
+
+/// Applies the entry that follows a state.
+pub(super) fn apply_entry(
+    machine: &mut Machine,
+    header: &mut SnapshotHeader,
+    entry: Entry,
+) -> Result<(), Unreadable> {
+    let id = entry.id;
+    let unpacked = unpack(entry).map_err(|error| match error {
+        EntryError::Kind { .. } => Unreadable::Newer(error.to_string()),
+        error => Unreadable::Damaged(error.to_string()),
+    })?;
+    match unpacked.payload {
+        RaftPayload::Normal(Proposal(bytes)) => {
+            let batch = Batch::decode(bytes).map_err(|error| match error {
+                BatchError::Version(_) | BatchError::Tag(..) => {
+                    Unreadable::Newer(format!("log entry {id}: {error}"))
+                }
+                error => Unreadable::Damaged(format!("{id}: {error}")),
+            })?;
+            machine.apply_batch(id.index, &batch);
         }
+        RaftPayload::Membership(membership) => {
+            machine.pass(id.index);
+            header.enter(log_id(id), membership);
+        }
+        RaftPayload::Blank => machine.pass(id.index),
     }
+    header.last = Some(log_id(id));
+    Ok(())
 }
 
 impl ReplayedState {

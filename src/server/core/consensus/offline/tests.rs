@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::backup::{BackupHead, BackupReader, BackupWriter};
 use super::dump::{show_log, show_store};
 use super::recover::{Recovery, recover_on};
-use super::restore::restore_on;
+use super::restore::Installing;
 use super::{Content, DumpedCommand, DumpedEntry, LogFilter, LogItem};
 use crate::core::consensus::tests::rig::{CLUSTER, Node, Rig, Supplier, check_payloads, until};
 use crate::core::machine::{Command, FilterResults, LaneTarget, Reply, Target};
@@ -351,7 +351,8 @@ async fn back_up(node: &Node, path: &std::path::Path) -> BackupHead {
 
 fn restore(path: &std::path::Path, disk: &MemDisk) -> Result<(), super::OfflineError> {
     let mut backup = BackupReader::open(path)?;
-    restore_on(&mut backup, Arc::new(disk.clone()), NEW.into()).map(drop)
+    let installing = Installing::begin_on(backup.head.clone(), Arc::new(disk.clone()))?;
+    installing.read(&mut backup)?.finish(NEW.into(), false).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -131,6 +131,8 @@ fn feature(command: &Command) -> &'static str {
         Command::ChangeUserWithAppend { .. } => "the right `append`",
         Command::RecordStackTrace(_) => "stack traces",
         Command::NoteCancelled(_) => "notes of cancelled jobs",
+        Command::NoteArchive(_) | Command::ForgetArchive { .. } => "archives",
+        Command::RestrictLane { .. } => "`--only-proxy`",
         Command::AddUser { rights, .. } if !rights.read.is_empty() => "the right `read`",
         Command::ChangeUserWithRead { .. } => "the right `read`",
         Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {

@@ -8,12 +8,13 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
-use crate::core::machine::{Batch, Machine, Reply};
+use crate::core::machine::{Batch, Command, Machine, Reply};
 use crate::core::storage::StorageError;
 use crate::support::planted::{Bug, planted};
 use crate::types::Timestamp;
@@ -56,6 +57,11 @@ impl<E: RaftRuntime> StateMachine<E> {
             (replies, machine.take_touched(), machine.stamp(), machine.time_offset())
         };
         self.clock.observe(stamp, offset);
+        let changes_no_event =
+            |command: &Command| matches!(command, Command::Checkpoint | Command::NoteArchive(_));
+        if entry.batch.commands.iter().all(changes_no_event) {
+            self.shared.idle_entries.fetch_add(1, Ordering::Relaxed);
+        }
         self.shared.audit(&replies, &self.env);
         self.shared.changes.mark(&touched);
         self.shared.grow(bytes);

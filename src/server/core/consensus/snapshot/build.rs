@@ -19,6 +19,7 @@ use crate::support::planted::{Bug, planted};
 use crate::types::limits;
 
 use super::pages::add_pages;
+use super::sources::Sources;
 use super::survivors;
 use crate::core::consensus::payload::lookup::PayloadError;
 use crate::core::consensus::raft::config::{
@@ -247,7 +248,15 @@ fn build(
     let store = &shared.payloads.store;
     let Some(last) = header.last else { return Ok(empty_snapshot()) };
     let mut writer = store.writer();
-    let (live, has_more_pages) = match add_payloads(machine, &mut writer, shared) {
+    let sources = Sources {
+        store,
+        read: &|keys| shared.payloads.read(keys),
+        spill: Some(&shared.payloads.spill),
+        interval: shared.snapshot_interval(),
+        lacks_space: shared.snapshot_lacks_space(),
+        has_survivors_left: &shared.has_survivors_left,
+    };
+    let (live, has_more_pages) = match add_payloads(machine, &mut writer, &sources) {
         Ok(added) => added,
         Err(error) => {
             // A newer snapshot was installed meanwhile: what only this one needs may be gone.
@@ -278,31 +287,33 @@ pub(crate) fn live_keys(machine: &Machine) -> Keys {
 
 /// Gives the writer every payload that the machine needs. Returns the keys that the snapshot needs from
 /// segments, and whether more pages wait for their files.
-fn add_payloads(
+pub(crate) fn add_payloads(
     machine: &Machine,
     writer: &mut SnapshotWriter,
-    shared: &SharedState,
+    sources: &Sources,
 ) -> io::Result<(Keys, bool)> {
-    let unfiled = add_pages(machine, writer, shared)?;
+    let unfiled = add_pages(machine, writer, sources)?;
     let mut live = live_keys(machine);
     if !unfiled.keys.is_empty() {
         live = Keys::union([&live, &unfiled.keys]);
     }
-    writer.take_over(&shared.payloads.spill, &live).map_err(io::Error::other)?;
+    if let Some(spill) = sources.spill {
+        writer.take_over(spill, &live).map_err(io::Error::other)?;
+    }
     let mut missing = writer.missing(&live);
     if planted(Bug::RelocationSkipsOne) {
         missing = missing.iter().skip(1).collect();
     }
     // An event that the current snapshot covers and no segment has is in a page file: it has outlived its
     // page, or shares a payload with it. That file stays if the event is damaged, or there is no room to copy it.
-    let covered = shared.payloads.store.current().map(|current| current.last.index);
+    let covered = sources.store.current().map(|current| current.last.index);
     let in_pages: Keys = missing.iter().take_while(|key| Some(key.index) <= covered).collect();
     let left =
-        in_pages.minus(&survivors::to_copy(&in_pages, writer, shared).map_err(io::Error::other)?);
+        in_pages.minus(&survivors::to_copy(&in_pages, writer, sources).map_err(io::Error::other)?);
     let skipped = if planted(Bug::PageFileServesAll) { &in_pages } else { &left };
     let mut damaged = Keys::default();
     for keys in missing.minus(skipped).batches() {
-        for (key, payload) in keys.iter().zip(shared.payloads.read(&keys)) {
+        for (key, payload) in keys.iter().zip((sources.read)(&keys)) {
             match payload {
                 Ok(payload) => writer.relocate(*key, payload).map_err(io::Error::other)?,
                 Err(error) if error.is_failed_read() && in_pages.contains(*key) => {

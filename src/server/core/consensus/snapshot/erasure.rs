@@ -89,6 +89,13 @@ impl<E: RaftRuntime> Eraser<E> {
         let spill = payloads.spill.clone();
         self.replica.env().blocking(move || spill.leave_all_up_to(last)).await;
 
+        // An archiver gets some time, but cannot put off the erasure.
+        let deadline = self.replica.env().monotonic() + self.within / 4;
+        let lacks_entries =
+            || self.replica.shared().log_kept_for_archives().is_some_and(|kept| kept < last);
+        while lacks_entries() && self.replica.env().monotonic() < deadline {
+            self.replica.env().sleep(CHECK_EVERY).await;
+        }
         let deadline = self.replica.env().monotonic() + RETRY_MAX;
         while payloads.log.state().purged.is_none_or(|purged| purged.index < last) {
             if self.replica.shared().log_kept_after().is_none_or(|kept| kept >= last) {

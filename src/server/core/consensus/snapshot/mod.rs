@@ -9,5 +9,6 @@ pub mod pages;
 pub mod policy;
 pub mod receive;
 pub mod send;
+pub(super) mod sources;
 mod survivors;
 pub mod transfers;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use crate::core::consensus::shared_state::SharedState;
+use super::sources::Sources;
 use crate::core::machine::{Machine, page_runs};
 use crate::core::storage::{Keys, SnapshotWriter};
 use crate::types::{Payload, PayloadKey};
@@ -46,12 +46,11 @@ pub(crate) fn page_keys(records: &Payload) -> Option<Keys> {
 pub(super) fn add_pages(
     machine: &Machine,
     writer: &mut SnapshotWriter,
-    shared: &SharedState,
+    sources: &Sources,
 ) -> io::Result<Unfiled> {
-    let payloads = &shared.payloads;
-    let read = |keys: &[PayloadKey]| payloads.read(keys).into_iter().map(Result::ok).collect();
-    let covered = payloads.store.current().map(|current| current.last.index);
-    let target = WRITTEN_BYTES_TARGET.max(shared.snapshot_interval().saturating_mul(2));
+    let read = |keys: &[PayloadKey]| (sources.read)(keys).into_iter().map(Result::ok).collect();
+    let covered = sources.store.current().map(|current| current.last.index);
+    let target = WRITTEN_BYTES_TARGET.max(sources.interval.saturating_mul(2));
     let mut unfiled = Vec::new();
     let mut has_more = false;
     let mut has_damaged = false;
@@ -60,7 +59,7 @@ pub(super) fn add_pages(
         if writer.keep_page(page.id) {
             continue;
         }
-        let records = match payloads.read(&[page.id]).remove(0) {
+        let records = match (sources.read)(&[page.id]).remove(0) {
             Ok(records) => records,
             Err(_) if Some(page.id.index) <= covered => {
                 has_damaged = true;
@@ -71,7 +70,7 @@ pub(super) fn add_pages(
         let malformed = || io::Error::other(format!("the records under {} do not parse", page.id));
         let keys = page_keys(&records).ok_or_else(malformed)?;
         has_more |= written >= target;
-        let may_write = written < target && !shared.is_disk_short();
+        let may_write = written < target && !sources.store.is_short();
         if may_write
             && writer.write_page(page.id, (&keys, page.bytes), &read).map_err(io::Error::other)?
         {

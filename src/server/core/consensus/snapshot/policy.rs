@@ -11,7 +11,7 @@
 //! wait that needs the snapshots for its memory, or to leave a damaged file.
 //!
 //! The log after a snapshot that is being sent is also kept, up to a limit. Otherwise the follower
-//! would need another snapshot as soon as this one arrived.
+//! would need another snapshot as soon as this one arrived. So is the log that an archive lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -97,8 +97,8 @@ impl<E: RaftRuntime> SnapshotScheduler<E> {
 
     async fn purge(&self) -> Result<(), Fatal<E>> {
         let Some(oldest) = oldest_retained(&self.shared.payloads.store) else { return Ok(()) };
-        let kept = self.shared.log_kept_after();
-        self.raft.trigger().purge_log(kept.map_or(oldest, |kept| kept.min(oldest))).await
+        let kept = [self.shared.log_kept_after(), self.shared.log_kept_for_archives()];
+        self.raft.trigger().purge_log(kept.into_iter().flatten().fold(oldest, u64::min)).await
     }
 
     /// Deletes files that were kept only for a pinned snapshot.

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::core::consensus::shared_state::SharedState;
+use super::sources::Sources;
 use crate::core::storage::events::is_wasteful;
 use crate::core::storage::{Keys, SnapshotWriter, StorageError};
 
@@ -14,7 +14,7 @@ use crate::core::storage::{Keys, SnapshotWriter, StorageError};
 pub(super) fn to_copy(
     in_pages: &Keys,
     writer: &SnapshotWriter,
-    shared: &SharedState,
+    sources: &Sources,
 ) -> Result<Keys, StorageError> {
     let files = writer.ended_files_with(in_pages);
     let mut pages = Vec::from_iter(files.chunk_by(|a, b| a.page() == b.page()));
@@ -22,9 +22,8 @@ pub(super) fn to_copy(
         let live: u64 = files.iter().map(|file| file.live_bytes).sum();
         live.saturating_mul(1024) / files.iter().map(|file| file.bytes()).sum::<u64>().max(1)
     });
-    let is_short = shared.is_disk_short() || shared.snapshot_lacks_space();
-    let mut budget =
-        if shared.snapshot_lacks_space() { 0 } else { shared.payloads.store.spare_bytes()? };
+    let is_short = sources.store.is_short() || sources.lacks_space;
+    let mut budget = if sources.lacks_space { 0 } else { sources.store.spare_bytes()? };
     let mut copied = Vec::new();
     let mut left = Vec::new();
     for files in pages {
@@ -46,7 +45,7 @@ pub(super) fn to_copy(
             }
         }
     }
-    shared.has_survivors_left.store(!left.is_empty(), Ordering::Relaxed);
+    sources.has_survivors_left.store(!left.is_empty(), Ordering::Relaxed);
     // The others share a payload with a page that has not ended, so their copies would free nothing.
     Ok(if is_short { Keys::union(copied) } else { in_pages.minus(&Keys::union(left)) })
 }

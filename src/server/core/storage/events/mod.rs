@@ -58,6 +58,7 @@ pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
 pub use salvage::{Salvaged, SegmentSummary, salvage};
 pub use scrub::FileCheck;
 pub use snapshot::SnapshotInfo;
+pub(crate) use snapshot::parse_snapshot;
 pub use spill::SpillSegments;
 pub use staging::{Received, Staging};
 pub use store::EventStore;

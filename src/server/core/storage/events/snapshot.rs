@@ -120,6 +120,12 @@ pub fn read_machine_at(disk: &dyn Disk, path: &str, name: &str) -> Result<Bytes,
     Ok(parse(name, load(disk, path)?)?.1)
 }
 
+/// Verifies the bytes of a snapshot file, and returns its `meta` and its state machine.
+pub(crate) fn parse_snapshot(name: &str, bytes: Bytes) -> Result<(Bytes, Bytes), StorageError> {
+    let (head, machine) = decode(bytes).map_err(|fault| fault.of(format!("snapshot {name}")))?;
+    Ok((head.meta, machine))
+}
+
 fn load(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, StorageError> {
     disk.read_all(path).map_err(StorageError::io(format!("reading snapshot {path}")))
 }

@@ -1,0 +1,299 @@
+//! Finds the moments that an archive can give, and says why it cannot give another.
+
+use futures::TryStreamExt;
+use serde::Serialize;
+
+use super::inventory::{Base, Inventory};
+use super::object::{Object, Piece};
+use super::progress::Progress;
+use super::store::{Fault, Folder, Store};
+use super::url::Url;
+use super::{date_text, failure};
+use crate::server::consensus::offline::{
+    ArchiveReplay, ArchivedLog, LogTime, OfflineError, ReplayError,
+};
+use crate::server::machine::Calendar;
+use crate::server::storage::is_snapshot;
+use crate::support::exit::Failure;
+use crate::types::{ClusterId, Timestamp, advice};
+
+/// A message names at most this many objects.
+const NAMED_MAX: usize = 10;
+
+/// The moment to restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    Newest,
+    Index(u64),
+    /// A date of the cluster, in milliseconds.
+    Date(u64),
+}
+
+/// Consecutive moments that can all be restored.
+#[derive(Debug, Clone, Serialize)]
+pub struct Period {
+    pub first_index: u64,
+    pub last_index: u64,
+    pub from_ms: u64,
+    pub until_ms: u64,
+    /// The same in the log's time, which never goes back.
+    #[serde(skip)]
+    log_ms: (u64, u64),
+}
+
+/// The archive of one cluster.
+pub struct Reader {
+    pub(super) folder: Folder,
+    pub(super) inventory: Inventory,
+    /// Oldest first.
+    pub periods: Vec<Period>,
+    /// The newest one that the archive has.
+    pub(super) calendar: Calendar,
+}
+
+impl Reader {
+    pub async fn open(
+        url: &Url,
+        cluster: Option<ClusterId>,
+        uses_cloud_credentials: bool,
+    ) -> Result<Reader, Failure> {
+        Reader::of(Store::open(url, uses_cloud_credentials)?.choose(cluster).await?).await
+    }
+
+    pub(super) async fn of(folder: Folder) -> Result<Reader, Failure> {
+        let inventory = Inventory::read(&folder).await?;
+        let mut reader =
+            Reader { folder, inventory, periods: Vec::new(), calendar: Calendar::default() };
+        reader.find_periods().await?;
+        Ok(reader)
+    }
+
+    pub fn url(&self) -> &Url {
+        &self.folder.store.url
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.folder.cluster
+    }
+
+    /// The number of whole bases, and the size of all objects.
+    pub fn size(&self) -> (usize, u64) {
+        (self.inventory.whole_bases().count(), self.inventory.bytes())
+    }
+
+    async fn find_periods(&mut self) -> Result<(), Failure> {
+        let spans = loop {
+            match self.spans().await {
+                Ok(spans) => break spans,
+                Err(Fault::Damaged(object, why)) => {
+                    self.inventory.exclude(&self.folder, object, why).await?
+                }
+                Err(Fault::Failed(failure)) => return Err(failure),
+            }
+        };
+        self.calendar = spans.last().map(|(.., end)| end.calendar()).unwrap_or_default();
+        let period = |(base, last_index, end): (Base, u64, LogTime)| Period {
+            first_index: base.id.index,
+            last_index,
+            from_ms: self.date_ms(base.taken.time),
+            until_ms: self.date_ms(end.time),
+            log_ms: (base.taken.time.0 / 1000, end.time.0 / 1000),
+        };
+        self.periods = spans.into_iter().map(period).collect();
+        Ok(())
+    }
+
+    /// The first base, the last index and the end of each period.
+    async fn spans(&self) -> Result<Vec<(Base, u64, LogTime)>, Fault> {
+        let mut spans = Vec::new();
+        for (base, last) in self.inventory.periods() {
+            let bases = self.inventory.whole_bases().filter(|base| base.id.index == last);
+            let mut ends = Vec::from_iter(bases.map(|base| base.taken.clone()));
+            if let Some(piece) = self.inventory.pieces_after(base.id.index, last).pop() {
+                ends.push(self.folder.get_log(piece).await?.until);
+            }
+            spans.push((
+                base.clone(),
+                last,
+                ends.into_iter().max_by_key(|end| end.time).unwrap_or_default(),
+            ));
+        }
+        Ok(spans)
+    }
+
+    pub(super) fn date_ms(&self, time: Timestamp) -> u64 {
+        self.calendar.date(time).0 / 1000
+    }
+
+    /// Runs `work`, and again without each object that turns out to be damaged. Another base, or the pieces of
+    /// a second archiver, may lead to the same moment.
+    pub(super) async fn despite_damage<T>(
+        &mut self,
+        mut work: impl AsyncFnMut(&Reader) -> Result<T, Fault>,
+    ) -> Result<T, Failure> {
+        loop {
+            match work(self).await {
+                Err(Fault::Damaged(object, why))
+                    if !self.inventory.damaged.contains_key(&object) =>
+                {
+                    self.inventory.exclude(&self.folder, object, why).await?;
+                    self.find_periods().await?;
+                }
+                result => return Ok(result?),
+            }
+        }
+    }
+
+    /// The last entry of a moment.
+    pub(super) async fn index_of(&self, until: Until) -> Result<u64, Fault> {
+        let date_ms = match until {
+            Until::Index(index) => return Ok(index),
+            Until::Newest => {
+                return self.inventory.newest_index().ok_or_else(|| self.refusal(until).into());
+            }
+            Until::Date(ms) => ms,
+        };
+        let ms = self.log_ms(date_ms);
+        let covers = |period: &&Period| (period.log_ms.0..=period.log_ms.1).contains(&ms);
+        let period = self.periods.iter().rfind(covers).ok_or_else(|| self.refusal(until))?;
+        let mut pieces = &self.inventory.pieces_after(period.first_index, period.last_index)[..];
+        let mut index = period.last_index;
+        // A binary search for the first piece that ends later.
+        while let Some(piece) = pieces.get(pieces.len() / 2) {
+            let log = self.folder.get_log(*piece).await?;
+            if log.until.time.0 / 1000 <= ms {
+                pieces = &pieces[pieces.len() / 2 + 1..];
+                continue;
+            }
+            let later = log
+                .entries
+                .iter()
+                .find(|entry| entry.stamp().is_some_and(|stamp| stamp.0 / 1000 > ms));
+            index = later.map_or(piece.last, |entry| entry.id.index - 1);
+            pieces = &pieces[..pieces.len() / 2];
+        }
+        Ok(index.max(period.first_index))
+    }
+
+    pub(super) fn log_ms(&self, date_ms: u64) -> u64 {
+        self.calendar.first_time_at(Timestamp(0).plus_millis(date_ms)).0 / 1000
+    }
+
+    /// Says why a moment cannot be restored, and which is the last one before it that can.
+    pub(super) fn refusal(&self, until: Until) -> Failure {
+        let is_before = |period: &Period| match until {
+            Until::Newest => true,
+            Until::Index(index) => period.last_index < index,
+            Until::Date(ms) => period.log_ms.1 < self.log_ms(ms),
+        };
+        let (earlier, later) = self.periods.split_at(self.periods.partition_point(is_before));
+        let mut causes = self.defects();
+        let hole = earlier.last().and_then(|period| self.inventory.hole_after(period.last_index));
+        causes.extend(hole.map(|hole| self.missing_log(*hole.start(), *hole.end())));
+        if causes.is_empty() {
+            causes.push(match (earlier.last(), later.first()) {
+                (Some(_), _) => "the archive ends before that".into(),
+                (None, Some(_)) => "the archive begins after that".into(),
+                (None, None) => "the archive has no complete base yet".into(),
+            });
+        }
+        let more = causes.len().saturating_sub(NAMED_MAX);
+        causes.drain(..more);
+        causes.extend((more > 0).then(|| format!("{more} more objects are missing or damaged")));
+        let moment = match until {
+            Until::Newest => "the newest moment".into(),
+            Until::Index(index) => format!("log entry {index}"),
+            Until::Date(ms) => date_text(ms),
+        };
+        let message =
+            format!("{moment} cannot be restored from {}: {}", self.url(), causes.join("; "));
+        let mut hints = Vec::new();
+        hints.extend(earlier.last().map(|period| {
+            let (date, index) = (date_text(period.until_ms), period.last_index);
+            format!(
+                "the last moment before it that can be restored is {date}: --until index:{index}"
+            )
+        }));
+        hints.extend(later.first().map(|period| {
+            let (date, index) = (date_text(period.from_ms), period.first_index);
+            format!("the first moment after it is {date}: --until index:{index}")
+        }));
+        hints.extend(hints.is_empty().then(|| {
+            format!("while the cluster runs, {} takes a base", advice!(archive_once, self.url()))
+        }));
+        failure(message, hints.join("\n"))
+    }
+
+    /// The objects that are known to be damaged, and the files that bases lack.
+    pub fn defects(&self) -> Vec<String> {
+        let lacking = self.inventory.bases.iter().filter_map(|base| {
+            let (file, count) = base.lacks.as_ref()?;
+            let state =
+                if self.inventory.files.contains_key(file) { "is cut short" } else { "is missing" };
+            let more = if *count > 1 {
+                format!(", and {} more of its files", count - 1)
+            } else {
+                String::new()
+            };
+            let is_named = *count == 1 && self.inventory.damaged.contains_key(file);
+            (!is_named).then(|| {
+                format!(
+                    "{} of the base at log entry {} {state}{more}",
+                    self.folder.name(file),
+                    base.id.index
+                )
+            })
+        });
+        self.inventory.damaged.values().cloned().chain(lacking).collect()
+    }
+
+    pub(super) fn missing_log(&self, first: u64, last: u64) -> String {
+        let name = self.folder.name(&Object::Log(Piece { first, last }));
+        format!("log entries {first} to {last} are missing ({name})")
+    }
+
+    pub(super) fn bytes_of(&self, pieces: &[Piece]) -> u64 {
+        pieces.iter().filter_map(|piece| self.inventory.log.get(piece)).sum()
+    }
+
+    /// The state of a base, for which only its snapshot is read.
+    pub(super) async fn state_of(&self, base: &Base) -> Result<ArchiveReplay, Fault> {
+        let record = Object::Base(base.id);
+        let files = self.folder.get_base(&record).await?.head.files;
+        let Some(file) = files.iter().find(|file| is_snapshot(&file.name)) else {
+            let why = format!("{} lists no snapshot", self.folder.name(&record));
+            return Err(Fault::Damaged(record, why));
+        };
+        Ok(ArchiveReplay::of_snapshot(&file.name, self.folder.get(&Object::of_file(file)).await?)?)
+    }
+
+    /// Passes these pieces to `apply`, in their order.
+    pub(super) async fn replay(
+        &self,
+        pieces: &[Piece],
+        progress: &mut Progress,
+        apply: &mut dyn FnMut(&ArchivedLog) -> Result<(), ReplayError>,
+    ) -> Result<(), Fault> {
+        let mut fetched = self.folder.get_all(pieces.iter().copied().map(Object::Log).collect());
+        while let Some((object, bytes)) = fetched.try_next().await? {
+            apply(&self.folder.decode_log(&object, &bytes)?)
+                .map_err(|error| self.explain(&object, error))?;
+            progress.add(bytes.len());
+        }
+        Ok(())
+    }
+
+    fn explain(&self, object: &Object, error: ReplayError) -> Failure {
+        let (why, confirmed, release) = match error {
+            ReplayError::Diverged { why, confirmed, release } => (why, confirmed, release),
+            ReplayError::Offline(error) => return OfflineError::into(error),
+        };
+        let last_good =
+            format!("the last index that is known to be right: --until index:{confirmed}");
+        let hint = match release {
+            Some(release) => format!("use release {release}, which wrote it, or {last_good}"),
+            None => format!("the cluster's disks were probably set back; use {last_good}"),
+        };
+        failure(format!("{}: {why}", self.folder.name(object)), hint)
+    }
+}

@@ -1,0 +1,200 @@
+//! `restore`: creates a new cluster from a backup or an archive.
+
+use std::time::Duration;
+
+use super::backup::stream::{self, Stream};
+use super::recover;
+use crate::archive::date_text;
+use crate::archive::reader::{Reader, Until};
+use crate::archive::url::Url;
+use crate::args::{Common, Restore};
+use crate::server::consensus::offline::{
+    BackupReader, Installing, RestoreReport, Restored, Restoring,
+};
+use crate::support::exit::{Exit, Failure};
+use crate::support::output::{self, escape};
+use crate::types::{Name, advice};
+
+/// Runs `restore`.
+pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
+    let restoring = if Url::is_meant(&flags.file) {
+        let url = Url::parse(&flags.file.to_string_lossy())?;
+        let mut reader = Reader::open(&url, flags.cluster, flags.cloud_credentials).await?;
+        reader.restore(flags.until.unwrap_or(Until::Newest), &flags.data_dir).await?
+    } else {
+        read_backup(flags)?
+    };
+    let report = restoring.finish(recover::new_cluster(flags.as_copy), flags.keep_history)?;
+    output::result(common.output, &report, text);
+    if let Some((message, hint)) = history_warning(&report) {
+        output::warn(&message, hint);
+    }
+    Ok(Exit::Ok)
+}
+
+fn read_backup(flags: &Restore) -> Result<Restoring, Failure> {
+    if flags.until.is_some() || flags.cluster.is_some() {
+        return Err(Failure::usage(
+            "--until and --cluster are for an archive, and a backup has only one moment",
+        )
+        .hint("leave them out, or give the URL of an archive"));
+    }
+    let mut backup = match stream::input(&flags.file)? {
+        Some(Stream { name, file }) => BackupReader::from_stream(name, file)?,
+        None => BackupReader::open(&flags.file)?,
+    };
+    Ok(Installing::begin(backup.head.clone(), &flags.data_dir)?.read(&mut backup)?)
+}
+
+fn age_text(ms: u64) -> String {
+    const DAY_MS: u64 = 24 * 3_600_000;
+    if ms.is_multiple_of(DAY_MS) {
+        return format!("{}d", ms / DAY_MS);
+    }
+    // Months and years would not be exact.
+    let rest =
+        humantime::format_duration(Duration::from_millis(ms % DAY_MS)).to_string().replace(' ', "");
+    if ms > DAY_MS { format!("{}d{rest}", ms / DAY_MS) } else { rest }
+}
+
+fn history_warning(report: &RestoreReport) -> Option<(String, &'static str)> {
+    if report.keeps_history || report.age_limits.is_empty() {
+        return None;
+    }
+    let limits = report
+        .age_limits
+        .iter()
+        .map(|limit| format!("{} ({}={})", limit.channel, limit.property, age_text(limit.ms)));
+    let message = format!(
+        "within seconds of its start, the node deletes the history that is by then past its retention in these \
+         channels: {}",
+        Vec::from_iter(limits).join(", ")
+    );
+    Some((message, "to keep it, remove the new directory, and restore again with --keep-history"))
+}
+
+fn text(report: &RestoreReport) -> String {
+    let Restored { backup, data_dir, channels, node_id, cluster_id } = &report.restored;
+    let mut lines = vec![format!(
+        "backup    of cluster {} up to log entry {}, taken from node {} by release {}",
+        backup.cluster_id,
+        backup.last_index,
+        backup.node_id,
+        escape(&backup.release)
+    )];
+    lines.push(format!("taken     {}", output::time(backup.taken_at.saturating_mul(1000))));
+    if report.last_index > backup.last_index {
+        lines.push(format!(
+            "replayed  the archive's log up to entry {} of {}",
+            report.last_index,
+            date_text(report.data_until_ms)
+        ));
+    }
+    for channel in channels {
+        let next =
+            channel.name.parse().ok().and_then(|name: Name| report.next_sequences.get(&name));
+        let next = next.map(|seq| format!("; its next sequence is {seq}")).unwrap_or_default();
+        lines.push(format!("{}{next}", recover::channel(channel)));
+    }
+    lines.push(
+        "          A reader that has saved a later position than that must be set back.".into(),
+    );
+    for limit in report.age_limits.iter().filter(|_| report.keeps_history) {
+        let setting = format!("{}={}", limit.property, age_text(limit.ms));
+        lines.push(format!(
+            "history   {} has {}=3650d now; undo that with {}",
+            limit.channel,
+            limit.property,
+            advice!(limit_age, limit.channel, setting)
+        ));
+    }
+    let list = |names: &[Name]| names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
+    if !report.users.is_empty() {
+        lines.push(format!(
+            "users     {}\n          Their tokens of that time work again: repeat any later `user rm` \
+             or `user rotate`.",
+            escape(&list(&report.users))
+        ));
+    }
+    if !report.member_clusters.is_empty() {
+        lines.push(format!(
+            "clusters  {}\n          Their tokens of that time work again: repeat any later \
+             `clusters rm`.",
+            escape(&list(&report.member_clusters))
+        ));
+    }
+    lines.extend(recover::outgoing_lines(&report.outgoing));
+    lines.push(format!(
+        "{} is now node {node_id} of the new cluster {cluster_id}.\nStart it, then join new nodes with empty \
+         directories.",
+        data_dir.display(),
+    ));
+    lines.push(
+        "Do not restore on the other nodes: each restore makes a separate cluster.\nKeep clients \
+         away until those nodes have joined: this one serves at once, with the only copy of the data."
+            .into(),
+    );
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::consensus::offline::{BackupHead, Outgoing};
+    use crate::types::{ClusterId, NodeId, parse};
+
+    fn text_of_restore(taken_at: u64) -> String {
+        let backup = BackupHead {
+            cluster_id: ClusterId(1),
+            node_id: NodeId(1),
+            release: "0.3.0".into(),
+            taken_at,
+            last_index: 9,
+            last_term: 1,
+            files: Vec::new(),
+        };
+        let restored = Restored {
+            backup,
+            cluster_id: ClusterId(2),
+            node_id: NodeId(4),
+            data_dir: "data".into(),
+            channels: Vec::new(),
+        };
+        text(&RestoreReport {
+            restored,
+            last_index: 9,
+            data_until_ms: 0,
+            next_sequences: Default::default(),
+            age_limits: Vec::new(),
+            keeps_history: false,
+            users: Vec::new(),
+            member_clusters: Vec::new(),
+            outgoing: Outgoing {
+                as_copy: false,
+                webhooks: vec![],
+                bridges: vec![],
+                schedules: vec![],
+            },
+        })
+    }
+
+    #[test]
+    fn a_restore_prints_the_date_of_the_backup() {
+        assert!(text_of_restore(1_700_000_000).contains("\ntaken     2023-11-14T22:13:20Z\n"));
+        assert!(text_of_restore(u64::MAX).contains("\ntaken     9999-12-31T23:59:59Z\n"));
+    }
+
+    #[test]
+    fn a_restore_warns_of_further_restores_and_of_early_clients() {
+        let text = text_of_restore(0);
+        assert!(text.contains("Do not restore on the other nodes"), "{text}");
+        assert!(text.contains("Keep clients away until"), "{text}");
+    }
+
+    #[test]
+    fn a_printed_age_can_be_set_again() {
+        for ms in [1, 1500, 3_600_000, 86_400_000, 86_400_001, 400 * 86_400_000 + 90_000] {
+            assert_eq!(parse::millis(&age_text(ms)), Ok(ms));
+        }
+    }
+}
