@@ -46,6 +46,21 @@ browserTest("clocks are listed, and a wrong one is an alarm", async (open) => {
   await tab.find("link", "The clock of node 2 is 2 hours behind").waitFor();
 });
 
+browserTest("archives are listed with their lag, and a late one is an alarm", async (open) => {
+  // `tests/cluster/archive.rs` has real archivers.
+  const archives = [
+    { url: "file:///<b>new</b>", index: 9, restorable_until_ms: null, lag_ms: 4000, is_late: false },
+    { url: "s3://backups/shop", index: 5, restorable_until_ms: Date.now() - 600_000, lag_ms: 600_000, is_late: true },
+  ];
+  const tab = await open("nodes", {});
+  const json = { ...(await api("GET", "overview")), archives };
+  await tab.page.route(/\/v1\/overview/, (route) => route.fulfill({ json }));
+  await tab.open("");
+  await tab.row("file:///<b>new</b>").getByText("no base yet").waitFor();
+  const alarms = tab.find("region", "Alarms").getByRole("link", { name: /^Archive / });
+  await until(() => alarms.allTextContents(), ["Archive s3://backups/shop is 10 min behind"]);
+});
+
 browserTest("refused publishes are shown with their cause", async (open) => {
   await api("PUT", "channels/crowded", { qos: { max_queue_length: 1 } });
   await api("PUT", "channels/crowded/proxies/slow", {});

@@ -1,6 +1,7 @@
 //! The machine against a naive model, its codecs against damage, and scripts against their traces.
 
 mod allowance;
+mod archives;
 mod bridges;
 mod cancelled_jobs;
 mod capacity;

@@ -1,5 +1,7 @@
 //! Recovery, restore and dumps of clusters that have lost their majority for good.
 
+mod archives;
+
 use std::sync::Arc;
 
 use super::backup::{BackupHead, BackupReader, BackupWriter};

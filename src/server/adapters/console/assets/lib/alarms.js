@@ -87,6 +87,11 @@ function ofQuota({ name, max_bytes, used }) {
     : alarm("warn", `Quota ${name} is nearly full`, text, ["channels"]);
 }
 
+function ofArchive({ url, lag_ms, is_late }) {
+  const text = "If the site is lost, so is everything since. Read the archiver's log, or start the archiver again.";
+  return is_late && alarm("bad", `Archive ${visible(url)} is ${duration(lag_ms)} behind`, text, []);
+}
+
 function ofLetters(kept) {
   const text = "Consumers could not process these events.";
   return kept > 0 && alarm("warn", plural(kept, "dead letter"), text, ["dead-letters"]);
@@ -101,6 +106,7 @@ export function alarms({
   members = [],
   channels = [],
   quotas = [],
+  archives = [],
   clocks = [],
   differences = [],
   webhooks = [],
@@ -120,6 +126,7 @@ export function alarms({
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),
     ...quotas.map(ofQuota),
+    ...archives.map(ofArchive),
     ...webhooks.map(ofWebhook),
     ofMore("Failing or blocked webhooks", failingWebhooks - webhooks.length),
     ...proxies.map((proxy) => ofProxy(proxy, webhooks)),

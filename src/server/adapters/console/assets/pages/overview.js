@@ -3,7 +3,7 @@
 import { alarms } from "../lib/alarms.js";
 import { api } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
-import { bytes, count, plural } from "../lib/format.js";
+import { bytes, clock, count, duration, plural, visible } from "../lib/format.js";
 import { hostTone } from "../lib/health.js";
 import { poll } from "../lib/poll.js";
 import { isMonitor } from "../lib/rights.js";
@@ -55,6 +55,7 @@ function alarmsCard() {
     clocks: status?.clocks?.warnings,
     differences: status?.differences,
     stalled: overview?.stalled_schedules,
+    archives: overview?.archives,
     webhooks: overview?.failing_webhooks,
     failingWebhooks: overview?.totals.failing_webhooks,
     proxies: overview?.troubled_proxies,
@@ -121,6 +122,23 @@ function quotasCard(quotas) {
         ["Proxies", use("proxies", count)],
         ["Webhooks", use("webhooks", count)],
         ["Schedules", use("schedules", count)],
+      ],
+    }),
+  );
+}
+
+function archivesCard(archives) {
+  const until = ({ restorable_until_ms: ms }) => (ms === null ? muted("no base yet") : clock(ms));
+  return card(
+    { title: "Archives" },
+    table({
+      label: "Archives",
+      rows: archives,
+      key: ({ url }) => url,
+      columns: [
+        ["Archive", ({ url }) => visible(url), "name"],
+        ["Restorable until", until],
+        ["Lag", ({ lag_ms, is_late }) => state(duration(lag_ms), is_late ? "bad" : "good")],
       ],
     }),
   );
@@ -206,6 +224,7 @@ export function overviewPage({ signal }) {
         backlogCard(overview),
         known.hosts ? hostsCard(known.hosts) : card({ title: "Hosts" }, loading()),
       ),
+      overview.archives?.length > 0 && archivesCard(overview.archives),
       quotas,
       known.activity && activityCard(known.activity),
     ];
