@@ -36,6 +36,43 @@ pub enum Bench {
     Adapters(BenchAdapters),
     /// Measure how cost grows with kept events, channels, proxies, users and more, as ratios
     Workloads(BenchWorkloads),
+    /// Measure what a lost site loses with an archive, and what archiving and restoring cost
+    Archive(BenchArchive),
+}
+
+#[derive(Debug, Args)]
+pub struct BenchArchive {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<ArchiveRow>,
+    /// How often to measure `loss`, and each side of `pipeline`. The other rows run once.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events and their rate by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+    /// Size of the history of `base` and `memory`. Each node, the archive and the restore keep a copy.
+    #[arg(long, default_value = "1GiB", value_name = "SIZE")]
+    pub history: ByteSize,
+    /// Size of the event bodies in that history, in bytes or with a unit (4KiB).
+    #[arg(long, default_value_t = 2048, value_parser = values::body_size)]
+    pub size: usize,
+}
+
+/// A comparison of `bench archive`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum ArchiveRow {
+    /// Kill all nodes and the archiver at 5,000 events a second, and count what a restore lacks.
+    Loss,
+    /// Publish and consume 1,000,000 events with an archiver, and without.
+    Pipeline,
+    /// Take a base of the history, and another after 1 % of new events; compare the bytes sent.
+    Base,
+    /// Measure the peak memory of the archiver, and of a restore that replays half of the history.
+    Memory,
 }
 
 #[derive(Debug, Args)]

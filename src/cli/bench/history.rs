@@ -23,7 +23,8 @@ use crate::support::exit::Failure;
 use crate::types::{Event, EventBytes, Name, QosKey, Start, limits};
 use crate::wire::admin::Target;
 
-const WEEK_MS: i64 = 7 * 86_400_000;
+/// The `retention` of a history.
+pub const WEEK_MS: i64 = 7 * 86_400_000;
 /// The history is published in this many parts. Each ends with its single events.
 const PARTS: u64 = 10;
 /// One in this many events is published singly.

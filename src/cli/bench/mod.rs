@@ -5,6 +5,7 @@
 
 mod access;
 mod adapters;
+mod archive;
 mod backlog;
 mod catch_up;
 mod channels;
@@ -57,6 +58,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
         Bench::Security(flags) => return security::run(common, flags).boxed_local().await,
         Bench::Adapters(flags) => return adapters::run(common, flags).boxed_local().await,
+        Bench::Archive(flags) => return archive::run(common, flags).boxed_local().await,
         Bench::Workloads(flags) => return workloads::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;
