@@ -9,6 +9,7 @@ mod administration;
 mod admission;
 mod advice;
 mod agent;
+mod archive;
 mod backup;
 mod benchmarks;
 mod best_effort;
