@@ -176,3 +176,30 @@ async fn a_released_data_directory_recovers_whole() {
         assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::New).await;
     }
 }
+
+/// `scripts/archive-sample` made this archive of format 1. Its base has one sealed page, and its log seals
+/// another, acknowledges ten events for `billing`, and then purges that proxy.
+#[tokio::test]
+async fn a_stored_archive_verifies_and_restores_whole() {
+    let sample = unpack("archive-1");
+    let offline = async |line: &str| {
+        json_lines(aqueduct().args(line.split(' ')).current_dir(sample.path())).await.remove(0)
+    };
+    let verified = offline("archive verify archive --full").await;
+    assert!(verified["hashes_compared"].as_u64() > Some(0), "{verified}");
+
+    let before_purge = std::fs::read_to_string(sample.path().join("before-purge")).unwrap();
+    for (dir, until, pending) in [("before", before_purge.trim(), 2590), ("after", "now", 0)] {
+        offline(&format!("restore archive --data-dir {dir} --until {until}")).await;
+        let node = Node::start(&sample.path().join(dir), &[]).await;
+        let ask = async |line: &str| {
+            json_lines(aqueduct().args(line.split(' ')).args(["--servers", &node.addr])).await
+        };
+        let events = ask("events ls orders --max 9999 --cloud-events").await;
+        let numbers = events.iter().map(|event| event["data"]["n"].as_u64());
+        assert!(numbers.eq((1..=2600).map(Some)), "{dir}");
+        let proxy = ask("proxy show orders billing").await.remove(0);
+        assert_eq!([&proxy["acked"], &proxy["pending"]], [10, pending], "{dir}");
+        ask("audit").await;
+    }
+}
