@@ -49,6 +49,13 @@ host() {
     serve agent --name "$HOST" --pool "$POOL" --listen 127.0.0.1:0
     until_true aqueduct hosts drain "$HOST"
 }
+is_watched() { aqueduct status -o jsonl | grep -F "$URL"; }
+# An archiver prints no line when it is ready.
+archiver() {
+    "$AQ" "$@" &
+    pids="$pids $!"
+    until_true is_watched
+}
 webhook() { aqueduct proxy create "$CHANNEL" hook --webhook "$URL"; PROXY=hook; }
 schedule() { aqueduct cron set "$CHANNEL" "$SCHEDULE" "$TIMES"; }
 user() { aqueduct user add "$USER" --token-out "$FILE"; }
@@ -59,7 +66,8 @@ USER=$id MEMBER=$id BRIDGE=$id QUOTA=$id HOST=$id POOL=$id SCHEDULE=nightly TIME
 DIR=dir NEW=new FILE=file ADDRESS=$OTHER URL=http://127.0.0.1:9/ COMMAND=status OPTIONS=
 # What a person would add on this machine, such as free ports.
 extra=
-serves=false
+# What runs the command: aqueduct, or serve or archiver for one that does not end.
+runner=aqueduct
 
 aqueduct channel create "$CHANNEL"
 aqueduct admin create "$CHANNEL" "$ADMIN"
@@ -68,7 +76,10 @@ aqueduct pub "$CHANNEL" --count 5 --quiet
 
 case $name in
 admin_resume) aqueduct admin suspend "$CHANNEL" "$ADMIN" ;;
-agent) serves=true extra="--name $HOST --listen 127.0.0.1:0" ;;
+agent) runner=serve extra="--name $HOST --listen 127.0.0.1:0" ;;
+archive_forget) URL=file://$PWD/archive; archiver archive run "$URL"; stop ;;
+archive_once) URL=file://$PWD/archive ;;
+archive_run) URL=file://$PWD/archive runner=archiver ;;
 bridge_add) aqueduct channel create "$CHANNEL" --servers "$OTHER"; OPTIONS="--export $CHANNEL" ;;
 bridge_resume) bridge; aqueduct bridge pause "$BRIDGE" ;;
 bridge_set) bridge; OPTIONS="--rate 100" ;;
@@ -90,8 +101,9 @@ hosts_forget) host; stop ;;
 hosts_resume) host ;;
 jobs_restart | jobs_retry) take_job; SEQ=1 ;;
 jobs_start) aqueduct pub "$CHANNEL" x --start-time +1h; SEQ=6 ;;
-node_bootstrap) serves=true extra=$ports ;;
-node_join) own_cluster first; serves=true extra=$ports ;;
+limit_age) aqueduct qos set "$CHANNEL" retention=3650d; LIMIT=retention=7d ;;
+node_bootstrap) runner=serve extra=$ports ;;
+node_join) own_cluster first; runner=serve extra=$ports ;;
 proxy_create) PROXY=another ;;
 proxy_resume) aqueduct proxy suspend "$CHANNEL" workers ;;
 qos_set) OPTIONS=ack_wait=1m ;;
@@ -111,5 +123,5 @@ esac
 report() { aqueduct channel show "$id" --servers "$MAIN" -o json; }
 report >before.json
 line=$(sed -E 's/[A-Z][A-Z_]*/"${&}"/g; s/"(\$\{OPTIONS\})"/\1/' <<<"$command")
-if $serves; then eval "serve $line $extra"; else eval "aqueduct $line $extra"; fi
+eval "$runner $line $extra"
 report >after.json || true

@@ -92,6 +92,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
     cluster.lines(&["nack", "default", "work", token, "--give-up", "a test"]).await;
     let _subscriber = cluster.spawn(&["sub", "default", "--from", "all", "--filter", failing]);
     let _consumer = cluster.spawn(&["sub", "default", "--name", "filtered"]);
+    let _archiver = cluster.spawn(&["archive", "run", cluster.path("archive").to_str().unwrap()]);
     let http = http(&cluster, 0);
     http.get("/v1/node").await.json(200);
     let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);

@@ -103,6 +103,11 @@ fn the_page_of_limits_is_current() {
             BACKUPS_MAX
         ]
     ));
+    let archives = rows!(
+        shared,
+        common,
+        [ARCHIVES_MAX, ARCHIVE_URL_BYTES_MAX, ARCHIVE_LOG_KEPT_MS, ARCHIVE_LOG_KEPT_BYTES]
+    );
     let bridges = rows!(
         shared,
         common,
@@ -151,6 +156,7 @@ fn the_page_of_limits_is_current() {
         ("Schedules", schedules),
         ("Filters", filters),
         ("Users and nodes", users),
+        ("Archives", archives),
         ("Bridges", bridges),
         ("HTTP", requests),
         ("Webhooks", webhooks),
