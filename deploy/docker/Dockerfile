@@ -14,7 +14,7 @@ RUN scripts/package --tarball-only --level 1 --out /packages \
     && tar -C /local --strip-components=1 -xf /packages/*.tar.gz
 
 FROM debian:bookworm-slim
-# Webhooks and bridges verify their peers against these.
+# Webhooks, bridges and the archiver verify their peers against these.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /local/bin/ /usr/local/bin/
 COPY --from=build /local/share/doc/ /usr/local/share/doc/

@@ -52,8 +52,25 @@ services:
     environment: {<<: *settings, AQUEDUCT_ADVERTISE_HOST: aqueduct-3}
     volumes: ["data-3:/var/lib/aqueduct", *secrets]
     ports: ["127.0.0.1:7420:7400", "127.0.0.1:7423:7403"]
+  # It runs only if you name it or its profile; see 'Keep an archive' in docs/operate/containers.md.
+  archive:
+    <<: *node
+    profiles: [archive]
+    command: archive run "${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}" ${ARCHIVE_FLAGS:-}
+    # The keys of a bucket are not in .env, which the nodes get too.
+    env_file: [.env, secrets/archive.env]
+    environment:
+      AQUEDUCT_SERVERS: aqueduct-1,aqueduct-2,aqueduct-3
+      AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
+      # For other commands in this container, such as a restore.
+      ARCHIVE_URL: ${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}
+    volumes: ["${ARCHIVE_VOLUME:-archive}:/var/lib/aqueduct", *secrets]
+    # The check looks for a node. `aqueduct status` shows the archive's lag.
+    healthcheck: {disable: true}
+    mem_limit: 1g
 
 volumes:
   data-1:
   data-2:
   data-3:
+  archive:

@@ -14,7 +14,7 @@ from programs import HOME, KUBECONFIG, PATIENCE, Json, run, start
 
 CONTROLLERS = (
     "statefulset,disruption,serviceaccount,garbagecollector,persistentvolume-binder,"
-    "pvc-protection,endpointslice"
+    "pvc-protection,endpointslice,deployment,replicaset"
 )
 
 

@@ -145,6 +145,14 @@ class Cluster(unittest.TestCase):
 
         self.until(f"the budget allows {allowed}", is_current)
 
+    def test_the_archiver_runs_and_is_not_taken_for_a_node(self) -> None:
+        self.install()
+        self.deploy(release="aqueduct", archive={"url": "s3://b/p", "secretName": "keys"})
+        self.machines(ready=4)
+        self.await_endpoints("aqueduct", pods(0, 1, 2))
+        self.await_endpoints("aqueduct-nodes", pods(0, 1, 2))
+        self.assertEqual(self.kubelet.stopped, [])
+
     def test_the_pods_spread_over_zones_and_have_the_given_values(self) -> None:
         toleration = {"key": "dedicated", "operator": "Exists"}
         self.install(

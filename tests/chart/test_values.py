@@ -37,6 +37,13 @@ REFUSED: list[tuple[Json, str]] = [
     ({"settings": {"shutdown_grace_ms": 10001}}, "too short.*at least 41"),
     ({"podLabels": {"app.kubernetes.io/name": "other"}}, "podLabels has"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
+    ({"archive": {"url": "s3://b/p"}}, "needs keys. Set archive.secretName"),
+    ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),
+    ({"archive": {"url": "file:///archive/a"}}, "needs a volume. Set archive.claimName"),
+    ({"archive": {"url": "file:///tmp/a", "claimName": "c"}}, "mounted at /archive"),
+    ({"archive": {"keep": 7}}, "archive/keep"),
+    ({"archive": {"keep": "7"}}, "archive/keep"),
+    ({"archive": {"endpoint": "s3.example.com"}}, "archive/endpoint"),
 ]
 
 # An argument of --set, and a part of what the chart then renders.
@@ -52,6 +59,9 @@ ACCEPTED = [
     ("settings.sqs_account=112345670123", 'ACCOUNT, value: "112345670123"'),
     ("settings.log=off", 'LOG, value: "off"'),
     ("settings.cluster_name=$(POD) $$", 'NAME, value: "$$(POD) $$$$"'),
+    ("archive.url=s3://b/p,archive.secretName=keys", 'secretRef: {name: "keys"}'),
+    ("archive.url=s3://b/p,archive.cloudCredentials=true", "- --cloud-credentials\n"),
+    ("archive.url=file:///archive/a,archive.claimName=c,archive.keep=7d", "- --keep=7d\n"),
 ]
 
 
@@ -80,6 +90,28 @@ class Values(unittest.TestCase):
         self.assertEqual(helm("template", "aqueduct", settings=None), default)
         for key in ("log", "cluster_name", "shutdown_grace_ms"):
             self.assertEqual(helm("template", "aqueduct", f"--set=settings.{key}=null"), default)
+
+    def test_there_is_no_archiver_without_a_url(self) -> None:
+        default = helm("template", "aqueduct", maintenance=0)
+        self.assertNotIn("archive", default)
+        for archive in (None, {"claimName": "c"}):
+            self.assertEqual(helm("template", "aqueduct", maintenance=0, archive=archive), default)
+
+    def test_the_archiver_and_the_maintenance_pod_reach_the_same_archive(self) -> None:
+        archive = {
+            "url": "s3://b/p",
+            "secretName": "the-keys",
+            "region": "the-region",
+            "endpoint": "https://s3.example.com",
+            "caSecretName": "the-authority",
+            "serviceAccountName": "the-account",
+            "claimName": "the-claim",
+        }
+        for name in ("archive", "maintenance"):
+            only = f"--show-only=templates/{name}.yaml"
+            text = helm("template", "aqueduct", only, maintenance=0, archive=archive)
+            for value in archive.values():
+                self.assertIn(f'"{value}"', text)
 
     def test_a_name_for_which_kubernetes_makes_no_pods_is_refused(self) -> None:
         for name in ("a.b", "x" * 44):

@@ -225,6 +225,21 @@ def a_restore_can_be_repeated_and_deletes_no_data() -> None:
     assert kept.split() == ["node", "old", "old.~1~"], kept
 
 
+def the_archive_restores_all_events() -> None:
+    manual.follow("Keep an archive")
+    verify = "docker compose exec -T archive sh -c 'aqueduct archive verify $ARCHIVE_URL'"
+    until("a base", lambda: attempt(verify).returncode == 0)
+    until("the archive in the status", lambda: "file://" in run("aqueduct status"))
+    restore = manual.block("Restore from the archive")
+    run(restore.replace("aqueduct_data-1", f"{PROJECT}_data-1"))
+    until_healthy()
+    assert bodies("saved") == ["before", "after"]
+    folders = "docker compose exec -T archive ls /var/lib/aqueduct/archive"
+    until("a folder for the restored cluster", lambda: len(run(folders).split()) == 2)
+    run("docker compose stop archive")
+    assert inspect(container("archive"))["State"]["ExitCode"] == 0
+
+
 def tls_is_turned_on_without_loss() -> None:
     manual.follow("Turn on TLS", 1)
     end_env_without_newline()
@@ -302,6 +317,7 @@ def main() -> None:
         a_renamed_token_file_replaces_the_old_token,
         a_failed_restore_starts_no_node,
         a_restore_can_be_repeated_and_deletes_no_data,
+        the_archive_restores_all_events,
         tls_is_turned_on_without_loss,
         a_removed_node_stays_up_unready_and_can_join_again,
         the_nodes_refuse_publishes_before_their_memory_limit_kills_them,

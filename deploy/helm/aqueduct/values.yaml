@@ -82,5 +82,30 @@ monitoring:
   # The alerts to leave out, such as those that you define with other thresholds.
   omitAlerts: []
 
+# The archiver of docs/operate/archive.md. It uses the client token.
+archive:
+  # s3://BUCKET/PREFIX, or file:///archive/DIR together with claimName. Empty: no archiver runs.
+  url: ""
+  # How far back a restore must reach, such as 7d or 36h. Empty: nothing is ever deleted.
+  keep: ""
+  # Your secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # All its keys become variables, so it can also hold AWS_ALLOW_HTTP.
+  secretName: ""
+  # The bucket's region, such as eu-west-1.
+  region: ""
+  # The address of a store other than Amazon's, such as https://s3.example.com.
+  endpoint: ""
+  # Your secret with the key ca.crt, which the store is verified against. Empty: the public authorities.
+  caSecretName: ""
+  # In place of secretName, use the role that the cloud gives to the pod's service account or machine.
+  cloudCredentials: false
+  # Your service account with that role. Empty: the namespace's default.
+  serviceAccountName: ""
+  # Your claim for a directory. It is mounted at /archive, and the chart never deletes it.
+  claimName: ""
+  resources:
+    requests: {cpu: 100m}
+    limits: {memory: 512Mi}
+
 # Only for `helm template`: the number of the pod whose claim the maintenance pod mounts.
 maintenance: null

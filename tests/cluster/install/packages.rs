@@ -1,6 +1,7 @@
 //! The contents of the Debian package, the tarball and cargo's packages.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
@@ -16,6 +17,7 @@ const FILES: &[&str] = &[
     "share/bash-completion/completions/aqueduct",
     "share/fish/vendor_completions.d/aqueduct.fish",
     "share/man/man1/aqueduct.1.gz",
+    "share/man/man1/aqueduct-archive-run.1.gz",
     "share/man/man1/aqueduct-channel-create.1.gz",
     "share/doc/aqueduct/docs/start/install.md",
     "share/doc/aqueduct/docs/images/console.png",
@@ -78,8 +80,13 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
         assert!(unit.contains(&format!("\nExecStart={prefix}/bin/aqueduct ")), "{unit}");
         check_reload(unit).await;
     }
-    let [node, agent] = ["node.toml", "agent.env"].map(|name| inside(settings).join(name));
-    for text in units.into_iter().chain([read(&node), read(agent)]) {
+    let archiver = read(tree.join("lib/systemd/system/aqueduct-archive.service"));
+    assert!(archiver.contains(&format!("\nExecStart={prefix}/bin/aqueduct archive run ")));
+    let [node, agent, archive] =
+        ["node.toml", "agent.env", "archive.env"].map(|name| inside(settings).join(name));
+    let mode = archive.metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600, "archive.env gets the keys of a bucket");
+    for text in units.into_iter().chain([archiver, read(&node), read(agent), read(archive)]) {
         let paths =
             text.split_whitespace().filter_map(|word| word.find("/usr/").map(|at| &word[at..]));
         for path in paths {

@@ -1,4 +1,5 @@
 {{- if not (kindIs "invalid" .Values.maintenance) }}
+{{- $archive := ternary .Values.archive dict (not (empty (.Values.archive).url)) }}
 # A pod with the volume of one stopped node, for `restore`, `recover` and the dumps.
 apiVersion: v1
 kind: Pod
@@ -6,6 +7,9 @@ metadata:
   name: {{ include "aqueduct.name" . }}-maintenance
 spec:
   {{- include "aqueduct.pod" . | nindent 2 }}
+  {{- with $archive.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   restartPolicy: Never
   # As process 1, `sleep` ignores SIGTERM.
   terminationGracePeriodSeconds: 1
@@ -13,12 +17,17 @@ spec:
     - name: aqueduct
       {{- include "aqueduct.container" . | nindent 6 }}
       command: [sleep, infinity]
+      {{- with $archive }}
+      {{- include "aqueduct.archiveEnv" . | nindent 6 }}
+      {{- end }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/aqueduct}
         - {name: tmp, mountPath: /tmp}
+        {{- with include "aqueduct.archiveMounts" $archive }}{{ trim . | nindent 8 }}{{ end }}
   volumes:
     - name: data
       persistentVolumeClaim: {claimName: data-{{ include "aqueduct.name" . }}-{{ .Values.maintenance }}}
     - name: tmp
       emptyDir: {}
+    {{- with include "aqueduct.archiveVolumes" $archive }}{{ trim . | nindent 4 }}{{ end }}
 {{- end }}
