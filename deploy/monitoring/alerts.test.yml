@@ -312,6 +312,38 @@ tests:
             exp_annotations:
               summary: "n1 has damaged events that no member could replace"
               runbook: docs/operate/alerts.md#aqueducteventsdamaged
+  # The archiver stops at the start. No node leads at minute 11, n2 leads after that, and the
+  # archive is current again from minute 21 on.
+  - name: AqueductArchiveLate
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_archive_lag_seconds{job="aqueduct",instance="n1",archive="s3://b/p"}', values: 0+60x10 stale}
+      - {series: 'aqueduct_archive_lag_seconds{job="aqueduct",instance="n2",archive="s3://b/p"}', values: _x12 720+60x8 5x30}
+      - {series: 'aqueduct_archive_lag_seconds{job="aqueduct-quiet",instance="n1",archive="s3://b/p"}', values: 290x60}
+    alert_rule_test:
+      - {alertname: AqueductArchiveLate, eval_time: 4m}
+      - alertname: AqueductArchiveLate
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, archive: "s3://b/p"}
+            exp_annotations:
+              summary: "The archive s3://b/p is 5m 0s behind"
+              runbook: docs/operate/alerts.md#aqueductarchivelate
+      - alertname: AqueductArchiveLate
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, archive: "s3://b/p"}
+            exp_annotations:
+              summary: "The archive s3://b/p is 10m 0s behind"
+              runbook: docs/operate/alerts.md#aqueductarchivelate
+      - alertname: AqueductArchiveLate
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, archive: "s3://b/p"}
+            exp_annotations:
+              summary: "The archive s3://b/p is 12m 0s behind"
+              runbook: docs/operate/alerts.md#aqueductarchivelate
+      - {alertname: AqueductArchiveLate, eval_time: 23m}
   - name: AqueductBacklogGrowing
     interval: 1m
     input_series:

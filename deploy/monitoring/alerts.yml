@@ -167,6 +167,16 @@ groups:
           summary: "{{ $labels.instance }} has damaged events that no member could replace"
           runbook: docs/operate/alerts.md#aqueducteventsdamaged
 
+  - name: aqueduct-archives
+    rules:
+      # Only the leader reports the lag, so the rule looks back over a change of leader.
+      - alert: AqueductArchiveLate
+        expr: max by (job, archive) (max_over_time(aqueduct_archive_lag_seconds[2m])) >= 300
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive {{ $labels.archive }} is {{ $value | humanizeDuration }} behind"
+          runbook: docs/operate/alerts.md#aqueductarchivelate
+
   - name: aqueduct-channels
     rules:
       - alert: AqueductBacklogGrowing
