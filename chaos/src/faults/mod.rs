@@ -16,6 +16,7 @@
 //! precede it in the history. Ending a fault undoes it as far as an operator would.
 
 pub mod absence;
+pub mod archiver;
 pub mod backup;
 pub mod clock;
 pub mod clones;
@@ -45,6 +46,7 @@ pub mod rollback;
 pub mod rolling_restart;
 pub mod rot;
 pub mod rotation;
+pub mod site_loss;
 pub mod slow_disk;
 pub mod starve;
 pub mod target;
@@ -156,6 +158,7 @@ macro_rules! faults {
 
 faults! {
     Absence(absence),
+    Archiver(archiver),
     Backup(backup),
     Clock(clock),
     Clones(clones),
@@ -183,6 +186,7 @@ faults! {
     RollingRestart(rolling_restart),
     Rot(rot),
     Rotation(rotation),
+    SiteLoss(site_loss),
     SlowDisk(slow_disk),
     Starve(starve),
     Truncate(truncate),

@@ -388,6 +388,12 @@ pub enum What {
         closed: Vec<(u64, u16)>,
         terms: [u64; 2],
     },
+    /// All nodes and archivers are about to be killed.
+    SiteLost,
+    /// What a new cluster got from the archive after that, or why it could not be restored and read.
+    Restored {
+        result: Result<Restored, String>,
+    },
     /// A violation by events that are not in the history: those that cross a bridge.
     Violated {
         invariant: String,
@@ -448,6 +454,15 @@ pub struct Place {
     pub seq: u64,
     /// It had been accepted by an earlier attempt.
     pub duplicate: bool,
+}
+
+/// A cluster that was restored from an archive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restored {
+    /// The newest date that the archive called restorable, in milliseconds since the Unix epoch.
+    pub until_ms: u64,
+    /// The events that were read from it. Each also has a [`What::Stored`].
+    pub events: Vec<EventId>,
 }
 
 /// How a consumer settles an event.

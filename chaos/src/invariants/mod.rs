@@ -11,6 +11,8 @@
 
 mod ack_settled;
 mod acknowledged_kept;
+mod archive_complete;
+mod archive_current;
 mod cleared_after_removal;
 mod committed_immutable;
 mod damaged_stays_out;
@@ -156,6 +158,8 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(committed_immutable::CommittedImmutable::new(rules)),
         Box::new(status_linearizable::StatusLinearizable::default()),
         Box::new(stored_whole::StoredWhole::default()),
+        Box::new(archive_complete::ArchiveComplete::new(rules)),
+        Box::new(archive_current::ArchiveCurrent::new(rules)),
         Box::new(rot_repaired::RotRepaired),
         Box::new(damaged_stays_out::DamagedStaysOut::new(rules)),
         Box::new(cleared_after_removal::ClearedAfterRemoval::default()),

@@ -47,6 +47,8 @@ pub struct Rules {
     pub filled_is_short: bool,
     /// The faults make the cluster lose committed entries, so it uses sequences and terms again.
     pub loses_commits: bool,
+    /// An archiver runs from the start, and the run ends with a restore. The load has only one channel.
+    pub is_archived: bool,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
     /// There is no election while no fault is active. Faults must not overlap.
@@ -85,6 +87,7 @@ impl Default for Rules {
             resources_flat: false,
             filled_is_short: false,
             loses_commits: false,
+            is_archived: false,
             leader_stays: false,
             leader_stays_between_faults: false,
             failover_ms_max: None,

@@ -36,7 +36,8 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 16] = [
+const ABOUT_TIME: [&str; 17] = [
+    "archive-current",
     "due-on-time",
     "keeps-pace",
     "not-stuck",

@@ -21,7 +21,7 @@ use super::remote::Remote;
 use super::report::{self, HISTORY};
 use super::stall_monitor::StallMonitor;
 use super::{Plan, Scenario, members, pages};
-use crate::faults::{FaultContext, redeploy};
+use crate::faults::{FaultContext, redeploy, site_loss};
 use crate::history::{Phase, Recorder, What};
 use crate::invariants::STEP;
 use crate::testbed::{
@@ -345,6 +345,9 @@ impl Run<'_> {
         if let Some(remote) = &mut remote {
             remote.connect(&testbed).await.context("connect the clusters")?;
         }
+        if self.scenario.rules().is_archived {
+            testbed.begin_archive().await.context("begin the archive")?;
+        }
         Ok((testbed, remote))
     }
 
@@ -455,6 +458,9 @@ impl Run<'_> {
         running.stop().await;
         if self.scenario.testbed.orchestrated {
             redeploy::take_stock(&nemesis.scene()).await?;
+        }
+        if self.scenario.rules().is_archived {
+            site_loss::destroy(&mut nemesis.scene()).await.context("destroy the site")?;
         }
         audited
     }

@@ -11,6 +11,7 @@
 //! tears everything down, and the next run removes anything that a killed run left behind.
 //! [`Testbed::left_out`] lists the capabilities that this machine lacks.
 
+mod archive;
 pub mod binary;
 pub mod certificates;
 mod cleanup;

@@ -108,7 +108,7 @@ impl Testbed {
         self.run::<serde_json::Value>(&words).await.map(drop)
     }
 
-    /// Makes a data directory of a backup.
+    /// Makes a data directory of a backup or an archive.
     pub async fn restore(&self, file: &Path, dir: &Path) -> Result<()> {
         let words = ["restore".as_ref(), file.as_os_str(), "--data-dir".as_ref(), dir.as_os_str()];
         self.run::<serde_json::Value>(&words).await.map(drop)
@@ -138,14 +138,15 @@ impl Testbed {
     }
 
     /// Runs the `aqueduct` binary and parses its JSON output.
-    async fn run<T: DeserializeOwned>(&self, words: &[&OsStr]) -> Result<T> {
+    pub(super) async fn run<T: DeserializeOwned>(&self, words: &[&OsStr]) -> Result<T> {
         let mut command = Command::new(&self.options().binary);
         command.args(["--output", "json"]).args(words).kill_on_drop(true);
         let output = command.output().await.context("run aqueduct")?;
         let what = || words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
-            bail!("aqueduct {} failed: {}", what(), said.trim());
+            let printed = String::from_utf8_lossy(&output.stdout);
+            bail!("aqueduct {} failed: {}{}", what(), said.trim(), printed.trim());
         }
         serde_json::from_slice(&output.stdout)
             .with_context(|| format!("understand what aqueduct {} says", what()))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use aqueduct::transport;
 use rustix::process::Signal;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 
 use super::certificates::{Authority, Certificates};
@@ -43,6 +43,8 @@ pub struct Testbed {
     names: Option<Names>,
     left_out: Vec<String>,
     disk_work: DiskWork,
+    /// Killed when dropped.
+    pub(super) archivers: Vec<Child>,
     // Dropped last, so that the file outlives the resources that it lists.
     pub(super) cleanup: CleanupFile,
 }
@@ -98,6 +100,7 @@ impl Testbed {
             names,
             left_out,
             disk_work,
+            archivers: Vec::new(),
             cleanup,
         };
         for _ in 0..nodes {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use aqueduct::client::SubscribeOptions;
+use aqueduct::client::{Client, SubscribeOptions};
 use aqueduct::transport::Net;
 use aqueduct::types::{Rejection, Start};
 use aqueduct::unstable::env::Runtime;
@@ -59,14 +59,22 @@ pub async fn finish<N: Net, E: Runtime>(actor: Actor<N, E>, view: &ClusterView) 
 
 /// Reads from the first event to `last`. Begins again after a failure.
 async fn replay<N: Net, E: Runtime>(actor: &Actor<N, E>, last: u64) {
-    while let Err(rejection) = read(actor, last).await {
+    let attempt = || async {
+        let client = actor.world.client(&actor.by, &actor.patience).await?;
+        read(client, last, |what| actor.record(what)).await
+    };
+    while let Err(rejection) = attempt().await {
         actor.note("replays_failed", rejection.to_string());
         actor.world.env.sleep(AGAIN).await;
     }
 }
 
-async fn read<N: Net, E: Runtime>(actor: &Actor<N, E>, last: u64) -> Result<(), Rejection> {
-    let client = actor.world.client(&actor.by, &actor.patience).await?;
+/// Records each event from the first to at least `last`, and closes the client.
+pub(crate) async fn read(
+    client: Client,
+    last: u64,
+    mut record: impl FnMut(What),
+) -> Result<(), Rejection> {
     let options = SubscribeOptions { from: Start::All, ..SubscribeOptions::default() };
     let mut subscriber = client.subscribe(valid(CHANNEL)?, options).await?;
     let mut next = 1;
@@ -74,11 +82,11 @@ async fn read<N: Net, E: Runtime>(actor: &Actor<N, E>, last: u64) -> Result<(), 
         for delivery in subscriber.next_batch().await? {
             let (seq, body) = (delivery.seq, delivery.event.body());
             if seq != next {
-                actor.record(unread(next, format!("a replay got {seq} in its place")));
+                record(unread(next, format!("a replay got {seq} in its place")));
             }
             let (event, digest) = (body::event(&body), body::digest(&body));
             let channel = CHANNEL.into();
-            actor.record(What::Stored { node: 0, channel, seq, event, digest, problem: None });
+            record(What::Stored { node: 0, channel, seq, event, digest, problem: None });
             next = seq + 1;
         }
     }

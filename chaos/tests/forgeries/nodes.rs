@@ -3,7 +3,7 @@
 use aqueduct_chaos::faults::damage::{REFUSED, REJOINED};
 use aqueduct_chaos::faults::kill::RESTARTED;
 use aqueduct_chaos::history::What::*;
-use aqueduct_chaos::history::{NodeView, Outcome, Phase, Place, Record};
+use aqueduct_chaos::history::{self, NodeView, Outcome, Phase, Place, Record};
 
 use crate::Forgery;
 use crate::history::{History, SECOND, last};
@@ -109,6 +109,33 @@ pub const FORGERIES: &[Forgery] = &[
         },
     },
     Forgery {
+        invariant: "archive-complete",
+        run: "site-lost",
+        says: "the restore lacks event",
+        forge: |run| {
+            let lost = last!(run, Published { event, outcome: Outcome::Ok(_) } => *event)?;
+            last!(run, Restored { result: Ok(restored) } => restored.events.retain(|id| *id != lost))
+        },
+    },
+    Forgery {
+        invariant: "archive-complete",
+        run: "site-lost",
+        says: "before the restorable moment",
+        forge: |run| restore_under_load(run).map(|restored| restored.until_ms += 3_000),
+    },
+    Forgery {
+        invariant: "archive-complete",
+        run: "site-lost",
+        says: "the restore failed",
+        forge: |run| last!(run, Restored { result } => *result = Err("a gap".into())),
+    },
+    Forgery {
+        invariant: "archive-current",
+        run: "site-lost",
+        says: "behind when its site was lost",
+        forge: |run| restore_under_load(run).map(|restored| restored.until_ms -= 3_100),
+    },
+    Forgery {
         invariant: "rot-repaired",
         run: "rot-in-a-backlog",
         says: "still lacks the event",
@@ -210,6 +237,13 @@ fn leak_a_descriptor_every_three_seconds(run: &mut History) -> Option<()> {
         }
     }
     Some(())
+}
+
+fn restore_under_load(run: &mut History) -> Option<&mut history::Restored> {
+    run.records.iter_mut().find_map(|record| match &mut record.what {
+        Restored { result } => result.as_mut().ok(),
+        _ => None,
+    })
 }
 
 /// One slow failover among several is allowed.
