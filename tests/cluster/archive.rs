@@ -4,7 +4,7 @@ mod damage;
 mod pruning;
 mod runbooks;
 mod s3;
-mod steps;
+pub mod steps;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};

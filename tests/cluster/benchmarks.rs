@@ -77,6 +77,17 @@ async fn workloads_reports_each_row_with_its_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
+async fn archive_reports_each_row() {
+    let report = bench("archive --spawn 1 --rounds 1 --scale 0.005").await.unwrap();
+    let rows = report["rows"].as_array().unwrap();
+    let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    let expected = "lost_events lost_time pipeline second_base archiver_memory restore_memory";
+    assert_eq!(names.join(" "), expected);
+    assert!(rows[2..].iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
+}
+
+#[tokio::test]
 async fn a_history_is_replayed_whole_after_a_restart() {
     let figures =
         bench("history --spawn 1 --count 2000 --seconds 0.1 --memory 1GiB").await.unwrap();

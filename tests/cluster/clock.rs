@@ -9,6 +9,7 @@ use aqueduct::cli::local::LocalCluster;
 use serde_json::Value;
 use tokio::process::Command;
 
+use crate::archive::steps::Archiver;
 use crate::http::client::Http;
 use crate::support::{SOON, Slot, binary, both, command, json_lines, slot};
 
@@ -257,4 +258,31 @@ async fn events_from_before_a_start_with_a_wrong_clock_keep_their_dates() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
     let is_recent = |event: &Value| is_near(event["accepted_us"].as_f64().unwrap() / 1e6, now);
     assert!(events.len() == 2 && events.iter().all(is_recent), "{events:?}");
+}
+
+#[tokio::test]
+async fn a_wrong_clock_prunes_no_archive_and_its_moments_are_found_afterwards() {
+    let mut cluster = Shifted::start(&[0]).await;
+    let [url, dir] =
+        ["archive", "restored"].map(|name| cluster.local.dir.join(name).display().to_string());
+    cluster.run(&["archive", "run", &url, "--once"]).await;
+    cluster.restart(&[YEAR]).await;
+    cluster.run(&["channel", "create", "meanwhile"]).await;
+    cluster.run(&["channel", "rm", "meanwhile", "--yes"]).await;
+    let servers = cluster.local.servers().join(",");
+    let mut archiver =
+        Archiver::spawn(command(&servers, &["archive", "run", &url, "--keep", "7d"]));
+    archiver.until_logged("pruning waits for the next base").await;
+    archiver.stop().await;
+    cluster.set_clock(1, 0);
+    cluster.run(&["cluster", "set-time", "--yes"]).await;
+    cluster.run(&["archive", "run", &url, "--once"]).await;
+
+    let shown = cluster.run(&["archive", "show", &url, "--around", "now", "-o", "jsonl"]).await;
+    let removal = json_lines(&shown).remove(0)["removals"][0].clone();
+    assert_eq!(removal["channel"], "meanwhile");
+    let until = format!("time:{}", removal["time_ms"]);
+    let restored =
+        cluster.run(&["restore", &url, "--data-dir", &dir, "--until", &until, "-o", "jsonl"]).await;
+    assert!(json_lines(&restored)[0]["last_index"].as_u64() >= removal["index"].as_u64());
 }

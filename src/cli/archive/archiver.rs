@@ -1,6 +1,6 @@
 //! The archiver: copies the log each second, takes bases, and reports to the cluster how far it has come.
 //!
-//! Those three run beside each other, each on its own connection. A moment can be restored once a base and all
+//! These run beside each other, each on its own connection. A moment can be restored once a base and all
 //! the log since are stored, and only then is it reported.
 
 use std::cell::{Cell, RefCell};
@@ -31,6 +31,13 @@ pub(super) const LOG_TARGET: &str = "aqueduct::archive";
 
 const COPY_EVERY: Duration = Duration::from_secs(1);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// The nodes keep the log until it is reported, so a busy archiver reports sooner.
+const REPORT_EVERY_BYTES: usize = 64 << 20;
+/// The check of the store takes about a hundredth of the time, however large the archive is.
+const WATCH_PAUSE_FACTOR: u32 = 100;
+const WATCH_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// A base that is this late may come from a clock that has jumped ahead, by which everything would be old.
+const CLOCK_JUMP_MS: u64 = 24 * 3_600_000;
 const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 /// How often one task looks at what another has reached.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -88,6 +95,7 @@ pub async fn run(
             () = shutdown.requested() => {}
             result = archiver.follow_log() => { result?; continue }
             () = archiver.report(), if !settings.is_once => continue,
+            () = archiver.watch_store() => continue,
             taken = archiver.take_bases() => return taken.map(Some),
         }
         let _ = timeout(STOP_GRACE, async {
@@ -115,6 +123,8 @@ struct Reached {
     log_after: u64,
     /// The cluster had acknowledged nothing more at this time. `None` until the cluster has answered.
     until: Option<LogTime>,
+    /// The log that was stored since the last report.
+    unreported_bytes: usize,
     /// The newest whole base.
     base: Option<Base>,
 }
@@ -173,15 +183,17 @@ impl<'a> Archiver<'a> {
         let (leader, cluster) = connect::admin_at_leader(common).await?;
         warn_of_clock(&read_log(&leader, None).await?.log.until);
         let folder = store.folder(cluster);
+        folder.make_private()?;
         let inventory = Inventory::read_recent(&folder).await?;
         check(&inventory.foreign)?;
-        if let Some(lost) = inventory.bases.last().and_then(|base| base.lacks.as_ref()) {
-            warn!(target: LOG_TARGET, file = %lost.0, "the newest base lacks a file; remove any expiry rule from the bucket, and use --keep");
-        }
         if top.clusters.iter().any(|other| *other != cluster) {
             warn!(target: LOG_TARGET, "the archive also has the folders of other clusters, which are never pruned");
         }
-        let base = inventory.whole_bases().next_back().cloned();
+        // An older base may still lead to the newest moment, but its files are the next to go.
+        let base = inventory.bases.last().filter(|base| base.lacks.is_none()).cloned();
+        if let Some((file, _)) = inventory.bases.last().and_then(|base| base.lacks.as_ref()) {
+            warn!(target: LOG_TARGET, %file, "the newest base lacks a file; remove any expiry rule from the bucket, and use --keep");
+        }
         let mut reached = Reached::default();
         if let Some(base) = &base {
             reached.last = Some(Position { index: base.id.index, term: base.term, node: None });
@@ -260,7 +272,9 @@ impl<'a> Archiver<'a> {
             }
             if !log.entries.is_empty() {
                 let piece = Piece { first: after.index + 1, last: log.last().index };
+                let size = bytes.len();
                 self.folder.put(&Object::Log(piece), bytes).await?;
+                self.reached.borrow_mut().unreported_bytes += size;
                 self.has_written.set(true);
             }
             let mut reached = self.reached.borrow_mut();
@@ -282,7 +296,7 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// Returns when the newest base has vanished from the store, so that nothing is reported that is not there.
+    /// Tells the cluster how far the archive reaches. Never returns.
     async fn report(&self) {
         let mut outage = self.outage("reporting to the cluster");
         let mut admin = None;
@@ -291,32 +305,51 @@ impl<'a> Archiver<'a> {
             sleep(CHECK_EVERY).await;
             let Some(progress) = self.reached.borrow().progress() else { continue };
             let is_restorable = progress.restorable.is_some();
-            if reported.is_some_and(|(at, was)| at.elapsed() < REPORT_EVERY && was == is_restorable)
+            let is_recent =
+                |(at, was): (Instant, bool)| at.elapsed() < REPORT_EVERY && was == is_restorable;
+            if reported.is_some_and(is_recent)
+                && self.reached.borrow().unreported_bytes < REPORT_EVERY_BYTES
             {
                 continue;
             }
             reported = Some((Instant::now(), is_restorable));
-            let base = self.reached.borrow().usable_base().map(|base| Object::Base(base.id));
+            self.reached.borrow_mut().unreported_bytes = 0;
             let report = async {
-                if let Some(base) = base
-                    && !self.folder.has(&base).await?
-                {
-                    warn!(target: LOG_TARGET, %base, "the newest base is gone from the store");
-                    return Ok(false);
-                }
                 let client = match admin.take() {
                     Some(client) => client,
                     None => connect::admin_of_cluster(self.common, self.folder.cluster)?,
                 };
                 client.note_archive(self.settings.url.to_string(), progress).await?;
                 admin = Some(client);
-                Ok(true)
+                Ok(())
             };
             match report.await {
-                Ok(true) => outage.end(),
-                Ok(false) => return,
+                Ok(()) => outage.end(),
                 Err(failure) => outage.warn(&failure),
             }
+        }
+    }
+
+    /// Returns when the store has lost an object that the newest moment needs, so that no moment is reported that
+    /// cannot be restored.
+    async fn watch_store(&self) {
+        let mut pause = REPORT_EVERY;
+        loop {
+            sleep(pause).await;
+            let began = Instant::now();
+            let base = self.reached.borrow().usable_base().map(|base| base.id);
+            let Some((base, last)) = base.zip(self.reached.borrow().last) else { continue };
+            // If the store is down, copying the log fails too, and says so.
+            let Ok(inventory) = Inventory::read_from(&self.folder, base).await else { continue };
+            if inventory.route(last.index.max(base.index)).is_none() {
+                warn!(
+                    target: LOG_TARGET,
+                    "objects that the newest moment needs are gone from the store, and are sent again; remove any \
+                     expiry rule from the bucket, and use --keep"
+                );
+                return;
+            }
+            pause = (began.elapsed() * WATCH_PAUSE_FACTOR).clamp(REPORT_EVERY, WATCH_PAUSE_MAX);
         }
     }
 
@@ -327,40 +360,42 @@ impl<'a> Archiver<'a> {
         let mut has_failed = false;
         let mut pruned: Option<Instant> = None;
         loop {
-            sleep(CHECK_EVERY).await;
-            let Some(is_due) = self.is_base_due() else { continue };
-            if is_due {
-                match self.take_base(has_failed).await {
-                    Ok(taken) if self.settings.is_once => {
-                        return self.prune().await.map(|()| taken);
-                    }
-                    Ok(_) => outage.end(),
-                    Err(failure) => {
-                        outage.bear(failure)?;
-                        sleep(pause).await;
-                        pause = BASE_PAUSE_MAX.min(pause * 2);
-                        has_failed = true;
-                        continue;
-                    }
-                }
-                pause = COPY_EVERY;
-                has_failed = false;
-            }
-            if is_due || pruned.is_none_or(|at| at.elapsed() >= PRUNE_EVERY) {
+            // This waits for no base, because a full store takes none.
+            if pruned.is_none_or(|at| at.elapsed() >= PRUNE_EVERY) {
                 pruned = Some(Instant::now());
                 if let Err(failure) = self.prune().await {
                     self.outage("pruning").warn(&failure);
                 }
             }
+            sleep(CHECK_EVERY).await;
+            if !self.is_base_due() {
+                continue;
+            }
+            match self.take_base(has_failed).await {
+                Ok(taken) if self.settings.is_once => return self.prune().await.map(|()| taken),
+                Ok(_) => {
+                    outage.end();
+                    pause = COPY_EVERY;
+                    has_failed = false;
+                    pruned = None;
+                }
+                Err(failure) => {
+                    outage.bear(failure)?;
+                    sleep(pause).await;
+                    pause = BASE_PAUSE_MAX.min(pause * 2);
+                    has_failed = true;
+                }
+            }
         }
     }
 
-    /// `None` until the log is followed. An earlier base could be older than the first stored entry.
-    fn is_base_due(&self) -> Option<bool> {
+    /// None is due until the log is followed. An earlier base could be older than the first stored entry.
+    fn is_base_due(&self) -> bool {
         let reached = self.reached.borrow();
-        let now = reached.until.as_ref()?.time;
-        let is_old = |base: &Base| now.millis_since(base.taken.time) >= self.settings.base_every_ms;
-        Some(self.settings.is_once || reached.usable_base().is_none_or(is_old))
+        let Some(now) = &reached.until else { return false };
+        let is_old =
+            |base: &Base| now.time.millis_since(base.taken.time) >= self.settings.base_every_ms;
+        self.settings.is_once || reached.usable_base().is_none_or(is_old)
     }
 
     /// Nodes share only their page files, so the node of the last base is asked first. After a failure, which may
@@ -395,7 +430,17 @@ impl<'a> Archiver<'a> {
 
     async fn prune(&self) -> Result<(), Failure> {
         let Some(keep_ms) = self.settings.keep_ms else { return Ok(()) };
-        let pruned = Reader::of(self.folder.clone()).await?.prune(keep_ms, false).await?;
+        let reader = Reader::of(self.folder.clone()).await?;
+        let usual_ms = self.settings.base_every_ms.saturating_add(CLOCK_JUMP_MS);
+        if !self.settings.is_once && reader.newest_interval_ms() > usual_ms {
+            warn!(
+                target: LOG_TARGET,
+                "the archive's newest moment is long after the base before it, so pruning waits for the next base; \
+                 check the cluster's clock"
+            );
+            return Ok(());
+        }
+        let pruned = reader.prune(keep_ms, false).await?;
         if pruned.bytes > 0 {
             info!(target: LOG_TARGET, bases = pruned.bases, bytes = pruned.bytes, "pruned");
         }

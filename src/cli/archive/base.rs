@@ -22,7 +22,7 @@ const SENT_AT_ONCE: usize = 3;
 /// A backup keeps its node from deleting files. So a new one begins after this time while page files remain,
 /// which are the same in every backup.
 const PINNED_MAX: Duration = Duration::from_secs(3600);
-/// The same on a node whose disk is short, whichever files remain.
+/// On a node whose disk is short, the base fails after this time.
 const PINNED_ON_SHORT_DISK_MAX: Duration = Duration::from_secs(10);
 /// How often the node is told that its backup is still wanted.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -122,7 +122,10 @@ impl Upload<'_> {
                 if began.elapsed() >= PINNED_ON_SHORT_DISK_MAX
                     && admin.node_status().await?.state == DISK_SHORT
                 {
-                    return Ok(false);
+                    let message =
+                        "the node's disk is short, and a backup keeps it from deleting files";
+                    let hint = "make room there, or name another node first; the files that were sent stay";
+                    return Err(Failure { retryable: true, ..failure(message.into(), hint) });
                 }
             }
         };

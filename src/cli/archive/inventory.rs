@@ -51,17 +51,37 @@ pub struct Inventory {
 impl Inventory {
     pub async fn read(folder: &Folder) -> Result<Inventory, Failure> {
         let mut inventory = Inventory::without_log(folder).await?;
-        inventory.list(folder, LOG, "").await?;
-        Ok(inventory)
+        inventory.list_log(folder, 0).await.map(|()| inventory)
     }
 
     /// Leaves out most of the log before the newest base. Listing a week of it would take minutes.
     pub async fn read_recent(folder: &Folder) -> Result<Inventory, Failure> {
         let mut inventory = Inventory::without_log(folder).await?;
-        let newest = inventory.whole_bases().next_back().map_or(0, |base| base.id.index);
-        let first = newest.saturating_sub(ArchivedLog::ENTRIES_MAX);
-        inventory.list(folder, LOG, &format!("{first:020}")).await?;
-        Ok(inventory)
+        let newest = inventory.bases.last().map_or(0, |base| base.id.index);
+        inventory.list_log(folder, newest).await.map(|()| inventory)
+    }
+
+    /// Has only this base, and the log after it.
+    pub async fn read_from(folder: &Folder, base: BaseId) -> Result<Inventory, Failure> {
+        let mut inventory =
+            Inventory { records: [(Object::Base(base), 0)].into(), ..Inventory::default() };
+        inventory.list(folder, FILES, "").await?;
+        inventory.read_bases(folder).await?;
+        inventory.list_log(folder, base.index).await.map(|()| inventory)
+    }
+
+    /// Lists at least the pieces with entries after `index`.
+    async fn list_log(&mut self, folder: &Folder, index: u64) -> Result<(), Failure> {
+        let from = |index: u64| format!("{:020}", index.saturating_sub(ArchivedLog::ENTRIES_MAX));
+        self.list(folder, LOG, &from(index)).await?;
+        // A directory is listed in any order, so of two pieces that are written meanwhile only the later may show.
+        let Some(newest) = self.log.keys().map(|piece| piece.last).max() else { return Ok(()) };
+        let reached = self.bases.last().map_or(newest, |base| self.reach(base.id.index));
+        if reached < newest {
+            self.list(folder, LOG, &from(reached)).await?;
+            self.log.retain(|piece, _| piece.last <= newest);
+        }
+        Ok(())
     }
 
     /// An archiver writes a base after its files and its log, so the bases are listed first.

@@ -3,6 +3,7 @@
 //! Bases go first, then the log, and then files. So an interruption leaves no base that lacks something.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -29,6 +30,16 @@ pub struct Pruned {
 }
 
 impl Reader {
+    /// The longer of the times between the last two bases, and from the last one to the newest moment.
+    pub(super) fn newest_interval_ms(&self) -> u64 {
+        let bases =
+            self.inventory.whole_bases().rev().take(2).map(|base| self.date_ms(base.taken.time));
+        let dates = Vec::from_iter(
+            self.periods.last().map(|period| period.until_ms).into_iter().chain(bases),
+        );
+        dates.windows(2).map(|pair| pair[0].saturating_sub(pair[1])).max().unwrap_or(0)
+    }
+
     /// Keeps every moment of the last `keep_ms`. They count back from the archive's newest moment, so an archive
     /// that is no longer written does not dwindle.
     pub async fn prune(&self, keep_ms: u64, is_dry_run: bool) -> Result<Pruned, Failure> {
@@ -87,6 +98,9 @@ impl Reader {
         }
         delete(&plans).await?;
         delete(&files).await?;
+        if !is_dry_run {
+            self.folder.delete_partial_objects(Duration::from_millis(PLAN_KEPT_MS));
+        }
         Ok(Pruned {
             bases: bases.len(),
             log_objects: log.len(),

@@ -36,9 +36,6 @@ pub struct Period {
     pub last_index: u64,
     pub from_ms: u64,
     pub until_ms: u64,
-    /// The same in the log's time, which never goes back.
-    #[serde(skip)]
-    log_ms: (u64, u64),
 }
 
 /// The archive of one cluster.
@@ -47,7 +44,7 @@ pub struct Reader {
     pub(super) inventory: Inventory,
     /// Oldest first.
     pub periods: Vec<Period>,
-    /// The newest one that the archive has.
+    /// The newest one that the archive has. It corrects the dates of a time in which the clock was wrong.
     pub(super) calendar: Calendar,
 }
 
@@ -97,7 +94,6 @@ impl Reader {
             last_index,
             from_ms: self.date_ms(base.taken.time),
             until_ms: self.date_ms(end.time),
-            log_ms: (base.taken.time.0 / 1000, end.time.0 / 1000),
         };
         self.periods = spans.into_iter().map(period).collect();
         Ok(())
@@ -133,6 +129,7 @@ impl Reader {
     ) -> Result<T, Failure> {
         loop {
             match work(self).await {
+                Err(Fault::Damaged(..)) if self.read_again_if_pruned().await? => {}
                 Err(Fault::Damaged(object, why))
                     if !self.inventory.damaged.contains_key(&object) =>
                 {
@@ -144,39 +141,44 @@ impl Reader {
         }
     }
 
+    /// Pruning begins with the oldest base. What it has deleted since the listing is no damage.
+    pub(super) async fn read_again_if_pruned(&mut self) -> Result<bool, Failure> {
+        let Some(oldest) = self.inventory.bases.first() else { return Ok(false) };
+        if self.folder.has(&Object::Base(oldest.id)).await? {
+            return Ok(false);
+        }
+        *self = Reader::of(self.folder.clone()).await?;
+        Ok(true)
+    }
+
     /// The last entry of a moment.
     pub(super) async fn index_of(&self, until: Until) -> Result<u64, Fault> {
-        let date_ms = match until {
+        let ms = match until {
             Until::Index(index) => return Ok(index),
             Until::Newest => {
                 return self.inventory.newest_index().ok_or_else(|| self.refusal(until).into());
             }
             Until::Date(ms) => ms,
         };
-        let ms = self.log_ms(date_ms);
-        let covers = |period: &&Period| (period.log_ms.0..=period.log_ms.1).contains(&ms);
+        let covers = |period: &&Period| (period.from_ms..=period.until_ms).contains(&ms);
         let period = self.periods.iter().rfind(covers).ok_or_else(|| self.refusal(until))?;
         let mut pieces = &self.inventory.pieces_after(period.first_index, period.last_index)[..];
         let mut index = period.last_index;
         // A binary search for the first piece that ends later.
         while let Some(piece) = pieces.get(pieces.len() / 2) {
             let log = self.folder.get_log(*piece).await?;
-            if log.until.time.0 / 1000 <= ms {
+            if self.date_ms(log.until.time) <= ms {
                 pieces = &pieces[pieces.len() / 2 + 1..];
                 continue;
             }
             let later = log
                 .entries
                 .iter()
-                .find(|entry| entry.stamp().is_some_and(|stamp| stamp.0 / 1000 > ms));
+                .find(|entry| entry.stamp().is_some_and(|stamp| self.date_ms(stamp) > ms));
             index = later.map_or(piece.last, |entry| entry.id.index - 1);
             pieces = &pieces[..pieces.len() / 2];
         }
         Ok(index.max(period.first_index))
-    }
-
-    pub(super) fn log_ms(&self, date_ms: u64) -> u64 {
-        self.calendar.first_time_at(Timestamp(0).plus_millis(date_ms)).0 / 1000
     }
 
     /// Says why a moment cannot be restored, and which is the last one before it that can.
@@ -184,7 +186,7 @@ impl Reader {
         let is_before = |period: &Period| match until {
             Until::Newest => true,
             Until::Index(index) => period.last_index < index,
-            Until::Date(ms) => period.log_ms.1 < self.log_ms(ms),
+            Until::Date(ms) => period.until_ms < ms,
         };
         let (earlier, later) = self.periods.split_at(self.periods.partition_point(is_before));
         let mut causes = self.defects();
@@ -218,10 +220,24 @@ impl Reader {
             let (date, index) = (date_text(period.from_ms), period.first_index);
             format!("the first moment after it is {date}: --until index:{index}")
         }));
-        hints.extend(hints.is_empty().then(|| {
-            format!("while the cluster runs, {} takes a base", advice!(archive_once, self.url()))
-        }));
+        if hints.is_empty() || self.has_damaged_file() {
+            hints.push(self.repair_hint());
+        }
         failure(message, hints.join("\n"))
+    }
+
+    fn has_damaged_file(&self) -> bool {
+        self.inventory.damaged.keys().any(|object| matches!(object, Object::File { .. }))
+    }
+
+    /// An archiver takes a file of the right length for whole.
+    pub fn repair_hint(&self) -> String {
+        let first =
+            if self.has_damaged_file() { "delete the damaged files, and then " } else { "" };
+        format!(
+            "while the cluster runs, {first}take a new base with {}",
+            advice!(archive_once, self.url())
+        )
     }
 
     /// The objects that are known to be damaged, and the files that bases lack.

@@ -113,6 +113,22 @@ fn describe(
         Command::DeleteChannel { channel } => of_channel("channel rm", channel),
         Command::DeleteAdmin { channel, .. } => of_channel("admin rm", channel),
         Command::DropLetters { channel, .. } => of_channel("dead drop", channel),
+        Command::CancelSubject { channel, .. } | Command::CancelPending { channel, .. } => {
+            of_channel("subjects cancel", channel)
+        }
+        Command::GiveUpLost { channel, .. } => of_channel("events give-up-lost", channel),
+        Command::RemoveSchedule { channel, .. } => of_channel("cron rm", channel),
+        Command::ExpireProxies { proxies } => {
+            proxies.iter().find_map(|id| of_proxy("inactivity_expiry", id))
+        }
+        Command::DeleteBridge { bridge } => {
+            let legs = &machine.bridges().find(|found| found.id() == *bridge)?.spec().legs;
+            Some((
+                "bridge rm",
+                Vec::from_iter(legs.iter().map(|leg| leg.local.as_str())).join(", "),
+                None,
+            ))
+        }
         Command::SetQos { target, .. } | Command::ChangeQos { target, .. } => {
             of_target("qos set", target)
         }

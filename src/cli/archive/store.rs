@@ -10,7 +10,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
-use super::object::{BASES, BaseId, Object, Piece};
+use super::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
 use super::url::Url;
 use super::{failure, s3};
 use crate::server::consensus::offline::{ArchivedBase, ArchivedLog, OfflineError};
@@ -249,6 +249,36 @@ impl Folder {
     fn path(&self, within: &str) -> Path {
         let path = format!("{}/{}/{within}", self.store.prefix, self.cluster);
         Path::parse(&path).unwrap_or_else(|_| path.into())
+    }
+
+    fn directory(&self) -> Option<std::path::PathBuf> {
+        let Url::Directory(path) = &self.store.url else { return None };
+        Some(path.join(self.cluster.to_string()))
+    }
+
+    /// Creates a directory's folder for its owner alone, because it gets all events and secrets.
+    pub fn make_private(&self) -> Result<(), Failure> {
+        let Some(path) = self.directory() else { return Ok(()) };
+        private::create_dir(&path).map_err(|error| {
+            let message = format!("cannot create the directory {}: {error}", path.display());
+            failure(message, "check the owner and the permissions of the directory above it")
+        })
+    }
+
+    /// A crash leaves `NAME#1` in a directory, which no listing shows. One that cannot be deleted does no harm.
+    pub fn delete_partial_objects(&self, older_than: Duration) {
+        let Some(folder) = self.directory() else { return };
+        for kind in [FILES, PLANS, BASES, LOG] {
+            for entry in std::fs::read_dir(folder.join(kind)).into_iter().flatten().flatten() {
+                let path = format!("{kind}/{}", entry.file_name().to_string_lossy());
+                let is_partial =
+                    path.rsplit_once('#').is_some_and(|(name, _)| Object::parse(name).is_some());
+                let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+                if is_partial && age().is_some_and(|age| age > older_than) {
+                    let _ = std::fs::remove_file(entry.path());
+                }
+            }
+        }
     }
 
     /// What messages call an object.

@@ -29,8 +29,21 @@ impl Reader {
     /// that it is there.
     pub async fn verify(&mut self, is_full: bool) -> Result<Verified, Failure> {
         let mut read = BTreeSet::new();
+        loop {
+            let verified = self.verify_listed(is_full, &mut read).await?;
+            if verified.ok || !self.read_again_if_pruned().await? {
+                return Ok(verified);
+            }
+        }
+    }
+
+    async fn verify_listed(
+        &mut self,
+        is_full: bool,
+        read: &mut BTreeSet<Object>,
+    ) -> Result<Verified, Failure> {
         let mut verified =
-            self.despite_damage(async |reader| reader.read_all(is_full, &mut read).await).await?;
+            self.despite_damage(async |reader| reader.read_all(is_full, read).await).await?;
         let newest = self.inventory.newest_index();
         if newest.and_then(|index| self.inventory.route(index)).is_some() {
             verified.problems = self.defects();

@@ -13,7 +13,6 @@ use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;
 use crate::support::output::{self, escape};
-use crate::types::advice;
 
 /// Runs an `archive` command.
 pub async fn run(common: &Common, command: &Archive) -> Result<Exit, Failure> {
@@ -153,11 +152,7 @@ fn removals_text(removals: &[Removal], around: u64) -> String {
 async fn verify(common: &Common, mut reader: Reader, is_full: bool) -> Result<Exit, Failure> {
     let mut verified = reader.verify(is_full).await?;
     if !verified.ok && verified.hint.is_empty() {
-        verified.hint = format!(
-            "the periods above can be restored. Delete any damaged file; {} then sends it again if the cluster \
-             still has it",
-            advice!(archive_once, reader.url())
-        );
+        verified.hint = reader.repair_hint();
     }
     let mut document = document(&reader);
     output::merge(&mut document, &verified);

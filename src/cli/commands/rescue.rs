@@ -83,7 +83,7 @@ pub struct LastValues {
 impl LastValues {
     /// `None` unless these are rescued events that can replace last values.
     pub async fn of(common: &Common, flags: &Publish) -> Result<Option<LastValues>, Failure> {
-        if !flags.rescued || flags.only_proxy.is_some() {
+        if !flags.rescued {
             return Ok(None);
         }
         let admin = connect::admin(common)?;
@@ -96,6 +96,18 @@ impl LastValues {
             }
             Err(error) => return Err(error.into()),
         };
+        if let Some(proxy) = &flags.only_proxy {
+            if [QosKey::KEEP_LAST, QosKey::ON_SAME_SUBJECT]
+                .iter()
+                .any(|key| key.resolve(&[&qos]) != 0)
+            {
+                say(format_args!(
+                    "warning: proxy '{proxy}' gets these events even after newer ones of their subjects, and no \
+                     later event or `subjects cancel` takes them back"
+                ));
+            }
+            return Ok(None);
+        }
         if QosKey::KEEP_LAST.resolve(&[&qos]) == 0 {
             if QosKey::ON_SAME_SUBJECT.resolve(&[&qos]) != 0 {
                 say(format_args!(

@@ -1,11 +1,15 @@
 //! Restores from an archive that has lost objects, or has damaged ones.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::steps::{History, files, new_dir, restore, restored_orders, start_on, url};
+use super::steps::{
+    Archiver, History, Orders, eventually, files, new_dir, restore, restored_orders, start_on,
+    until_archived, url,
+};
 use crate::filters::steps::{fails, run};
 use crate::support::{Cluster, both, cluster};
 
@@ -102,4 +106,26 @@ async fn a_missing_or_damaged_object_is_named_and_a_restore_is_whole_or_absent()
     }
     run(&cluster, &format!("{verify} --full")).await;
     assert_eq!(restored_orders(&restore(&cluster, &url).await), 60);
+}
+
+#[tokio::test]
+async fn a_running_archiver_replaces_a_lost_file_and_a_damaged_one_once_it_is_deleted() {
+    let cluster = cluster(1, &[]).await;
+    let (url, dir) = (url(&cluster), cluster.path("archive"));
+    Orders::create(&cluster).await.publish(&cluster, 10).await;
+    fs::create_dir(&dir).unwrap();
+    let archiver = Archiver::start(&cluster, &url);
+    until_archived(&cluster, &url).await;
+    let segment = files(&dir).into_iter().find(|path| name(path).starts_with("seg-")).unwrap();
+    let folder = segment.ancestors().nth(2).unwrap();
+    assert_eq!(fs::metadata(folder).unwrap().permissions().mode() & 0o077, 0);
+
+    let harm = Harm::flip_a_bit(std::slice::from_ref(&segment));
+    fails(&cluster, &format!("archive verify {url}"), 1, "delete the damaged files").await;
+    std::mem::forget(harm);
+    fs::remove_file(&segment).unwrap();
+    archiver.until_logged("are gone from the store").await;
+    let is_whole = async || cluster.run(&["archive", "verify", &url]).await.status.success();
+    eventually("the archive is whole again", is_whole).await;
+    assert_eq!(restored_orders(&restore(&cluster, &url).await), 10);
 }

@@ -766,7 +766,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// From now on, only this proxy gets the events of a lane.
     #[doc(hidden)]
-    pub fn restrict_lane(&channel: Name, &proxy: Name, lane: crate::types::LaneId) -> () = RestrictLane {
+    pub fn restrict_lane(&channel: Name, &proxy: Name, lane: LaneId) -> () = RestrictLane {
         kind: Idempotent, on: Leader, since: Some((18, "`--only-proxy`")), needs: manage(channel)
     }
 }}}

@@ -9,8 +9,8 @@ use super::server::{AdminStream, RequestHandler};
 use super::*;
 use crate::types::{
     AccessKey, BridgeSpec, BridgeUpdate, ClusterId, Code, Forecast, HostLoad, JobPage, JobQuery,
-    MoveSpec, MoveTask, Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec, Rejection,
-    Rights, Seq, SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
+    LaneId, MoveSpec, MoveTask, Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec,
+    Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
 };
 
 /// Whether the client may send a request again after its answer was lost.

@@ -91,8 +91,12 @@ impl<E: RaftRuntime> Eraser<E> {
 
         // An archiver gets some time, but cannot put off the erasure.
         let deadline = self.replica.env().monotonic() + self.within / 4;
-        let lacks_entries =
-            || self.replica.shared().log_kept_for_archives().is_some_and(|kept| kept < last);
+        let lacks_entries = || {
+            self.replica
+                .shared()
+                .log_kept_for_archives(self.replica.env().wall())
+                .is_some_and(|kept| kept < last)
+        };
         while lacks_entries() && self.replica.env().monotonic() < deadline {
             self.replica.env().sleep(CHECK_EVERY).await;
         }

@@ -97,7 +97,8 @@ impl<E: RaftRuntime> SnapshotScheduler<E> {
 
     async fn purge(&self) -> Result<(), Fatal<E>> {
         let Some(oldest) = oldest_retained(&self.shared.payloads.store) else { return Ok(()) };
-        let kept = [self.shared.log_kept_after(), self.shared.log_kept_for_archives()];
+        let kept =
+            [self.shared.log_kept_after(), self.shared.log_kept_for_archives(self.env.wall())];
         self.raft.trigger().purge_log(kept.into_iter().flatten().fold(oldest, u64::min)).await
     }
 
