@@ -198,6 +198,11 @@ impl Store {
                 format!("the store does not let these keys {action} {url}: {cause}"),
                 "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, their rights on the bucket, and this machine's clock",
             ),
+            // The advice at the end of that error is about a cluster's certificate.
+            Url::Bucket { .. } if has(&["is not issued by a CA"]) => (
+                format!("cannot {action} {url}: {}", cause.split(';').next().unwrap_or(cause)),
+                "set SSL_CERT_FILE to a file with the certificate of the CA that issued it",
+            ),
             Url::Directory(_) if has(&["Permission denied", "Read-only file system"]) => (
                 format!("cannot {action} {url}: {text}"),
                 "check the owner and the permissions of the directory",

@@ -15,7 +15,6 @@ pub enum Archive {
       aqueduct archive run s3://backups/aqueduct --keep 7d")]
     Run(ArchiveRun),
     /// Show the periods that can be restored
-    #[command(alias = "ls")]
     Show {
         #[command(flatten)]
         place: ArchivePlace,

@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use super::steps::{Archiver, Orders, eventually, new_dir, start_on, until_archived};
 use crate::filters::steps::words;
 use crate::real_clients::tools;
-use crate::support::{Cluster, SOON, Slot, both, cluster, json_lines};
+use crate::support::{Cluster, SOON, Slot, both, cluster, json_lines, tls_cluster};
 
 /// Set inside the namespace.
 const INSIDE: &str = "ARCHIVE_TEST_IS_ISOLATED";
@@ -152,4 +152,20 @@ async fn a_bucket_is_kept_through_an_outage_and_refusals_name_their_cause_but_no
     let report = succeeds(&format!("restore {URL} --data-dir {}", dir.display())).await;
     start_on(&mut cluster, &report).await;
     assert_eq!(orders.assert_first_in(&cluster).await, published);
+}
+
+#[tokio::test]
+async fn a_store_with_an_unknown_ca_is_refused_with_the_setting_that_names_one() {
+    if std::env::var_os(INSIDE).is_none() {
+        return run_isolated().await;
+    }
+    // The node serves as the store too, because the handshake fails before any request.
+    let cluster = tls_cluster(1, "").await;
+    let address = cluster.servers().replace("tls://", "");
+    let mut run = cluster.command(&["archive", "run", URL]);
+    run.env("AWS_ENDPOINT_URL", format!("https://{address}")).kill_on_drop(true);
+    let output = tokio::time::timeout(SOON, run.output()).await.unwrap().unwrap();
+    let said = both(&output);
+    assert!(!output.status.success() && said.contains("set SSL_CERT_FILE"), "{said}");
+    assert!(!said.contains("--ca-file"), "{said}");
 }
