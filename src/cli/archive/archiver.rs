@@ -192,7 +192,7 @@ impl<'a> Archiver<'a> {
         // An older base may still lead to the newest moment, but its files are the next to go.
         let base = inventory.bases.last().filter(|base| base.lacks.is_none()).cloned();
         if let Some((file, _)) = inventory.bases.last().and_then(|base| base.lacks.as_ref()) {
-            warn!(target: LOG_TARGET, %file, "the newest base lacks a file; remove any expiry rule from the bucket, and use --keep");
+            warn!(target: LOG_TARGET, %file, "the newest base lacks a file; only --keep may delete there, so remove any expiry rule");
         }
         let mut reached = Reached::default();
         if let Some(base) = &base {
@@ -344,8 +344,8 @@ impl<'a> Archiver<'a> {
             if inventory.route(last.index.max(base.index)).is_none() {
                 warn!(
                     target: LOG_TARGET,
-                    "objects that the newest moment needs are gone from the store, and are sent again; remove any \
-                     expiry rule from the bucket, and use --keep"
+                    "objects that the newest moment needs are gone from the store, and are sent again; only --keep \
+                     may delete there, so remove any expiry rule"
                 );
                 return;
             }

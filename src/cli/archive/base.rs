@@ -91,7 +91,7 @@ async fn warn_of_missing(folder: &Folder, stored: &Inventory, previous: &Base) {
             target: LOG_TARGET,
             missing,
             "files of the previous base are gone, and those that the cluster still has are sent again; \
-             remove any expiry rule from the bucket, and use --keep"
+             only --keep may delete there, so remove any expiry rule"
         );
     }
 }

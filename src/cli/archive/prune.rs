@@ -50,8 +50,10 @@ impl Reader {
             self.periods.last().map_or(0, |period| period.until_ms).min(super::now().0 / 1000);
         let bases =
             self.inventory.whole_bases().map(|base| (base.id.index, self.date_ms(base.taken.time)));
-        let oldest = oldest_kept(&Vec::from_iter(bases), newest_ms.saturating_sub(keep_ms));
-        let first_index = oldest.map_or(0, |(index, _)| index);
+        let from_ms = newest_ms.saturating_sub(keep_ms);
+        let oldest = oldest_kept(&Vec::from_iter(bases), from_ms);
+        // Before a recent base lie recent moments. Their base lacks a file, which somebody may put back.
+        let first_index = oldest.filter(|(_, ms)| *ms <= from_ms).map_or(0, |(index, _)| index);
 
         let is_old = |object: &Object| matches!(object, Object::Base(id) if id.index < first_index);
         let records = self.inventory.records.iter().map(|(object, size)| (object.clone(), *size));

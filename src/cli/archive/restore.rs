@@ -18,7 +18,10 @@ impl Reader {
         let restoring =
             self.despite_damage(async |reader| reader.try_restore(until, dir).await).await?;
         for defect in self.defects() {
-            output::warn(&defect, "this restore did not need it, and is complete");
+            output::warn(
+                &defect,
+                "this restore is complete without it, if need be from an older base",
+            );
         }
         Ok(restoring)
     }

@@ -125,15 +125,17 @@ fn text(report: &RestoreReport) -> String {
     }
     lines.extend(recover::outgoing_lines(&report.outgoing));
     lines.push(format!(
-        "{} is now node {node_id} of the new cluster {cluster_id}.\nStart it, then join new nodes with empty \
-         directories.",
-        data_dir.display(),
+        "{} is now node {node_id} of the new cluster {cluster_id}.",
+        data_dir.display()
     ));
-    lines.push(
-        "Do not restore on the other nodes: each restore makes a separate cluster.\nKeep clients \
-         away until those nodes have joined: this one serves at once, with the only copy of the data."
-            .into(),
-    );
+    let next_steps = if report.outgoing.as_copy {
+        "It is a copy, which can run beside the original cluster."
+    } else {
+        "Start it, then join new nodes with empty directories.\nDo not restore on the other nodes: each \
+         restore makes a separate cluster.\nKeep clients away until those nodes have joined: this one serves at \
+         once, with the only copy of the data."
+    };
+    lines.push(next_steps.into());
     lines.join("\n")
 }
 

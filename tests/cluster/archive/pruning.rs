@@ -54,3 +54,20 @@ async fn pruning_keeps_every_recent_moment_and_deletes_nothing_beside_foreign_fi
     start_on(&mut cluster, &report).await;
     assert_eq!(orders.assert_first_in(&cluster).await, 60);
 }
+
+#[tokio::test]
+async fn recent_moments_are_not_pruned_while_their_files_are_missing() {
+    let cluster = cluster(1, &[]).await;
+    History::write(&cluster).await;
+    let (url, dir) = (url(&cluster), cluster.path("archive"));
+    let (shown, all) = (show(&cluster, &url).await, files(&dir));
+    let kept = dir.join(shown["cluster_id"].as_str().unwrap()).join("files");
+    let away = cluster.path("away");
+    fs::rename(&kept, &away).unwrap();
+    run(&cluster, &format!("archive run {url} --once --keep 7d")).await;
+    for file in fs::read_dir(&away).unwrap().map(Result::unwrap) {
+        fs::rename(file.path(), kept.join(file.file_name())).unwrap();
+    }
+    let now = files(&dir);
+    assert!(all.iter().all(|file| now.contains(file)), "{all:?} {now:?}");
+}
