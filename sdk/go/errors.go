@@ -18,6 +18,8 @@ var (
 	ErrNotAllowed = errors.New("aqueduct: not allowed")
 	// ErrFull means that there was no room until the time was up.
 	ErrFull = errors.New("aqueduct: no room")
+	// ErrVersionConflict means that a key has another version than was expected. [Error.Version] has it.
+	ErrVersionConflict = errors.New("aqueduct: the key has another version")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("aqueduct: the client is closed")
 )
@@ -49,6 +51,8 @@ type Error struct {
 	IDs []string
 	// Batch has an entry for each event of a batch that was taken in part: nil if it was accepted.
 	Batch []error
+	// Version is that of the key, with [ErrVersionConflict].
+	Version uint64
 
 	isFinal   bool // A repeat would be refused as well.
 	isUnknown bool
@@ -85,6 +89,8 @@ func (e *Error) Is(target error) bool {
 		return e.has(401, 403)
 	case ErrFull:
 		return e.has(429)
+	case ErrVersionConflict:
+		return e.Code == "version_conflict"
 	case errors.ErrUnsupported:
 		return e.Code == "version_mismatch" || e.Code == "unsupported"
 	}
@@ -119,6 +125,7 @@ func (e *Error) orNil() error {
 type problem struct {
 	Code, Message, Hint string
 	Retryable           bool
+	Version             uint64
 }
 
 // ofItem returns the error of one event or token of a request.

@@ -16,6 +16,7 @@ mod events;
 mod filter;
 mod hosts;
 mod jobs;
+mod keys;
 mod node;
 mod offline;
 mod publish;
@@ -35,7 +36,8 @@ use serde::Serialize;
 pub use self::compat::Letters;
 pub(crate) use self::{
     agent::*, archive::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*,
-    hosts::*, jobs::*, node::*, quotas::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
+    hosts::*, jobs::*, keys::*, node::*, quotas::*, receive::*, shell::*, subjects::*, users::*,
+    webhook::*,
 };
 // Release 11c9717 exported these.
 pub use self::bench::{
@@ -110,9 +112,12 @@ pub enum Command {
 The cluster polls every poll_interval (a QoS property, 100 ms by default), and again at once after a \
 full batch. With --file and --lane, a later run resumes after the last accepted line.")]
     Serve(Serve),
-    /// List and show a channel's retained events without consuming them
+    /// List and show a channel's retained events without consuming them, or erase some
     #[command(subcommand)]
     Events(Events),
+    /// List the events of one key; needs index_keys
+    #[command(subcommand)]
+    Keys(Keys),
     /// Read, await and list the last events of subjects; cancel a delayed event
     #[command(subcommand)]
     Subjects(Subjects),
@@ -515,7 +520,7 @@ pub struct ChannelCreate {
     /// Age limit of that history, in milliseconds or with a unit (90s, 2h, 7d) [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = history_age)]
     pub history_age: Option<u64>,
-    /// Keep every event for this long (2h, 7d), without the default limits on the events and bytes
+    /// Keep every event for this long (2h, 7d, forever), without the default limits on the events and bytes
     /// of the history. A limit that is set still applies [default: off].
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     pub retention: Option<u64>,

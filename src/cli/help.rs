@@ -13,7 +13,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Publish and receive", &["pub", "sub", "pull", "ack", "nack", "touch", "cron", "serve"]),
     ("Set up channels and consumers", &["channel", "proxy", "filter", "webhook", "qos", "admin"]),
     ("Keep definitions in a file", &["export", "apply"]),
-    ("Inspect events and jobs", &["explain", "jobs", "dead", "events", "subjects", "scheduler"]),
+    (
+        "Inspect events and jobs",
+        &["explain", "jobs", "dead", "events", "keys", "subjects", "scheduler"],
+    ),
     ("Operate a cluster", &["cluster", "config", "health", "audit", "drill", "bench"]),
     ("Control access", &["user", "quota", "cert", "connections"]),
     ("Back up and repair", &["backup", "archive", "restore", "recover", "log", "snapshot"]),

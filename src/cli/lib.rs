@@ -220,6 +220,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Filter(command) => filter::run(common, command).boxed_local(),
         Command::Webhook(command) => webhook::run(common, command).boxed_local(),
         Command::Events(command) => events::run(common, command).boxed_local(),
+        Command::Keys(command) => commands::keys::run(common, command).boxed_local(),
         Command::Subjects(command) => subjects::run(common, command).boxed_local(),
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Jobs(command) => jobs::run(common, command).boxed_local(),

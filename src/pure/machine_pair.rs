@@ -105,7 +105,7 @@ impl StateView for MachinePair<'_> {
         let found = self.channel(channel)?;
         let seq = found.next_retained(from)?;
         let Some(mut slot) = self.slot(channel, seq) else { return Some((seq, None)) };
-        if found.is_cancelled(seq) {
+        if found.is_cancelled(seq) || slot.is_erased() {
             slot.stop = Timestamp(1);
         }
         Some((seq, Some(slot)))

@@ -389,6 +389,17 @@ bugs! {
         "A newer event of a subject makes the older ones needless, whatever its type is.",
         "a proxy skips a job only for a newer one that it selects";
 
+    // Keys.
+    ExpectationTrusted, "expectation-trusted", Simulation,
+        "The leader has compared the key's version, so the machine need not look again.",
+        "of writers that expect one version, one wins";
+    MarkAhead, "mark-ahead", Simulation,
+        "The events up to the index's mark were read, so their entries are as good as there.",
+        "a conflict names the version that the key had";
+    RepeatConflicts, "repeat-conflicts", Simulation,
+        "An expectation that does not hold is a conflict, whoever has changed the key.",
+        "a refused event is never delivered";
+
     // Pages.
     SealedIsGone, "sealed-is-gone", Test("machine::tests::pages::a_new_proxy_gets_the_sealed_history"),
         "An event without a chunk in memory is no longer retained, so a new proxy skips it.",

@@ -69,6 +69,7 @@ pub mod node {
 
 pub mod storage {
     pub use crate::core::storage::events::{EVENTS_DIR, is_snapshot};
+    pub use crate::core::storage::key_index::KEYS_DIR;
     pub use crate::core::storage::{
         BALLAST, Ballast, FileInfo, Identity, LogStore, Opened, Options, Owner, StorageError,
         WriterMode, open_on, peek,

@@ -88,6 +88,15 @@ async fn archive_reports_each_row() {
 }
 
 #[tokio::test]
+async fn keys_reports_each_row() {
+    let report = bench("keys --spawn 1 --rounds 1 --scale 0.001").await.unwrap();
+    let rows = report["rows"].as_array().unwrap();
+    let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    assert_eq!(names.join(" "), "build memory disk list restart erase publish expect");
+    assert!(rows[3..].iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
+}
+
+#[tokio::test]
 async fn a_history_is_replayed_whole_after_a_restart() {
     let figures =
         bench("history --spawn 1 --count 2000 --seconds 0.1 --memory 1GiB").await.unwrap();

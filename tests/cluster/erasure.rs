@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::filters::steps::{fails, publish, run, until};
 use crate::support::{Cluster, secured_cluster};
 
 const SECRET: &str = "private-note";
@@ -80,5 +81,63 @@ async fn removed_events_leave_the_files_of_every_node_of_a_quiet_and_of_a_busy_c
 
     cluster.replace_leader().await;
     assert_eq!(cluster.drain("default", "kept", "2").await.len(), 500);
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_node() {
+    const KEY: &str = "customer-with-a-rare-name";
+    let cluster = secured_cluster(3, "erase_within = \"10s\"\nevent_records_max = 1000\n").await;
+    let root = cluster.path("");
+    run(&cluster, "channel create orders --qos index_keys=true,retention=forever").await;
+    run(&cluster, "channel create invoices --qos keep_last=true").await;
+    run(&cluster, "proxy create orders billing").await;
+    let order = |n: u64| match n % 500 {
+        0 => json!({"partitionkey": KEY, "data": {"note": SECRET}}),
+        _ => json!({"partitionkey": format!("other-{n}"), "data": {"note": "kept"}}),
+    };
+    publish(&cluster, "orders", (0..2600).map(order)).await;
+    publish(
+        &cluster,
+        "invoices",
+        [json!({"customer": KEY, "subject": SECRET}), json!({"subject": "kept"})],
+    )
+    .await;
+    for verdict in ["--give-up", "--reason"] {
+        let pulled =
+            run(&cluster, "pull orders --name billing --batch 500 --ack manual --lease 10m").await;
+        let token = pulled[0]["token"].as_str().unwrap();
+        run(
+            &cluster,
+            &format!(
+                "nack orders billing {token} {verdict} {SECRET}{}",
+                if verdict == "--reason" { " --delay 10m" } else { "" }
+            ),
+        )
+        .await;
+    }
+    until(&cluster, "channel show orders", json!({"records": {"on_disk": 2048}})).await;
+    run(&cluster, "qos set orders loss_protection=true").await;
+    let backup = cluster.path("erasure.backup");
+    let backup_has_person = async || {
+        run(&cluster, &format!("backup {}", backup.display())).await;
+        let found = [KEY, SECRET].map(|text| has(&backup, text));
+        fs::remove_file(&backup).unwrap();
+        found
+    };
+    assert_eq!(backup_has_person().await, [true; 2]);
+    fails(&cluster, &format!("events erase orders --key {KEY}"), 3, "allow_erasure=true").await;
+
+    let page = include_str!("../../docs/operate/erase.md");
+    let mut counts = Vec::new();
+    for line in page.lines().filter_map(|line| line.strip_prefix("   aqueduct ")) {
+        let answer = run(&cluster, &line.replace("c-17", KEY)).await.remove(0);
+        counts.extend(answer["erased"].as_u64().zip(answer["dead_letters"].as_u64()));
+    }
+    assert_eq!(counts, [(6, 1), (6, 1), (1, 0)]);
+    assert_eq!(backup_has_person().await, [false; 2]);
+    cluster.until("the nodes have erased", |_| !has(&root, KEY) && !has(&root, SECRET)).await;
+    assert_eq!(run(&cluster, "keys get orders other-1").await[0]["seq"], 2);
+    assert_eq!(run(&cluster, "subjects ls invoices").await.len(), 1);
     cluster.audit().await;
 }

@@ -56,6 +56,7 @@ mod interrupt;
 mod job_faults;
 mod job_lists;
 mod job_status;
+mod keys;
 mod leases;
 mod losses;
 mod member_clusters;

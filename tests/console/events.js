@@ -166,3 +166,17 @@ browserTest("a search goes on until it is stopped, and a history is entered at a
   await tab.find("link", "Newer").click();
   await until(async () => (await tab.keys("Events"))[0], "61");
 });
+
+browserTest("the events of one key are listed, with its version", async (open) => {
+  const key = `a/b ${MARKUP}`;
+  await api("PUT", "channels/keyed", { qos: { index_keys: true, retention: "1h" } });
+  for (const [n, one] of [key, "other", key, "other"].entries())
+    await api("POST", `channels/keyed/events?key=${encodeURIComponent(one)}`, { n });
+  const tab = await open("channels/keyed/events");
+  await tab.find("textbox", "Key").fill(key);
+  await tab.find("button", "List this key").click();
+  await tab.page.getByText("2 events shown, oldest first. The key has version 3.").waitFor();
+  assert.deepEqual(await tab.find("table", "Events").getByRole("link").allTextContents(), ["1", "3"]);
+  await tab.find("table", "Events").getByRole("link", { name: "3", exact: true }).click();
+  assert.match(await body(tab, "Event 3"), /"n": 2/);
+});

@@ -107,6 +107,9 @@ table! {
     filter_ls "filter ls CHANNEL";
     filter_of_admin "filter set CHANNEL EXPR --admin ADMIN" "drops the pending events that do not pass";
     filter_of_suppliers "filter set CHANNEL EXPR --supplier-admin ADMIN";
+    index_keys "qos set CHANNEL index_keys=true";
+    allow_erasure "qos set CHANNEL allow_erasure=true";
+    keep_forever "qos set CHANNEL retention=forever";
     give_up_lost "events give-up-lost CHANNEL" "records the unreadable events as lost";
     help "help COMMAND";
     hosts_forget "hosts forget HOST";

@@ -156,6 +156,9 @@ pub const EVENT_RECORDS_MAX: u64 = 1_000_000;
 /// The events whose records leave memory and return together, as a page.
 #[doc(hidden)]
 pub const PAGE_EVENTS: u64 = 16_384;
+/// Events of a channel that the leader's index of keys may lack. Beyond it, reading a key and publishing with an
+/// expected version wait for two seconds, and are then refused with `overloaded`.
+pub const UNINDEXED_EVENTS_MAX: u64 = 65_536;
 /// The most pages that are in memory for readers. Beyond it, readers take turns.
 #[doc(hidden)]
 pub const LOADED_PAGES_MAX: usize = 32;

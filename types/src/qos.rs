@@ -9,7 +9,7 @@ mod compat;
 mod encoding;
 mod entry;
 mod error;
-mod key;
+pub(crate) mod key;
 mod property;
 mod table;
 mod values;

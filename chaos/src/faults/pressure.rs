@@ -41,7 +41,7 @@ const LETTER_ONE_IN: usize = 1000;
 pub enum Pressure {
     /// It is purged. The cluster is idle afterwards, while erasure is often due.
     Backlog,
-    /// Its channel is removed. The cluster is idle before that, while it is full.
+    /// It has an index of keys, and its channel is removed. The cluster is idle before that, while it is full.
     History,
     /// They expire.
     Ids,
@@ -61,7 +61,7 @@ impl Pressure {
 
     async fn create(self, testbed: &Testbed, channel: &str) -> Result<()> {
         let qos = match self {
-            Pressure::History => "retention=7d".into(),
+            Pressure::History => "retention=7d,index_keys=true".into(),
             Pressure::Ids => format!(
                 "history_events=0,dedup_ids=1000000,dedup_window={}s",
                 DEDUP_WINDOW.as_secs()
@@ -86,8 +86,11 @@ impl Pressure {
         let mut last = None;
         for _ in 0..count {
             let event = Event::of_body(vec![b'x'; size]);
-            let event =
-                if self == Pressure::Ids { event.with_id(fastrand::u64(..)) } else { event };
+            let event = match self {
+                Pressure::Ids => event.with_id(fastrand::u64(..)),
+                Pressure::History => event.with_key(fastrand::u16(..)),
+                _ => event,
+            };
             last = Some(lane.send(event.encode()?).await?);
         }
         last.context("an empty burst")?.await?;

@@ -1,11 +1,11 @@
-//! Implements `OnceAdmin` and `CancelAdmin` for real nodes, through their admin service.
+//! Implements `OnceAdmin`, `CancelAdmin` and `KeysAdmin` for real nodes, through their admin service.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use aqueduct::types::{EventBytes, Name, Qos, Seq};
-use aqueduct::wire::admin::{CancelledJob, ScheduleSpec};
+use aqueduct::wire::admin::{CancelledJob, Erasure, KeyQuery, ScheduleSpec};
 use tokio::time::timeout;
 
 use super::probe::AdminProbe;
@@ -14,6 +14,7 @@ use crate::testbed::Admin;
 use crate::workloads::Probe;
 use crate::workloads::cancellations::CancelAdmin;
 use crate::workloads::once::{OnceAdmin, unix_seconds};
+use crate::workloads::versions::KeysAdmin;
 
 /// How long a request may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -31,6 +32,24 @@ impl CancelAdmin for AdminProbe {
         let admin = self.next_member()?;
         let answer = timeout(ANSWER_WITHIN, admin.cancel_jobs(name, name, vec![seq])).await??;
         answer.value.jobs.first().copied().context("the answer has no job")
+    }
+}
+
+impl KeysAdmin for AdminProbe {
+    async fn key_events(&self, channel: &Name, key: &str) -> Result<(Seq, Vec<Seq>)> {
+        let admin = self.next_member()?;
+        let answer =
+            timeout(ANSWER_WITHIN, admin.key_events(channel, &KeyQuery::new(key))).await??.value;
+        ensure!(answer.page.next == answer.page.end, "the answer has only some events");
+        Ok((answer.version, answer.page.events.iter().map(|event| event.seq).collect()))
+    }
+
+    async fn erase_key(&self, channel: &Name, key: &str) -> Result<()> {
+        let (admin, erasure) = (self.next_member()?, Erasure::Key(key.into()));
+        Ok(timeout(ANSWER_WITHIN, admin.erase_events(channel, &erasure, false))
+            .await??
+            .value
+            .check()?)
     }
 }
 

@@ -48,6 +48,7 @@ mod site;
 mod stalls;
 mod stream;
 mod unique;
+mod versions;
 
 pub use command::{Failure, SimArgs, Summary, shown, simulate};
 pub use global::{Plan as WorldPlan, draw as draw_world};

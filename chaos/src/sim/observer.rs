@@ -12,7 +12,7 @@ use super::pages::{Unloadable, with_pages_loaded};
 use super::properties::diverted_letters;
 use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
-use crate::workloads::{cancellations, keys, once};
+use crate::workloads::{cancellations, keys, once, versions};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -162,6 +162,7 @@ impl Cluster {
             .flat_map(|channel| {
                 let name = channel.name().to_string();
                 let places = channel.first_retained()..channel.next_seq();
+                let places = places.filter(|seq| channel.has_payload(*seq));
                 places.filter_map(move |seq| Some((name.clone(), seq, channel.slot(seq)?.key())))
             })
             .collect();
@@ -173,6 +174,7 @@ impl Cluster {
                 Ok(_) if channel == cancellations::CHANNEL || unique::has_channel(&channel) => {
                     continue;
                 }
+                Ok(_) if channel == versions::CHANNEL => continue,
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

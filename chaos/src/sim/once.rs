@@ -66,7 +66,7 @@ impl OnceAdmin for Cluster {
     }
 }
 
-fn leader(cluster: &Cluster) -> Result<Replica<SimEnv>> {
+pub(super) fn leader(cluster: &Cluster) -> Result<Replica<SimEnv>> {
     cluster.leader().and_then(|leader| cluster.replica(leader)).context("nobody leads")
 }
 

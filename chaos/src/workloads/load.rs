@@ -33,6 +33,9 @@ pub struct Load {
     /// Whether the workload of [`super::cancellations`] runs too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cancellations: bool,
+    /// Whether the workload of [`super::versions`] runs too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub versions: bool,
     /// Whether a real run has a hung job, a failing job and poison jobs too.
     #[serde(skip)]
     pub bad_jobs: bool,
@@ -61,6 +64,7 @@ impl Default for Load {
             operator: None,
             once: false,
             cancellations: false,
+            versions: false,
             bad_jobs: false,
             replay: false,
             patience: ClientTimeouts::default(),

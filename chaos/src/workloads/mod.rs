@@ -10,6 +10,7 @@
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   cancellations   a supplier and workers that cancel jobs
+//!   versions        writers that race with expected versions, read keys and erase them
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
 //!   replay          a subscriber that reads the whole history again and again
 //!   dead letters    read after everything is settled
@@ -50,6 +51,7 @@ mod running;
 mod supplier;
 #[cfg(test)]
 mod tests;
+pub mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +69,7 @@ pub use observer::{Probe, ask};
 pub use operator::{Control, changes, draw_beginning};
 pub use running::Running;
 
-use crate::history::Recorder;
+use crate::history::{Recorder, What};
 
 /// The network, runtime, servers and recorder that a load uses.
 pub struct World<N, E> {
@@ -113,4 +115,24 @@ impl<N: Net, E: Runtime> World<N, E> {
 pub fn lane_number(lane: LaneId) -> u64 {
     // An entry has at most 4096 commands.
     lane.index << 12 | u64::from(lane.position)
+}
+
+/// Records the coverage that the judge of a workload has returned, or its violation.
+fn record_verdict(
+    invariant: &str,
+    verdict: anyhow::Result<std::collections::BTreeMap<&'static str, u64>>,
+    recorder: &dyn Recorder,
+) {
+    match verdict {
+        Ok(paths) => {
+            for (key, count) in paths {
+                recorder
+                    .record("drain", What::Note { key: key.into(), count, text: String::new() });
+            }
+        }
+        Err(error) => {
+            let detail = format!("{error:#}");
+            recorder.record("drain", What::Violated { invariant: invariant.into(), detail });
+        }
+    }
 }

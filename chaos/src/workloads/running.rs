@@ -24,6 +24,7 @@ use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
+use super::versions::{self, KeysAdmin, Writer};
 use super::{ClientTimeouts, Load, Mode, SupplierSpec, World, bad_jobs, dead_letters, replay};
 use crate::history::{ClusterView, Once, What};
 
@@ -49,6 +50,8 @@ pub struct Running<N, E> {
     asks: Arc<AtomicU64>,
     /// What the actors of [`cancellations`] have done.
     job_calls: Arc<Mutex<Vec<Call>>>,
+    /// What the writers of [`versions`] have done. Each has a reference until its last call is answered.
+    key_calls: Arc<Mutex<Vec<versions::Call>>>,
 }
 
 impl<N, E> Drop for Running<N, E> {
@@ -97,6 +100,7 @@ impl Load {
             others: WaitGroup::new(),
             asks: Arc::default(),
             job_calls: Arc::default(),
+            key_calls: Arc::default(),
         };
         running.prepare().await?;
         running.record_filters();
@@ -320,6 +324,23 @@ impl<N: Net, E: Runtime> Running<N, E> {
         Ok(())
     }
 
+    /// Starts the workload of [`versions`], if the load has it.
+    ///
+    /// # Errors
+    /// Its channel cannot be created.
+    pub async fn begin_versions<A: KeysAdmin>(&self, admin: &Arc<A>) -> anyhow::Result<()> {
+        if !self.load.versions {
+            return Ok(());
+        }
+        admin.create_channel(&Name::new(versions::CHANNEL)?, versions::qos()?).await?;
+        for number in 1..=3 {
+            let actor = self.actor(format!("{}/{number}", versions::CHANNEL));
+            let writer = Writer { actor, admin: admin.clone(), calls: self.key_calls.clone() };
+            self.spawn_in(&self.suppliers, writer.run());
+        }
+        Ok(())
+    }
+
     /// Lets the operator of the load begin, if it has one.
     pub fn operate<H: Control>(&self, control: &Arc<H>) {
         if let Some(spec) = self.load.operator.clone() {
@@ -361,14 +382,18 @@ impl<N: Net, E: Runtime> Running<N, E> {
         for turn in 0.. {
             let nodes = probe.nodes();
             if let Some(&via) = nodes.get(turn % nodes.len().max(1)) {
+                let is_writing = Arc::strong_count(&self.key_calls) > 1;
                 let view = ask(probe, &*recorder, "drain", &self.asks, via).await;
-                if let Some(view) = view.filter(|view| self.is_drained(view)) {
+                if let Some(view) = view.filter(|view| !is_writing && self.is_drained(view)) {
                     self.read_dead_letters(&view).await;
                     if self.load.once {
                         self.read_results(&view).await;
                     }
                     if let Some(ledger) = cancellations::ledger(&view) {
                         cancellations::record_verdict(&self.job_calls.lock(), ledger, &*recorder);
+                    }
+                    if let Some(events) = versions::events(&view) {
+                        versions::record_verdict(&self.key_calls.lock(), events, &*recorder);
                     }
                     if self.load.replay {
                         replay::finish(self.actor("replay".into()), &view).await;

@@ -8,7 +8,7 @@ use aqueduct_chaos::sim::{Simulation, run};
 use aqueduct_chaos::workloads::cancellations::{self, CALL_NOTE, Call, CallKind, judge};
 
 /// The first fitting seed, with a light load and a kill of the leader as its only fault.
-fn plan_with_a_kill(fits: impl Fn(&Plan) -> bool) -> Plan {
+pub fn plan_with_a_kill(fits: impl Fn(&Plan) -> bool) -> Plan {
     let mut plan = (0..10_000).map(plan::draw).find(fits).unwrap();
     for supplier in plan.load.suppliers.iter_mut().filter(|supplier| supplier.events_max == 0) {
         supplier.rate = 5;

@@ -304,7 +304,9 @@ impl FakeSession {
             }
             ClientMessage::SettleReported(of) => self.hear(cluster, of.settle.into(), now),
             ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
-            ClientMessage::Transact(_) | ClientMessage::SettleAndPull(_) => {
+            ClientMessage::Transact(_)
+            | ClientMessage::TransactIf(_)
+            | ClientMessage::SettleAndPull(_) => {
                 unreachable!("transactions and workers are tested on real nodes")
             }
             // No lease outlives a connection here.

@@ -69,6 +69,7 @@ pub(crate) mod greet;
 pub mod handshake;
 mod job;
 mod job_data;
+mod keys;
 pub(crate) mod members;
 mod options;
 mod outcome;

@@ -10,11 +10,13 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::shared::Shared;
 use super::{Client, DeliveryToken};
 use crate::types::{
-    Code, EventBytes, Name, Placement, ProxyId, Rejection, TransactionItem, limits,
+    Code, EventBytes, Name, Placement, ProxyId, Rejection, Seq, TransactionItem, limits,
 };
 use crate::wire::{EventsBlockBuilder, Payload, Transact};
 
 const DEADLINE: Duration = Duration::from_secs(30);
+/// What an expected version can add to a message.
+const VERSION_BYTES_MAX: usize = 16;
 
 /// Deliveries to acknowledge and events to publish, all or none. [`Client::transact`] sends it.
 ///
@@ -26,6 +28,7 @@ pub struct Transaction {
     acks: Vec<DeliveryToken>,
     proxy_names: BTreeSet<(ProxyId, Name, Name)>,
     pub(super) events: Vec<(Name, EventBytes)>,
+    pub(super) versions: Vec<(u32, Seq)>,
     deadline: Option<Duration>,
     pub(super) waits_for_room: bool,
 }
@@ -51,11 +54,13 @@ pub struct TransactionError {
     pub at: Option<TransactionItem>,
     /// Whether the transaction may have taken effect. Otherwise nothing has changed.
     pub is_unknown: bool,
+    /// The version that the key of the event `at` has, if the transaction was refused for expecting another.
+    pub conflict: Option<Seq>,
 }
 
 impl From<Rejection> for TransactionError {
     fn from(rejection: Rejection) -> TransactionError {
-        TransactionError { rejection, at: None, is_unknown: false }
+        TransactionError { rejection, at: None, is_unknown: false, conflict: None }
     }
 }
 
@@ -89,6 +94,18 @@ impl Transaction {
         self
     }
 
+    /// Adds an event to publish if its key has this version before the transaction. A key's version is the
+    /// sequence of its last event, or 0. The channel needs `index_keys=true`.
+    pub fn publish_expecting(
+        &mut self,
+        channel: Name,
+        event: EventBytes,
+        version: Seq,
+    ) -> &mut Transaction {
+        self.versions.push((self.events.len() as u32, version));
+        self.publish(channel, event)
+    }
+
     /// Sets how long [`Client::transact`] tries. Default: 30 s.
     pub fn deadline(&mut self, deadline: Duration) -> &mut Transaction {
         self.deadline = Some(deadline);
@@ -114,6 +131,7 @@ impl Transaction {
             ..Transact::default()
         };
         let head: usize = message.encode_body().iter().map(|part| part.len()).sum();
+        let head = head + VERSION_BYTES_MAX * self.versions.len();
         check_size("names and tokens", head, limits::MESSAGE_HEAD_BYTES_MAX)?;
         let events = self.events.iter().map(|(_, event)| event);
         let tail: usize = events.clone().map(|event| size_of::<u32>() + event.len()).sum();
@@ -141,6 +159,7 @@ impl Client {
     /// # Errors
     /// After a refusal, the deliveries keep their leases.
     /// - `already_settled`, `fenced`, `lease_ended` or `unknown_proxy`: a delivery is no longer the caller's.
+    /// - `out_of_sequence`, with [`TransactionError::conflict`]: a key does not have its expected version.
     /// - What refuses a publish, such as `channel_full`.
     /// - `bad_request` if an event would be left out as the duplicate of another one with other content.
     /// - `not_allowed` for a missing right, and for best-effort channels, dead letters and `@system`.

@@ -8,7 +8,7 @@ use super::codec::{Payload, WireError, messages, put_head, take_head};
 use super::failures::SettleReported;
 use super::leases::{Claim, Hangup, PullLeased, PullNamed, SettleAndPull, TouchDelivery};
 use super::notices::WatchMembers;
-use super::transact::Transact;
+use super::transact::{Transact, TransactIf};
 use crate::types::{
     LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
 };
@@ -38,6 +38,7 @@ messages! {
         0x27 Transact tail,
         0x28 SettleAndPull head,
         0x15 CloseLane head,
+        0x29 TransactIf tail,
     }
 }
 

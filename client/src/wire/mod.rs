@@ -65,6 +65,6 @@ pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
-pub use transact::{Transact, Transacted};
+pub use transact::{Transact, TransactIf, Transacted};
 
 pub use compat::*;

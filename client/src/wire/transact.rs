@@ -56,7 +56,43 @@ impl Payload for Transact {
     }
 }
 
-/// The answer to `Transact`.
+/// A transaction that takes effect only if keys have expected versions. Answered by `Transacted`.
+///
+/// A conflict is the refusal `out_of_sequence`, with the key's version in `expected`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TransactIf {
+    /// The transaction, whose events follow the head.
+    pub transact: Transact,
+    /// The indexes of some of its events, ascending, each with the version that the event's key must have.
+    pub versions: Vec<(u32, Seq)>,
+}
+
+impl TransactIf {
+    /// The first protocol version that has it.
+    pub const SINCE: u16 = 18;
+
+    /// Creates the message.
+    pub fn new(transact: Transact, versions: Vec<(u32, Seq)>) -> TransactIf {
+        TransactIf { transact, versions }
+    }
+}
+
+impl Payload for TransactIf {
+    const KIND: u8 = 0x29;
+
+    fn encode_body(&self) -> Vec<Bytes> {
+        vec![Bytes::from(put_head(Vec::new(), self)), self.transact.events.clone()]
+    }
+
+    fn decode_body(body: Bytes) -> Result<TransactIf, WireError> {
+        let (mut message, used) = take_head::<TransactIf>(Self::KIND, &body)?;
+        message.transact.events = body.slice(used..);
+        Ok(message)
+    }
+}
+
+/// The answer to `Transact` and `TransactIf`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Transacted {

@@ -1,6 +1,6 @@
 // Calls: attempts that are repeated until one succeeds, a node refuses, or the time is up.
 
-import { AqueductError, OutcomeUnknown } from "./errors.js";
+import { AqueductError, OutcomeUnknown, VersionConflict } from "./errors.js";
 import type { Nodes, Request, Send } from "./nodes.js";
 import { isFull, lacksRoom, type Failure, type Outcome } from "./outcomes.js";
 import { repeatsSettlement } from "./rules.js";
@@ -67,6 +67,8 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, patience: Pat
     signal?.throwIfAborted();
     const { status = 0 } = outcome;
     const problem = (outcome.problem === TOO_LATE.problem && nodes.slowLookup()) || outcome.problem;
+    // It is certain: an earlier attempt that had taken effect would have been recognized.
+    if (problem.version !== undefined) throw new VersionConflict(problem, problem.version);
     mayHaveEffect ||= outcome.mayHaveEffect && !isEndless;
     lackedRoom = lacksRoom(outcome);
     const wasFull = isFull(outcome);

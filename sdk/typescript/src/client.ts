@@ -4,9 +4,10 @@ import { addresses, channelPath, proxyPath, schedulePath } from "./addresses.js"
 import { checkType, given } from "./arguments.js";
 import { repeat, TOO_LATE } from "./calls.js";
 import { DEFAULT_TYPE, encode, FIELDS } from "./cloud-events.js";
-import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent } from "./events.js";
+import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent, PublishOptions } from "./events.js";
 import type { Handlers, JobHandler } from "./handlers.js";
 import { acceptedIn, handleOf } from "./handles.js";
+import { keyEvents, keyVersion, type KeyEventsOptions } from "./keys.js";
 import { Log, type JobFields } from "./log.js";
 import { warnOfOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
@@ -163,7 +164,12 @@ export class Client {
    * Resolves when a majority has the event. Throws `AqueductError` if it is refused, and `OutcomeUnknown` when the time is up.
    * Concurrent calls share requests, and each has its own outcome.
    */
-  async publish(channel: string, data: unknown, options: EventOptions = {}): Promise<Accepted> {
+  async publish(channel: string, data: unknown, options: PublishOptions = {}): Promise<Accepted> {
+    if (options && Object.hasOwn(options, "expect")) {
+      const { expect, ...others } = options;
+      if (expect === undefined || expect === null) return await this.#publish(channel, data, others, unguarded);
+      return (await this.transact([{ ...options, channel, data }]))[0];
+    }
     return await this.#publish(channel, data, options, unguarded);
   }
 
@@ -222,6 +228,16 @@ export class Client {
   /** Lists the last event of each subject. One that changes meanwhile comes again. */
   subjects<T = unknown>(channel: string, options: SubjectsOptions = {}): AsyncGenerator<Event<T>> {
     return subjects<T>(this.#nodes, this.#send, channelPath(channel), options);
+  }
+
+  /** The sequence of a key's last event, or 0. The channel needs `index_keys`. */
+  async keyVersion(channel: string, key: string): Promise<number> {
+    return await keyVersion(this.#send, channelPath(channel), key);
+  }
+
+  /** Lists the events of a key, oldest first. The `seq` of the last one is the key's version. */
+  keyEvents<T = unknown>(channel: string, key: string, options: KeyEventsOptions = {}): AsyncGenerator<Event<T>> {
+    return keyEvents<T>(this.#send, channelPath(channel), key, options);
   }
 
   /**

@@ -93,12 +93,17 @@ export function encode(
 }
 
 /** Writes an event with its channel, as a transaction lists it. */
-export function encodeFor({ channel, ...event }: AddressedEvent, toJson?: ToJson): Encoded {
+export function encodeFor({ channel, expect, ...event }: AddressedEvent, toJson?: ToJson): Encoded {
   const { id, json } = encode(event.data, event, toJson);
-  return { id, json: `{"channel":${JSON.stringify(distinctText("the channel's name", channel))},"event":${json}}` };
+  const name = JSON.stringify(distinctText("the channel's name", channel));
+  if (expect === undefined || expect === null) return { id, json: `{"channel":${name},"event":${json}}` };
+  if (!Number.isSafeInteger(expect) || expect < 0)
+    throw new TypeError("expect must be a version, which is 0 or a sequence");
+  return { id, json: `{"channel":${name},"event":${json},"expect":${expect}}` };
 }
 
-function keyText(key: unknown): string {
+/** The text of an ordering key. */
+export function keyText(key: unknown): string {
   return typeof key === "boolean" ? String(key) : distinctText("key", key);
 }
 

@@ -11,6 +11,8 @@ export interface Problem {
   code: string;
   message: string;
   hint: string;
+  /** With `version_conflict`: the version that the key has. */
+  version?: number;
 }
 
 /** A request was refused, or could not be completed. */
@@ -42,6 +44,19 @@ export class OutcomeUnknown extends AqueductError {
 
   constructor({ code, message, hint, status, results }: AqueductError) {
     super({ code, message: `the outcome is unknown: ${message}`, hint }, status, results);
+  }
+}
+
+/** A key has another version than `expect`. Nothing was published. */
+export class VersionConflict extends AqueductError {
+  override name = "VersionConflict";
+
+  constructor(
+    problem: Problem,
+    /** The version that the key has. */
+    readonly version: number,
+  ) {
+    super(problem, 409);
   }
 }
 

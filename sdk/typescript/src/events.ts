@@ -22,13 +22,19 @@ export interface EventOptions {
   attributes?: Record<string, string | number | boolean>;
 }
 
+/** What `publish` takes besides the data. */
+export interface PublishOptions extends EventOptions {
+  /** The version that the event's key must have, or else `VersionConflict` is thrown. The channel needs `index_keys`. */
+  expect?: number;
+}
+
 /** An event to publish. Its `data` goes as it is if it is bytes or text, and else as JSON. */
 export interface NewEvent extends EventOptions {
   data: unknown;
 }
 
 /** An event to publish, with its channel. */
-export interface AddressedEvent extends NewEvent {
+export interface AddressedEvent extends NewEvent, PublishOptions {
   channel: string;
 }
 

@@ -2,7 +2,7 @@
 
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
-export { AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze } from "./errors.js";
+export { AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze, VersionConflict } from "./errors.js";
 export type {
   Accepted,
   AddressedEvent,
@@ -14,10 +14,12 @@ export type {
   Job,
   NewEvent,
   Position,
+  PublishOptions,
   QueueJob,
 } from "./events.js";
 export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
+export type { KeyEventsOptions } from "./keys.js";
 export type { JobFields } from "./log.js";
 export type { JobPhase, JobStatus } from "./queue-jobs.js";
 export type { Queue, QueueHandler, QueueHandlers, QueueOptions, QueueWorkOptions } from "./queue.js";

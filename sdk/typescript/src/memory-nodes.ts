@@ -15,7 +15,7 @@ import type { Cancellation } from "./signals.js";
 import { after, nextTurn, now } from "./timers.js";
 import type { Ack } from "./transactions.js";
 
-type Addressed = { channel: string; event: Sent };
+type Addressed = { channel: string; event: Sent; expect?: number };
 type Settlement = Record<string, string[] | undefined>;
 
 /** A request that waits is answered after this time, and its caller asks again. */
@@ -189,6 +189,7 @@ export class MemoryNodes extends Nodes {
 
   #transact({ ack, publish }: { ack: Ack[]; publish: Addressed[] }): object {
     if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
+    if (publish.some(({ expect }) => expect !== undefined)) lack("`expect`");
     const channels = publish.map(({ channel }) => this.channel(channel));
     publish.forEach(({ event }) => checkEvent(event));
     for (const { channel, proxy, token } of ack) {

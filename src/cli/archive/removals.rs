@@ -117,6 +117,7 @@ fn describe(
             of_channel("subjects cancel", channel)
         }
         Command::GiveUpLost { channel, .. } => of_channel("events give-up-lost", channel),
+        Command::EraseEvents { channel, .. } => of_channel("events erase", channel),
         Command::RemoveSchedule { channel, .. } => of_channel("cron rm", channel),
         Command::ExpireProxies { proxies } => {
             proxies.iter().find_map(|id| of_proxy("inactivity_expiry", id))

@@ -38,6 +38,37 @@ pub enum Bench {
     Workloads(BenchWorkloads),
     /// Measure what a lost site loses with an archive, and what archiving and restoring cost
     Archive(BenchArchive),
+    /// Measure what an index of keys costs, and how quickly it is built, read and used to erase
+    Keys(BenchKeys),
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct BenchKeys {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<KeysRow>,
+    /// How often to measure each side of `publish` and `expect`. The row `history` runs once.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+}
+
+/// A comparison of `bench keys`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum KeysRow {
+    /// Index a history of 5,000,000 events with a tenth as many keys; list keys, restart, and erase a key.
+    History,
+    /// Publish 1,000,000 events with an index, and without.
+    Publish,
+    /// Commit 50,000 transactions from 64 writers with an expected version, and without.
+    Expect,
 }
 
 #[derive(Debug, Args)]

@@ -28,6 +28,35 @@ pub enum Events {
   aqueduct events give-up-lost orders --dry-run
   aqueduct events give-up-lost orders")]
     GiveUpLost(EventsGiveUpLost),
+    /// Erase the events of a key, or those that pass a filter, for good
+    ///
+    /// Their dead letters go too, and proxies count those that are pending as skipped. The bytes leave every
+    /// running node within its erase_within. The result names the places that may still have copies.
+    #[command(after_help = "Examples:
+  aqueduct events erase orders --key customer-17 --dry-run
+  aqueduct events erase orders --filter \"subject = 'invoice-4'\"")]
+    Erase(EventsErase),
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("selection").required(true))]
+#[non_exhaustive]
+pub struct EventsErase {
+    /// Name of the channel.
+    pub channel: Name,
+    /// Erase the events with this key.
+    #[arg(long, group = "selection", allow_negative_numbers = true,
+        value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub key: Option<String>,
+    /// Erase the events that pass this filter. It reads all events of the channel.
+    #[arg(long, group = "selection", value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
+    /// Count the events, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation. Without a terminal, nothing is asked.
+    #[arg(long, short = 'y')]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -20,7 +20,7 @@ use super::history::WEEK_MS;
 use super::meter::Usage;
 use super::pipeline;
 use super::publish::open;
-use super::ratios::{BODY_BYTES, Comparison, Plan, expect, millis};
+use super::ratios::{BODY_BYTES, Comparison, Plan, against_limit, expect, millis};
 use super::steady::SteadyLoad;
 use crate::archive::reader::Reader;
 use crate::archive::url::Url;
@@ -154,15 +154,6 @@ async fn memory(plan: &Plan<'_>, events: u64, size: usize) -> Result<Vec<Compari
     let rows =
         [row("archiver_memory", 150.0, archiver_peak), row("restore_memory", 500.0, restore_peak)];
     Ok(rows.into_iter().flatten().collect())
-}
-
-fn against_limit(
-    (name, unit): (&'static str, &'static str),
-    limit: f64,
-    label: &str,
-    values: Vec<f64>,
-) -> Comparison {
-    Comparison::new((name, unit, "at most 1"), ["limit", label], [vec![limit], values])
 }
 
 /// A new cluster, and the place of its archive.

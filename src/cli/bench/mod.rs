@@ -20,6 +20,7 @@ mod goal;
 mod harness;
 mod history;
 mod http;
+mod keys;
 mod latency;
 mod loops;
 mod meter;
@@ -59,6 +60,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Security(flags) => return security::run(common, flags).boxed_local().await,
         Bench::Adapters(flags) => return adapters::run(common, flags).boxed_local().await,
         Bench::Archive(flags) => return archive::run(common, flags).boxed_local().await,
+        Bench::Keys(flags) => return keys::run(common, flags).boxed_local().await,
         Bench::Workloads(flags) => return workloads::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;

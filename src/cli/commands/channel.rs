@@ -141,6 +141,7 @@ fn history_text(channel: &ChannelReport) -> String {
         (true, true) => format!("{events} events or {bytes}, whichever is less"),
         (true, false) => format!("{events} events"),
         (false, true) => bytes,
+        (false, false) if channel.history_age_ms == 0 => return "every event for ever".into(),
         (false, false) => return format!("every event for {age}"),
     };
     if channel.history_age_ms == 0 { size } else { format!("{size}, and nothing older than {age}") }

@@ -1,5 +1,6 @@
 //! `events`: prints retained events as `sub` does, without consuming them.
 
+mod erase;
 mod lost;
 pub mod pages;
 
@@ -21,6 +22,7 @@ pub async fn run(common: &Common, command: &Events) -> Result<Exit, Failure> {
     match command {
         Events::Ls(flags) => list(common, flags).await?,
         Events::Show(flags) => show(common, flags).await?,
+        Events::Erase(flags) => erase::run(common, flags).await?,
         Events::GiveUpLost(flags) => lost::give_up(common, flags).await?,
     }
     Ok(Exit::Ok)

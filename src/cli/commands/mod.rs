@@ -22,6 +22,7 @@ pub mod filter;
 pub(crate) mod health;
 pub mod hosts;
 pub(crate) mod jobs;
+pub(crate) mod keys;
 mod losses;
 pub mod node;
 pub mod proxies;

@@ -1,5 +1,6 @@
 //! `pub`: publishes events from an argument, a file or stdin, or generates them.
 
+mod expect;
 pub mod form;
 pub mod input;
 pub mod records;
@@ -39,6 +40,9 @@ const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// Runs `pub`: publishes, and prints each event's outcome.
 pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let supply = Supply::of(flags)?;
+    if let Some(version) = flags.expect {
+        return expect::publish(common, flags, supply, version).await;
+    }
     let client = connect::client(common).await?;
     // Events repeated by --count need neither order nor resumption, unless the lane is named.
     let skips_nothing = flags.count.is_none() || flags.lane.is_some();

@@ -15,7 +15,8 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::advice;
 use crate::wire::admin::{
-    Answer, ArchiveReport, Audit, ClusterStatus, StatusReport, StretchedTiming, TroubledProxy,
+    Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, StatusReport, StretchedTiming,
+    TroubledProxy,
 };
 
 /// Refresh interval of `--watch`.
@@ -72,9 +73,10 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let archives = archives(&answer.value.archives);
+    let builds: String = answer.value.key_index_builds.iter().map(key_index_build).collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}{builds}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
 }
 
@@ -97,6 +99,17 @@ fn largest_channel(status: &ClusterStatus) -> Option<String> {
         advice!(limit_history_bytes, name)
     );
     Some(warning(&message, &hint))
+}
+
+fn key_index_build(build: &KeyIndexBuild) -> String {
+    let KeyIndexBuild { node, channel, indexed, events, obstacle, .. } = build;
+    let message = format!(
+        "node {node} is building the index of keys of channel '{channel}', and has {} of {}",
+        output::count(*indexed),
+        output::events(*events)
+    );
+    let effect = "while it leads, it refuses `keys get` and `pub --expect` for that channel";
+    warning(&message, obstacle.as_deref().unwrap_or(effect))
 }
 
 fn archives(archives: &[ArchiveReport]) -> String {

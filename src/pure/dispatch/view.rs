@@ -51,8 +51,8 @@ pub trait StateView {
     /// of a sealed page have none.
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
 
-    /// The first retained event at or after `from`, with its slot if that is in memory. A cancelled one has
-    /// a stop time that is long past.
+    /// The first retained event at or after `from`, with its slot if that is in memory. A cancelled or erased
+    /// one has a stop time that is long past.
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, Option<SlotView>)>;
 
     /// The first sealed page that ends at or after `from`.
@@ -237,6 +237,13 @@ pub struct SlotView {
     pub waiting: u32,
     /// The event is a replayed dead letter, so it may have been delivered before.
     pub again: bool,
+}
+
+impl SlotView {
+    /// Whether the event was erased, and so has no payload.
+    pub(crate) fn is_erased(&self) -> bool {
+        self.size == 0
+    }
 }
 
 /// A sealed page: a range of events whose records are on disk until the leader loads them.

@@ -108,7 +108,7 @@ impl Command {
     /// Whether its effect can depend on [`ProtocolLevel::V16`].
     fn changes_with_version_16(&self) -> bool {
         match self {
-            Command::Transact(_) | Command::FireSchedule(_) => true,
+            Command::Transact(_) | Command::TransactIf(..) | Command::FireSchedule(_) => true,
             // The publishes that follow depend on it, and are too many to ask.
             Command::CreateChannel { qos, .. } => uses_subjects(qos),
             Command::ChangeQos { settings, .. } => {

@@ -106,6 +106,7 @@ pub use cancelled_jobs::CancelledJobs;
 pub use capacity::{is_reserved_for_others, largest_share};
 pub use channel::Channel;
 pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
+pub use channel::keys::KeyedEvents;
 pub use channel::live::LiveRun;
 pub use channel::loss::Loss;
 pub use channel::page::{Page, PageRecords, RecordCopies, page_runs};
@@ -143,7 +144,8 @@ pub use stack_traces::StackTrace;
 pub use state::Machine;
 pub use time::TimeOffset;
 pub use transaction::{
-    Transact, TransactionCommitted, TransactionId, TransactionRefused, TransactionResult,
+    Expectation, Transact, TransactionCommitted, TransactionId, TransactionRefused,
+    TransactionResult,
 };
 pub use transient::SEQUENCE_BLOCK;
 pub use unwanted::Unwanted;

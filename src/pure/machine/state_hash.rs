@@ -79,6 +79,7 @@ pub(super) enum HashKind {
     CancelledJobs = 105,
     Archive = 106,
     RestrictedLane = 107,
+    Erased = 108,
 }
 
 /// The most words in a numeric term.

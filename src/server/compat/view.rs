@@ -119,6 +119,10 @@ impl<T: View> Current for T {
     fn check_append(&self, _: ChannelId, _: bool) -> Result<(), Rejection> {
         Ok(())
     }
+
+    fn indexes_keys(&self, _: ChannelId) -> bool {
+        false
+    }
 }
 
 impl View for Machine {

@@ -103,7 +103,8 @@ pub async fn measure(
             Some(_) if was_short && round > 0 => {}
             Some(threshold) => {
                 let payloads = best_effort.memory_by_channel();
-                let holdings = replica.read(|machine| Holdings::of(machine, payloads));
+                let mut holdings = replica.read(|machine| Holdings::of(machine, payloads));
+                holdings.key_index_bytes = replica.key_index_bytes().1;
                 let why = holdings.refusal(replica.me(), used, threshold);
                 if !was_short {
                     warn!("{}. Publishes are refused, because {why}", holdings.state());
@@ -141,6 +142,7 @@ struct Holdings {
     ids: u64,
     subjects: u64,
     best_effort_bytes: u64,
+    key_index_bytes: u64,
     largest: Option<String>,
 }
 
@@ -172,12 +174,14 @@ impl Holdings {
     /// Any supplier gets this text, so it names no channel.
     fn refusal(&self, node: NodeId, used: u64, threshold: u64) -> String {
         let Holdings { pending, history, ids, subjects, .. } = self;
-        let [used, threshold, best_effort] =
-            [used, threshold, self.best_effort_bytes].map(|bytes| ByteSize(bytes).display().iec());
+        let [used, threshold, best_effort, key_index] =
+            [used, threshold, self.best_effort_bytes, self.key_index_bytes]
+                .map(|bytes| ByteSize(bytes).display().iec());
         format!(
             "node {node} is short of memory: it uses {used}, and publishes stop at {threshold}. \
              It holds {pending} pending events, {history} events as history or last values, \
-             {ids} event ids, {subjects} subjects and {best_effort} of best-effort events"
+             {ids} event ids, {subjects} subjects, {key_index} of the index of keys and \
+             {best_effort} of best-effort events"
         )
     }
 

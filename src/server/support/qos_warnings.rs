@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
+use crate::types::advice;
+use crate::types::unstable::FOREVER;
 use crate::types::{
     EventQos, Level, Name, PropertyValue, Qos, QosKey, QosValues, RedeliveryDelays, parse,
 };
@@ -116,6 +118,25 @@ pub async fn keeps_last(admin: &Admin, channel: &Name) -> bool {
     let target = Target::Channel { channel: channel.clone() };
     let found = tokio::time::timeout(LOOKUP_MAX, admin.qos_values(&target)).await;
     matches!(found, Ok(Ok(answer)) if QosKey::KEEP_LAST.resolve(&[&answer.value.qos]) != 0)
+}
+
+/// The warning about expected versions in a channel whose history ends.
+pub async fn of_versions(admin: &Admin, channel: &Name) -> Warnings {
+    let lookup = async {
+        let qos = admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value.qos;
+        let limits = [QosKey::HISTORY_AGE, QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES];
+        let limit = limits.into_iter().find(|key| qos.value(*key).is_some_and(|value| value > 0));
+        let hint = match limit {
+            Some(limit) => format!("unset {limit}, and set retention=forever"),
+            None if qos.value(QosKey::RETENTION) == Some(FOREVER) => return Ok(Vec::new()),
+            None => format!("to keep them, run {}", advice!(keep_forever, channel)),
+        };
+        let message = format!(
+            "channel '{channel}' does not keep its events for ever, and a key's version falls back when they go"
+        );
+        Ok(vec![(message, hint)])
+    };
+    within_limit(lookup).await
 }
 
 /// Whether [`of_event`] has anything to look up for an event.

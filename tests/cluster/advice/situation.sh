@@ -101,6 +101,7 @@ hosts_forget) host; stop ;;
 hosts_resume) host ;;
 jobs_restart | jobs_retry) take_job; SEQ=1 ;;
 jobs_start) aqueduct pub "$CHANNEL" x --start-time +1h; SEQ=6 ;;
+keep_forever) aqueduct qos set "$CHANNEL" retention=7d ;;
 limit_age) aqueduct qos set "$CHANNEL" retention=3650d; LIMIT=retention=7d ;;
 node_bootstrap) runner=serve extra=$ports ;;
 node_join) own_cluster first; runner=serve extra=$ports ;;

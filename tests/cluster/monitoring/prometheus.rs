@@ -83,6 +83,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         &["channel", "create", "ticks"],
         &["quota", "set", "ticks", "--channels", "ticks", "--max-bytes", "1GiB"],
         &["proxy", "create", "ticks", "idle"],
+        &["qos", "set", "ticks", "index_keys=true"],
         &["cron", "set", "ticks", "tick", "@every 1s", "--no-overlap"],
     ] {
         cluster.lines(command).await;

@@ -8,7 +8,7 @@ use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, CloseLane, Credit, Detach, Hangup, LaneOpened,
     LaneTarget, LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
     ServerMessage as Answer, SettleAndPull, SettleDelivery, SettleReported, Skip, TouchDelivery,
-    Transact, WatchMembers,
+    Transact, TransactIf, WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -126,6 +126,7 @@ pub fn table() -> Vec<Row> {
             |ids| SettleAndPull::new(vec![SettleReported::new(ack(ids.proxy), None)], vec![]), SettleConfirmed, CONSUME;
         "Transact with an event", Nothing, |ids| transact_event(ids), Transacted, PUBLISH_OWN;
         "Transact with an ack", Nothing, |ids| transact_ack(ids), Transacted, CONSUME_OWN;
+        "TransactIf", Nothing, |ids| TransactIf::new(transact_event(ids), vec![]), Transacted, PUBLISH_OWN;
         "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;
         "Hangup", Nothing, |_| Hangup::default(), Pong, ANYBODY;
         "WatchMembers", Nothing, |_| WatchMembers::default(), MemberAddresses, ANYBODY;

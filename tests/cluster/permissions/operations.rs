@@ -107,6 +107,8 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("RetryJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("RetryWaitingJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("StartJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
+        ("KeyEvents", orders(json!({"query": aqueduct::wire::admin::KeyQuery::new("k")})), CONSUME),
+        ("EraseEvents", orders(json!({"erasure": {"key": "k"}, "dry_run": false})), MANAGE),
         ("GiveUpLost", orders(json!({"from": 1, "dry_run": true})), MANAGE),
         (
             "RecordStackTrace",

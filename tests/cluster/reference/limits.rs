@@ -31,6 +31,7 @@ fn the_page_of_limits_is_current() {
             TYPE_NAME_BYTES_MAX,
             TRANSACTION_ITEMS_MAX,
             TRANSACTION_BYTES_MAX,
+            UNINDEXED_EVENTS_MAX,
             LANE_IN_FLIGHT_MAX,
             LANE_IDLE_MS
         ]

@@ -10,6 +10,9 @@ use super::table::{BYTES_MAX, COUNT_MAX};
 use super::{Definition, Level, Qos, QosKey, SettingError};
 use crate::{RedeliveryDelays, parse};
 
+/// The value of `retention=forever`.
+pub const FOREVER: i64 = i64::MAX;
+
 impl QosKey {
     /// All properties, in numeric order.
     pub fn all() -> impl Iterator<Item = QosKey> {
@@ -35,6 +38,9 @@ impl QosKey {
     /// Like [`since`](QosKey::since), for one value, which may be newer than its property.
     #[doc(hidden)]
     pub fn since_with(self, value: Option<i64>) -> u16 {
+        if value.is_some_and(|value| self.is_forever(value)) {
+            return 18;
+        }
         let is_keep_latest = self == QosKey::ON_SAME_SUBJECT && value == Some(3);
         let is_long_delay = self == QosKey::REDELIVERY_DELAY
             && value
@@ -57,6 +63,9 @@ impl QosKey {
         if self == QosKey::RETENTION && parse::spells(text, "off") {
             return Ok(Some(0));
         }
+        if self == QosKey::RETENTION && parse::spells(text, "forever") {
+            return Ok(Some(FOREVER));
+        }
         let bad = || SettingError::BadValue { key: self, value: text.to_string() };
         let domain = self.definition().domain;
         domain.read(text).filter(|value| self.allows(*value)).map(Some).ok_or_else(bad)
@@ -65,20 +74,30 @@ impl QosKey {
     /// A `retention` under a second was meant in another unit, and would delete the whole history.
     fn allows(self, value: i64) -> bool {
         let is_too_short = self == QosKey::RETENTION && (1..1000).contains(&value);
-        self.definition().domain.holds(value) && !is_too_short
+        (self.definition().domain.holds(value) && !is_too_short) || self.is_forever(value)
+    }
+
+    pub(super) fn is_forever(self, value: i64) -> bool {
+        self == QosKey::RETENTION && value == FOREVER
     }
 
     /// Describes the allowed values, for an error.
     pub(super) fn allowed(self) -> String {
         match self {
-            QosKey::RETENTION => "off, or 1s to 3650d; write the unit, as in 12h or 30d".into(),
+            QosKey::RETENTION => {
+                "off, forever, or 1s to 3650d; write the unit, as in 12h or 30d".into()
+            }
             _ => self.definition().domain.to_string(),
         }
     }
 
     /// Formats a value in the syntax that [`QosKey::parse_value`] accepts.
     pub fn show(self, value: Option<i64>) -> String {
-        value.map_or_else(|| "inherit".to_string(), |value| self.definition().domain.show(value))
+        match value {
+            None => "inherit".into(),
+            Some(value) if self.is_forever(value) => "forever".into(),
+            Some(value) => self.definition().domain.show(value),
+        }
     }
 
     /// Checks that the property can be set to `value`, or unset, at `level`.
@@ -99,7 +118,9 @@ impl QosKey {
         let set = levels.iter().find_map(|qos| qos.implied(self));
         let retention = || Some(QosKey::RETENTION.resolve(levels)).filter(|ms| *ms > 0);
         let value = match self {
-            QosKey::HISTORY_AGE => set.filter(|ms| *ms > 0).into_iter().chain(retention()).min(),
+            QosKey::HISTORY_AGE => {
+                set.into_iter().chain(retention()).filter(|ms| (1..FOREVER).contains(ms)).min()
+            }
             QosKey::HISTORY_EVENTS => set.or_else(|| retention().map(|_| COUNT_MAX)),
             QosKey::HISTORY_BYTES => set.or_else(|| retention().map(|_| BYTES_MAX)),
             _ => set,
@@ -190,11 +211,25 @@ mod tests {
         for (text, ms) in [("Off", 0), ("0", 0), ("1000", 1000), ("3650d", 315_360_000_000)] {
             assert_eq!(key.parse_value(text), Ok(Some(ms)), "{text}");
         }
-        for text in ["7", "999ms", "3651d", "forever", "1mo"] {
+        for text in ["7", "999ms", "3651d", "always", "1mo"] {
             let said = key.parse_value(text).unwrap_err().to_string();
             assert!(said.ends_with("write the unit, as in 12h or 30d"), "{said}");
         }
         assert!(key.check(Level::Channel, Some(7)).is_err());
+    }
+
+    #[test]
+    fn a_retention_of_forever_lifts_every_limit_and_is_hidden_from_older_clients() {
+        let key = QosKey::RETENTION;
+        let mut qos = Qos::from_iter([(key, key.parse_value(" Forever").unwrap())]);
+        let limits = [QosKey::HISTORY_AGE, QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES];
+        assert_eq!(limits.map(|limit| limit.resolve(&[&qos])), [0, COUNT_MAX, BYTES_MAX]);
+        let json = serde_json::to_string(&qos).unwrap();
+        assert_eq!(json, r#"{"retention":"forever"}"#);
+        assert_eq!(serde_json::from_str::<Qos>(&json).unwrap(), qos);
+        assert_eq!(qos.since(), 18);
+        qos.retain_known(17);
+        assert_eq!(qos, Qos::default());
     }
 
     #[test]

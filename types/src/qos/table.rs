@@ -201,5 +201,9 @@ table! {
     LOSS_PROTECTION = 53, since 17, "loss_protection" "LossProtection", Domain::Flag, default 0, CHANNEL,
         "whether every change of definitions that would lose the channel's events is refused, and all that deletion_protection refuses";
     RETENTION = 54, since 17, "retention" "Retention", number(0, AGE_MS, "ms"), default 0, CHANNEL,
-        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; at least 1 s; 0: off";
+        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; at least 1 s, or forever; 0: off";
+    INDEX_KEYS = 55, since 18, "index_keys" "IndexKeys", Domain::Flag, default 0, CHANNEL,
+        "whether the nodes keep an index of the events' keys on disk, to list a key's events and to publish with an expected version";
+    ALLOW_ERASURE = 56, since 18, "allow_erasure" "AllowErasure", Domain::Flag, default 0, CHANNEL,
+        "whether a key's events may be erased in spite of deletion_protection and loss_protection";
 }

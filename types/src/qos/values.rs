@@ -22,8 +22,8 @@ impl PropertyValue {
     pub fn of(key: QosKey, value: i64) -> PropertyValue {
         match key.definition().domain {
             Domain::Flag => PropertyValue::Flag(value != 0),
-            Domain::Number { .. } => PropertyValue::Number(value),
-            word => PropertyValue::Word(word.show(value)),
+            Domain::Number { .. } if !key.is_forever(value) => PropertyValue::Number(value),
+            _ => PropertyValue::Word(key.show(Some(value))),
         }
     }
 }

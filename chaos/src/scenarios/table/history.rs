@@ -7,6 +7,8 @@ use crate::faults::Fault;
 use crate::faults::archiver::Archiver;
 use crate::faults::disk_full::DiskFull;
 use crate::faults::membership::{Change, Membership};
+use crate::faults::partition::{Cut, Partition};
+use crate::faults::pause::Pause;
 use crate::faults::power_cut::PowerCut;
 use crate::faults::rot::Rot;
 use crate::faults::site_loss::{DESTROYED, PAGES_RESTORED, SiteLoss};
@@ -15,7 +17,7 @@ use crate::scenarios::pages::PAGES_LOADED;
 use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::testbed::DiskKind;
 use crate::workloads::replay::{REPLAYED_WHOLE, REPLAYS};
-use crate::workloads::{Load, Span};
+use crate::workloads::{Load, Span, SupplierSpec};
 
 /// Pages of 1,024 events, four of which stay loaded; frequent snapshots, which write their files.
 const SMALL_PAGES: &str =
@@ -56,6 +58,35 @@ pub const ALL: &[Scenario] = &[
             Plan::of(Span::ms(6_000, 8_000), faults)
         },
         required: &[(REPLAYS, 2), (REPLAYED_WHOLE, 1), (PAGES_LOADED, 1), ("fault:rot(page)", 1)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "racing-writers",
+        guards: "through kills, hangs and partitions of the leader and power cuts, one of the writers that \
+             expect a version wins, a key's list is whole, and erased events stay away",
+        testbed: TestbedNeeds { disks: DiskKind::Auto, config: SMALL_PAGES, ..PLAIN },
+        load: |_| {
+            let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
+            Load { versions: true, suppliers, ..Load::default() }
+        },
+        plan: |_| {
+            let faults = [
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+                (Fault::Partition(Partition { cut: Cut::IsolateLeader }), Span::ms(2_000, 3_000)),
+                (Fault::PowerCut(PowerCut { whom: Target::All }), Span::ms(0, 1_500)),
+            ];
+            // A leader makes no page in its first 5 s.
+            Plan::of(Span::ms(6_000, 8_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:pause(leader)", 1),
+            ("versions_accepted", 20),
+            ("version_conflicts", 20),
+            ("keys_read", 20),
+            ("keys_erased", 2),
+        ],
         ..DEFAULT
     },
     Scenario {

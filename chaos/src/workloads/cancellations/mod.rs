@@ -15,7 +15,7 @@ pub use judge::{Call, CallKind, judge};
 
 use super::once::OnceAdmin;
 use super::{ConsumerSpec, Mode};
-use crate::history::{ClusterView, ProxyView, Recorder, What};
+use crate::history::{ClusterView, ProxyView, Recorder};
 
 /// The name of the channel and of its proxy.
 pub const CHANNEL: &str = "cancellations";
@@ -50,16 +50,5 @@ pub fn ledger(view: &ClusterView) -> Option<&ProxyView> {
 
 /// Judges a drained run, and records its coverage or its violation.
 pub(super) fn record_verdict(calls: &[Call], ledger: &ProxyView, recorder: &dyn Recorder) {
-    match judge(calls, ledger) {
-        Ok(paths) => {
-            for (key, count) in paths {
-                recorder
-                    .record("drain", What::Note { key: key.into(), count, text: String::new() });
-            }
-        }
-        Err(error) => {
-            let detail = format!("{error:#}");
-            recorder.record("drain", What::Violated { invariant: INVARIANT.into(), detail });
-        }
-    }
+    super::record_verdict(INVARIANT, judge(calls, ledger), recorder);
 }

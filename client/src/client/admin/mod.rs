@@ -33,6 +33,7 @@ mod compat;
 mod converting;
 mod dead_letters;
 pub(crate) mod dial;
+mod erasure;
 mod events;
 mod following;
 mod generated;

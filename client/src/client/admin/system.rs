@@ -69,6 +69,7 @@ impl<N: Net> AdminClient<N> {
             troubled_proxies: overview.troubled_proxies,
             troubled_proxy_count: overview.totals.troubled_proxies,
             archives: overview.archives,
+            key_index_builds: nodes.key_index_builds,
         }))
     }
 

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use super::Conversation;
 use super::messages::too_old;
 use crate::client::{Committed, Transaction, TransactionError};
-use crate::types::{Code, Rejection, SeqRanges};
-use crate::wire::{ClientMessage, Transact, Transacted};
+use crate::types::{Code, Rejection, Seq, SeqRanges};
+use crate::wire::{ClientMessage, Transact, TransactIf, Transacted};
 
 type Caller = oneshot::Sender<Result<Committed, TransactionError>>;
 
@@ -27,6 +27,7 @@ pub(super) struct Transactions {
 #[derive(Debug)]
 struct Open {
     message: Transact,
+    versions: Vec<(u32, Seq)>,
     caller: Caller,
     deadline: Duration,
     waits_for_room: bool,
@@ -102,6 +103,7 @@ impl Conversation {
             transaction.id.unwrap_or((u128::from(self.opener.client) << 64) | u128::from(request));
         let open = Open {
             message: Transact { request, id, ..message },
+            versions: transaction.versions.clone(),
             caller,
             deadline,
             waits_for_room: transaction.waits_for_room,
@@ -125,7 +127,16 @@ impl Conversation {
 
     pub(super) fn next_transaction(&mut self, now: Duration) -> Option<ClientMessage> {
         let all = &mut self.transactions;
-        let &(_, request) = all.unsent.first().filter(|(at, _)| *at <= now)?;
+        let is_too_new =
+            |open: &Open| !open.versions.is_empty() && self.version < TransactIf::SINCE;
+        let request = loop {
+            let &(_, request) = all.unsent.first().filter(|(at, _)| *at <= now)?;
+            if !all.open.get(&request).is_some_and(is_too_new) {
+                break request;
+            }
+            let why = too_old(self.version, "it has expected versions", TransactIf::SINCE);
+            all.fail(request, why.into());
+        };
         if self.version < Transact::SINCE {
             all.fail_all(&too_old(self.version, "it has transactions", Transact::SINCE));
             return None;
@@ -133,16 +144,21 @@ impl Conversation {
         all.unsent.pop_first();
         let open = all.open.get_mut(&request)?;
         open.unanswered += 1;
-        Some(open.message.clone().into())
+        let message = open.message.clone();
+        if open.versions.is_empty() {
+            return Some(message.into());
+        }
+        Some(TransactIf::new(message, open.versions.clone()).into())
     }
 
     pub(super) fn transacted(&mut self, answer: Transacted, now: Duration) {
         let Transacted { request, accepted, repeated, refused, at } = answer;
         if let Some(rejection) = refused {
             self.leave_if_unavailable(Some(rejection.code));
+            let conflict = rejection.expected.filter(|_| rejection.code == Code::OutOfSequence);
             return self.transaction_refused(
                 request,
-                TransactionError { at, ..rejection.into() },
+                TransactionError { at, conflict, ..rejection.into() },
                 now,
             );
         }
@@ -167,6 +183,10 @@ impl Conversation {
             // The id is not known, and an earlier attempt that is still under way will be refused too.
             Code::AlreadySettled | Code::Fenced | Code::LeaseEnded | Code::UnknownProxy => {
                 open.unanswered = 0
+            }
+            Code::OutOfSequence => {
+                open.unanswered = 0;
+                return all.fail(request, error);
             }
             _ => open.unanswered = open.unanswered.saturating_sub(1),
         }

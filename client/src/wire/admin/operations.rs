@@ -769,4 +769,15 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
     pub fn restrict_lane(&channel: Name, &proxy: Name, lane: LaneId) -> () = RestrictLane {
         kind: Idempotent, on: Leader, since: Some((18, "`--only-proxy`")), needs: manage(channel)
     }
+
+    /// Returns one page of a key's events, oldest first, and its version. The channel needs `index_keys=true`.
+    pub fn key_events(&channel: Name, &query: KeyQuery) -> Answer<KeyPage> = KeyEvents {
+        kind: Read, on: Leader, since: Some((18, "the events of a key")), needs: Need::to_read(channel, None)
+    }
+
+    /// Erases some of the selected events, or with `dry_run` counts them. Repeat it while the answer has `next`.
+    priv fn erase_events(channel: Name, erasure: Erasure, dry_run: bool, cursor: Option<ErasureCursor>)
+        -> Answer<Erased> = EraseEvents {
+        kind: Change, on: Leader, since: Some((18, "`events erase`")), needs: manage(channel)
+    }
 }}}

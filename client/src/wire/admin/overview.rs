@@ -105,6 +105,9 @@ pub struct Overview {
     /// Set while the answering node has stretched its timing.
     #[serde(default)]
     pub stretched_timing: Option<StretchedTiming>,
+    /// The indexes of keys that the answering node is building. Empty without the role `monitor`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_index_builds: Vec<super::KeyIndexBuild>,
     /// `None` if a node before release 0.3.0 answers.
     #[serde(default)]
     pub cluster_id: Option<ClusterId>,
@@ -302,6 +305,9 @@ pub struct NodeList {
     /// The states and settings that differ between the nodes that answered.
     #[serde(default)]
     pub differences: Vec<NodeDifference>,
+    /// The indexes of keys that those nodes are building.
+    #[serde(default)]
+    pub key_index_builds: Vec<super::KeyIndexBuild>,
 }
 
 impl NodeList {
@@ -321,6 +327,7 @@ impl NodeList {
             stretched_timing: Vec::new(),
             cluster_name: None,
             differences: Vec::new(),
+            key_index_builds: Vec::new(),
         }
     }
 }

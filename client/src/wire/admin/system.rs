@@ -59,6 +59,9 @@ pub struct StatusReport {
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,
+    /// The indexes of keys that nodes are building.
+    #[serde(default)]
+    pub key_index_builds: Vec<super::KeyIndexBuild>,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.

@@ -143,6 +143,11 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
             }
             .into(),
         ),
+        ("transact if", {
+            let (channels, events) = (vec![name("a"), name("b")], block().into_bytes());
+            let transact = Transact { request: 4, id: 7, channels, events, ..Transact::default() };
+            TransactIf::new(transact, vec![(1, 9)]).into()
+        }),
         ("ping", Ping { nonce: 7 }.into()),
         ("claim", claim.into()),
         ("pull leased", PullLeased::new(pull, terms).into()),

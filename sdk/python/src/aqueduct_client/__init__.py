@@ -3,7 +3,15 @@
 from ._admin import Backlog
 from ._async_client import AsyncClient
 from ._client import Client
-from ._errors import AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze
+from ._errors import (
+    AqueductError,
+    GiveUp,
+    JobFailed,
+    OutcomeUnknown,
+    Retry,
+    Snooze,
+    VersionConflict,
+)
 from ._events import Accepted, Delivery, Event, Gap, NewEvent
 from ._middleware import Middleware
 from ._queue import AsyncQueue, Queue
@@ -32,4 +40,5 @@ __all__ = [
     "Retry",
     "Schedule",
     "Snooze",
+    "VersionConflict",
 ]

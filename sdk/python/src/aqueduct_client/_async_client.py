@@ -9,7 +9,7 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _schedules, _subjects
+from . import _admin, _keys, _schedules, _subjects
 from ._admin import Backlog, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
@@ -26,7 +26,7 @@ from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
 from ._subjects import Cancellation
-from ._transactions import Ack, transact
+from ._transactions import Ack, Addressed, transact
 from ._worker import Worker, WorkOptions
 
 
@@ -119,11 +119,16 @@ class AsyncClient:
         request = _admin.describe(proxy_route(channel, proxy))
         return _admin.read_backlog(await self._session().call(request))
 
-    async def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> Accepted:
+    async def publish(
+        self, channel: str, data: Any, *, expect: int | None = None, **options: Unpack[EventOptions]
+    ) -> Accepted:
         """Returns when a majority has the event. The options are the fields of `NewEvent`.
 
         Raises `AqueductError` if it is refused, and `OutcomeUnknown` when the time is up.
+        With `expect`, it raises `VersionConflict` unless the event's key has that version.
         """
+        if expect is not None:
+            return (await self.transact([(channel, NewEvent(data, **options), expect)]))[0]
         return await self._publisher().publish(channel, NewEvent(data, **options))
 
     async def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
@@ -180,7 +185,7 @@ class AsyncClient:
 
     async def transact(
         self,
-        events: Iterable[tuple[str, NewEvent]],
+        events: Iterable[Addressed],
         *,
         ack: Iterable[Ack] | None = None,
         id: str | None = None,
@@ -192,6 +197,8 @@ class AsyncClient:
         `id` changes nothing, and gets the first call's sequences as duplicates. Events that were
         given no id get one from `id`, their position and the user's name, which takes one more
         request. The same `id` with other data, types, subjects or keys is refused.
+
+        `(channel, event, version)` expects that version of the event's key before the transaction.
         """
         return await transact(self._session(), events, ack, id, self._json_default)
 
@@ -222,6 +229,22 @@ class AsyncClient:
     ) -> AsyncGenerator[Event, None]:
         """Lists the last event of each subject. One that changes meanwhile comes again."""
         pages = _subjects.Pages(channel, types, filter)
+        while pages.has_more:
+            for event in await pages.next(self._session()):
+                yield event
+
+    async def key_version(self, channel: str, key: str) -> int:
+        """The sequence of a key's last event, or 0. The channel needs `index_keys`."""
+        return await _keys.version(self._session(), channel, key)
+
+    async def key_events(
+        self, channel: str, key: str, *, after: int | None = None
+    ) -> AsyncGenerator[Event, None]:
+        """Lists the events of a key, oldest first, or those that follow the version `after`.
+
+        The `seq` of the last one is the key's version. The channel needs `index_keys`.
+        """
+        pages = _keys.Pages(channel, key, after)
         while pages.has_more:
             for event in await pages.next(self._session()):
                 yield event

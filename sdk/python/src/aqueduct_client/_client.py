@@ -9,7 +9,7 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _schedules, _subjects
+from . import _admin, _keys, _schedules, _subjects
 from ._admin import Backlog, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
@@ -27,7 +27,7 @@ from ._signals import on_signal
 from ._stream import Stream
 from ._subjects import Cancellation
 from ._threads import LoopThread
-from ._transactions import Ack, transact
+from ._transactions import Ack, Addressed, transact
 from ._worker import Worker, WorkOptions
 
 
@@ -102,8 +102,12 @@ class Client:
         request = _admin.describe(proxy_route(channel, proxy))
         return _admin.read_backlog(complete(self._session().call(request)))
 
-    def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> Accepted:
+    def publish(
+        self, channel: str, data: Any, *, expect: int | None = None, **options: Unpack[EventOptions]
+    ) -> Accepted:
         """Returns when a majority has the event: see `AsyncClient.publish`."""
+        if expect is not None:
+            return self.transact([(channel, NewEvent(data, **options), expect)])[0]
         return complete(self._process()[0].publish(channel, NewEvent(data, **options)))
 
     def publish_batch(self, channel: str, events: Iterable[NewEvent]) -> list[Accepted]:
@@ -155,7 +159,7 @@ class Client:
 
     def transact(
         self,
-        events: Iterable[tuple[str, NewEvent]],
+        events: Iterable[Addressed],
         *,
         ack: Iterable[Ack] | None = None,
         id: str | None = None,
@@ -186,6 +190,18 @@ class Client:
     ) -> Generator[Event, None, None]:
         """Lists the last event of each subject. One that changes meanwhile comes again."""
         pages = _subjects.Pages(channel, types, filter)
+        while pages.has_more:
+            yield from complete(pages.next(self._session()))
+
+    def key_version(self, channel: str, key: str) -> int:
+        """The sequence of a key's last event, or 0. The channel needs `index_keys`."""
+        return complete(_keys.version(self._session(), channel, key))
+
+    def key_events(
+        self, channel: str, key: str, *, after: int | None = None
+    ) -> Generator[Event, None, None]:
+        """Lists the events of a key, oldest first: see `AsyncClient.key_events`."""
+        pages = _keys.Pages(channel, key, after)
         while pages.has_more:
             yield from complete(pages.next(self._session()))
 

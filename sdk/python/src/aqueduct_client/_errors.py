@@ -43,6 +43,13 @@ class OutcomeUnknown(AqueductError):
         return f"the outcome is unknown: {super().__str__()}"
 
 
+class VersionConflict(AqueductError):
+    """A key has another version than `expect`. Nothing was published."""
+
+    version = 0
+    """The version that the key has."""
+
+
 class Closed(RuntimeError, CancelledError):
     """The client was closed before or during a call."""
 

@@ -424,12 +424,19 @@ def encode(event: NewEvent, json_default: _json.Default | None, *, is_traced: bo
     return _json.dumps(members, json_default).encode()
 
 
-def encode_for(channel: str, event: NewEvent, json_default: _json.Default | None) -> bytes:
-    """The event with its channel, as a transaction lists it."""
+def encode_for(
+    channel: str, event: NewEvent, json_default: _json.Default | None, expect: int | None = None
+) -> bytes:
+    """The event with its channel and its expected version, as a transaction lists it."""
     if not isinstance(channel, str):
         raise TypeError(f"the name of a channel must be text, not {channel!r}")
     name = _json.dumps(channel).encode()
-    return b'{"channel":%s,"event":%s}' % (name, encode(event, json_default))
+    encoded = encode(event, json_default)
+    if expect is None:
+        return b'{"channel":%s,"event":%s}' % (name, encoded)
+    if not isinstance(expect, int) or isinstance(expect, bool) or expect < 0:
+        raise TypeError(f"`expect` must be a version, which is 0 or a sequence, not {expect!r}")
+    return b'{"channel":%s,"event":%s,"expect":%d}' % (name, encoded, expect)
 
 
 def identifier(option: str, value: object) -> str:

@@ -14,7 +14,7 @@ from datetime import timedelta
 from typing import Any
 
 from ._address import Address
-from ._errors import AqueductError, OutcomeUnknown, seconds
+from ._errors import AqueductError, OutcomeUnknown, VersionConflict, seconds
 from ._trust import Trust
 
 log = logging.getLogger("aqueduct_client")
@@ -63,6 +63,9 @@ def failure_of(url: str, status: int, answer: Any) -> Failure:
     if isinstance(error, dict) and {"code", "message", "hint"} <= error.keys() and status >= 400:
         results = answer.get("results", ())
         refusal = AqueductError(error["code"], error["message"], error["hint"], status, results)
+        if "version" in error:
+            refusal = VersionConflict(error["code"], error["message"], error["hint"], status)
+            refusal.version = error["version"]
         if status < 500 and status != 408:
             failure = Failure(Cause.FULL if status == 429 else Cause.REFUSED, refusal)
             if isinstance(item := answer.get("at"), dict):
@@ -164,6 +167,9 @@ class Retries:
         """The time until the next attempt. Raises the call's error if there is none."""
         cause = failure.cause
         error = failure.error
+        # It is certain: an earlier attempt that had taken effect would have been recognized.
+        if isinstance(error, VersionConflict):
+            raise error from None
         count = len(self._nodes.addresses)
         self._attempts += 1
         self._may_have_effect |= failure.may_have_effect

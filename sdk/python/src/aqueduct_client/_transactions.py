@@ -23,6 +23,9 @@ from ._threads import Threads
 Ack = tuple[str, str, str]
 """A channel, a proxy, and the token of a delivery."""
 
+Addressed = tuple[str, NewEvent] | tuple[str, NewEvent, int | None]
+"""A channel, an event, and perhaps the version that the event's key must have."""
+
 # The codes that say that a job is no longer this worker's.
 NOT_OURS = ("already_settled", "fenced", "lease_ended", "unknown_proxy")
 FULL_PAUSE = 0.1
@@ -50,20 +53,24 @@ def _request(id: str, acks: Iterable[Ack], events: Iterable[bytes]) -> Request:
 
 async def transact(
     session: Session,
-    events: Iterable[tuple[str, NewEvent]],
+    addressed: Iterable[Addressed],
     acks: Iterable[Ack] | None,
     id: str | None,
     json_default: _json.Default | None,
 ) -> list[Accepted]:
     """Sends a program's own transaction."""
-    events = list(events)
+    listed = list(addressed)
     acks = list(acks or ())
-    if not all(isinstance(pair, (tuple, list)) and len(pair) == 2 for pair in events):
+    if not all(isinstance(pair, (tuple, list)) and len(pair) in (2, 3) for pair in listed):
         raise TypeError("a transaction has (channel, NewEvent(data, ...)) for each event")
+    events = [(item[0], item[1]) for item in listed]
+    versions = [item[2] if len(item) == 3 else None for item in listed]
     if not events and not acks:
         return []
     if session.nodes.in_memory and (acks or id is not None):
         raise lacking("`id` and `ack` in a transaction")
+    if session.nodes.in_memory and any(version is not None for version in versions):
+        raise lacking("`expect`")
     if id is not None:
         id = identifier("id", id)
         if any(hasattr(event, "_has_random_id") for _, event in events):
@@ -74,7 +81,10 @@ async def transact(
     ids = [event.id for _, event in events]
     try:
         with _telemetry.sending(None, _telemetry.of_batch(len(events))):
-            encoded = [encode_for(channel, event, json_default) for channel, event in events]
+            encoded = [
+                encode_for(channel, event, json_default, version)
+                for (channel, event), version in zip(events, versions, strict=True)
+            ]
             answer = await session.call(_request(_new_id() if id is None else id, acks, encoded))
     except OutcomeUnknown as error:
         error.ids = ids

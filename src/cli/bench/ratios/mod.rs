@@ -126,3 +126,13 @@ pub fn expect(what: &str, events: u64, expected: u64) -> Result<(), Failure> {
 pub fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
+
+/// A figure with an absolute aim, which has that limit as its baseline.
+pub fn against_limit(
+    (name, unit): (&'static str, &'static str),
+    limit: f64,
+    label: &str,
+    values: Vec<f64>,
+) -> Comparison {
+    Comparison::new((name, unit, "at most 1"), ["limit", label], [vec![limit], values])
+}

@@ -81,7 +81,8 @@ pub(super) fn take_events(
     end: Seq,
 ) -> (Vec<(Seq, PayloadKey)>, Seq) {
     let (mut taken, mut bytes) = (Vec::new(), 0);
-    for (seq, key, size) in events {
+    // An erased event has the size 0, and passes no filter.
+    for (seq, key, size) in events.filter(|(_, _, size)| *size > 0) {
         if taken.len() >= limits::FILTER_JOB_EVENTS_MAX || bytes >= limits::FILTER_JOB_BYTES {
             return (taken, seq);
         }

@@ -314,7 +314,8 @@ impl Queue {
             }
             return None;
         }
-        if self.must_skip(view, context.index, seq) {
+        // A seek or a new proxy makes erased events pending again.
+        if slot.is_erased() || self.must_skip(view, context.index, seq) {
             self.end(view, SeqRange::one(seq), Outcome::Skipped);
             return None;
         }

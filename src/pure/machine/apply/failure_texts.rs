@@ -17,7 +17,9 @@ impl Machine {
     ) -> BTreeSet<ProxyId> {
         let mut proxies: BTreeSet<ProxyId> = match command {
             Command::Purge { proxy, .. } => [*proxy].into(),
-            Command::CancelSubject { channel, .. } | Command::CancelPending { channel, .. } => {
+            Command::CancelSubject { channel, .. }
+            | Command::CancelPending { channel, .. }
+            | Command::EraseEvents { channel, .. } => {
                 self.proxies(*channel).map(Proxy::id).collect()
             }
             Command::DropLetters { channel, sequences } => {

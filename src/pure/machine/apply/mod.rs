@@ -9,7 +9,9 @@ mod cron;
 mod dead_letter_channel;
 mod dead_letters;
 mod define;
+mod erase;
 mod exclusive;
+mod expect;
 mod failure_texts;
 mod filter;
 mod hosts;
@@ -166,6 +168,12 @@ impl Machine {
             Command::Announce(publish) => self.announce(place.payload_key(), publish),
             Command::Transact(transact) => {
                 Ok(Reply::Transacted(self.transact(place.payload_key(), transact)))
+            }
+            Command::TransactIf(transact, expectations) => {
+                Ok(Reply::Transacted(self.transact_if(place.payload_key(), transact, expectations)))
+            }
+            Command::EraseEvents { channel, sequences, .. } => {
+                self.erase_events(*channel, sequences)
             }
             Command::SkipSequences { lane, epoch, through } => {
                 self.skip_sequences(*lane, *epoch, *through)

@@ -155,6 +155,9 @@ impl Machine {
     fn append_moved(&mut self, task: &MoveTask, seq: Seq) -> Result<(), MoveState> {
         let source = self.channel(task.channel).ok_or(MoveState::NoQueue)?;
         let slot = source.slot(seq).ok_or(MoveState::NoQueue)?;
+        if slot.is_erased() {
+            return Ok(());
+        }
         let kind = source.type_of(&slot);
         let failed_in = source.provenance(seq).and_then(|past| past.failed_in.as_ref());
         let name = task.spec.destination.as_ref().or(failed_in).ok_or(MoveState::NoProvenance)?;

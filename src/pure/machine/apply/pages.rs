@@ -43,7 +43,10 @@ impl Command {
         self.changes_with_version_15()
             || matches!(
                 self,
-                Command::Redefine(_) | Command::StartEvents { .. } | Command::GiveUpLost { .. }
+                Command::Redefine(_)
+                    | Command::StartEvents { .. }
+                    | Command::GiveUpLost { .. }
+                    | Command::EraseEvents { .. }
             )
     }
 }
@@ -142,6 +145,11 @@ impl Machine {
                     channel.id(),
                     seqs.find(|seq| channel.sealed_at(*seq).is_some() && is_delayed(*seq))?,
                 ))
+            }
+            Command::EraseEvents { channel, sequences, .. } => {
+                let channel = self.channel(*channel)?;
+                let mut seqs = channel.erasable(sequences)?.into_iter();
+                Some((channel.id(), seqs.find(|seq| channel.sealed_at(*seq).is_some())?))
             }
             Command::GiveUpLost { channel, sequences } => {
                 let sequences: SeqRanges = sequences.iter().collect();

@@ -5,7 +5,7 @@
 use crate::machine::{Channel, Command, Machine, Proxy};
 use crate::types::{
     BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
-    advice, limits,
+    advice,
 };
 
 impl Machine {
@@ -18,6 +18,9 @@ impl Machine {
             }
             Command::DropLetters { channel, .. } => {
                 self.check_unprotected(*channel, "its dead letters cannot be dropped")
+            }
+            Command::EraseEvents { channel, is_by_key, .. } => {
+                self.check_erasure(*channel, *is_by_key)
             }
             Command::DeleteProxy { proxy } => self.check_proxy_unprotected(*proxy, "be removed"),
             Command::Purge { proxy, .. } => self.check_proxy_unprotected(*proxy, "be purged"),
@@ -42,10 +45,36 @@ impl Machine {
     /// Refuses the removal of `CHANNEL.dead` while `CHANNEL` is protected. Only the leader checks this,
     /// before it proposes, because replicas of older builds would apply the removal.
     pub fn check_origin_unprotected(&self, name: &Name) -> Result<(), Rejection> {
-        let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
-        let origin = origin.and_then(|origin| self.channel_by_name(&Name::new(origin).ok()?));
-        let Some(origin) = origin else { return Ok(()) };
+        let Some(origin) = self.origin_of_letters(name) else { return Ok(()) };
         self.check_unprotected(origin.id(), &format!("'{name}' cannot be removed"))
+    }
+
+    /// Dead letters have the protection and the `allow_erasure` of the channel that they come from.
+    fn check_erasure(&self, id: ChannelId, is_by_key: bool) -> Result<(), Rejection> {
+        let Some(channel) = self.channel(id) else { return Ok(()) };
+        if channel.is_system() || channel.admission().best_effort {
+            return super::append::check_ordinary(channel);
+        }
+        let origin = self.origin_of_letters(channel.name()).unwrap_or(channel);
+        if is_by_key && QosKey::ALLOW_ERASURE.resolve(&[origin.qos()]) != 0 {
+            return Ok(());
+        }
+        let what = if is_by_key {
+            "its events cannot be erased"
+        } else {
+            "a filter cannot erase its events"
+        };
+        let checked =
+            [origin.id(), id].into_iter().try_for_each(|id| self.check_unprotected(id, what));
+        checked.map_err(|why| {
+            if !is_by_key || !origin.is_ordinary() {
+                return why;
+            }
+            why.hint(format!(
+                "to permit erasures by key, run {}",
+                advice!(allow_erasure, origin.name())
+            ))
+        })
     }
 
     /// Refuses an event of a user with only the right `append`, if the channel's settings let it replace or

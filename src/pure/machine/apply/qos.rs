@@ -13,7 +13,9 @@ use crate::types::{
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
-const OF_SUPPLIERS: [QosKey; 24] = [
+const OF_SUPPLIERS: [QosKey; 26] = [
+    QosKey::INDEX_KEYS,
+    QosKey::ALLOW_ERASURE,
     QosKey::RETENTION,
     QosKey::ON_SAME_SUBJECT,
     QosKey::KEEP_LAST,

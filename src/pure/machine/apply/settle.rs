@@ -300,7 +300,7 @@ fn collect_dead_letters(
 ) {
     let reason = cut(reason, limits::DEAD_LETTER_REASON_BYTES_MAX);
     for seq in range.first..=range.last {
-        let Some(slot) = channel.slot(seq) else { continue };
+        let Some(slot) = channel.slot(seq).filter(|slot| !slot.is_erased()) else { continue };
         let letter = DeadLetter {
             channel: channel.id(),
             proxy: proxy.id(),

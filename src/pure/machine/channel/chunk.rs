@@ -152,13 +152,34 @@ impl Chunk {
         })
     }
 
-    /// The payloads of all slots.
+    /// The payloads of all slots that are not erased.
     pub fn runs(&self) -> impl Iterator<Item = LiveRun> + '_ {
+        let mut erased = Vec::new();
+        self.sizes.find(0..self.rows(), 0, &mut erased);
+        let has_erased = !erased.is_empty();
         let ends = self.runs.iter().skip(1).map(|next| next.first).chain([self.rows]);
-        self.runs.iter().zip(ends).map(|(run, end)| LiveRun {
+        let runs = self.runs.iter().zip(ends).map(|(run, end)| LiveRun {
             first: PayloadKey { index: run.index, position: run.position },
             count: end - run.first,
-        })
+        });
+        let slots = self.iter(if has_erased { 0 } else { self.len() });
+        let singles = slots
+            .filter(|(_, slot)| !slot.is_erased())
+            .map(|(_, slot)| LiveRun { first: slot.key(), count: 1 });
+        runs.take_while(move |_| !has_erased).chain(singles)
+    }
+
+    /// The places whose slots have this key.
+    pub fn places_of(&self, key: OrderKey) -> impl Iterator<Item = usize> + '_ {
+        let mut rows = Vec::new();
+        self.order_keys.find(0..self.rows(), key, &mut rows);
+        rows.into_iter().map(|row| self.place_of(row))
+    }
+
+    /// Sets the size of a slot to 0.
+    pub fn erase(&mut self, place: usize) {
+        let rows = self.rows_of(place..place + 1);
+        self.sizes.change(rows, self.rows(), |_| 0);
     }
 
     /// Appends a slot to a chunk that is not thin.
@@ -381,7 +402,8 @@ mod tests {
             }
             prop_assert!(chunk.is_sound());
             prop_assert_eq!(chunk.len(), model.len());
-            prop_assert!(chunk.runs().flat_map(LiveRun::keys).eq(model.iter().map(Slot::key)));
+            let with_payloads = model.iter().filter(|slot| !slot.is_erased());
+            prop_assert!(chunk.runs().flat_map(LiveRun::keys).eq(with_payloads.map(Slot::key)));
             prop_assert_eq!(chunk.is_awaited(), model.iter().any(|slot| slot.waiting > 0));
             for from in 0..=model.len() {
                 let rest: Vec<Slot> = chunk.iter(from).map(|(_, slot)| slot).collect();

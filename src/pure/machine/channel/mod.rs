@@ -6,6 +6,7 @@ mod column;
 pub mod dead_letters;
 pub mod dedup;
 pub mod extras;
+pub mod keys;
 pub mod live;
 pub mod loss;
 pub mod offered;
@@ -63,6 +64,9 @@ pub struct Channel {
     pub(super) no_interest: u64,
     /// Proxies deleted because nobody consumed from them.
     pub(super) expired_proxies: u64,
+    /// Events that were erased. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub(super) erased: u64,
     /// The sequence that its first event got or gets; 0 stands for 1.
     #[serde(skip)]
     pub(super) origin: Seq,
@@ -105,6 +109,7 @@ impl Channel {
             accepted: 0,
             no_interest: 0,
             expired_proxies: 0,
+            erased: 0,
             origin: 0,
             slots: Slots::new(id),
             letters: DeadLetters::new(id),
@@ -649,7 +654,10 @@ impl Channel {
         let extras = Some(&*self.extras).filter(|extras| !extras.is_empty());
         let extras =
             extras.map(|extras| state_hash::of_value(HashKind::Extras, &(self.id, extras)));
+        let erased = (self.erased > 0)
+            .then(|| state_hash::of_words(HashKind::Erased, [self.id.0, self.erased]));
         state_hash::of_value(HashKind::ChannelDefinition, &definition)
+            .wrapping_add(erased.unwrap_or(0))
             .wrapping_add(extras.unwrap_or(0))
             .wrapping_add(state_hash::of_value(HashKind::ChannelQos, &qos))
             .wrapping_add(admins.fold(0, u64::wrapping_add))

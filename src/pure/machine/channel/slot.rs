@@ -9,7 +9,7 @@ use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, T
 pub struct Slot {
     pub index: u64,
     pub position: u32,
-    /// Size of the event in bytes, header and body.
+    /// Size of the event in bytes, header and body. It is 0 only for an erased event.
     pub size: u32,
     /// When it was accepted.
     pub accepted: Timestamp,
@@ -127,6 +127,11 @@ impl Slot {
     /// Whether it has yet to start, or has only just started. A plain subscriber that resumes is owed it then.
     pub(crate) fn starts_lately(&self, now: Timestamp) -> bool {
         self.is_delayed() && self.mark.start.plus_millis(limits::RESUME_STARTS_MS) > now
+    }
+
+    /// Whether the event was erased. It then has no payload, and every reader passes it.
+    pub fn is_erased(&self) -> bool {
+        self.size == 0
     }
 
     /// Where the event's bytes are found.

@@ -12,6 +12,7 @@
 
 mod history;
 mod holes;
+mod keys;
 mod sealed_pages;
 mod sealing;
 
@@ -265,6 +266,7 @@ impl Slots {
             let slots = chunk.iter(if is_whole { chunk.len() } else { 0 });
             let singles = slots
                 .filter(move |(place, slot)| slot.waiting > 0 || self.stays(first + *place as u64))
+                .filter(|(_, slot)| !slot.is_erased())
                 .map(|(_, slot)| LiveRun { first: slot.key(), count: 1 });
             is_whole.then(|| chunk.runs()).into_iter().flatten().chain(singles)
         })

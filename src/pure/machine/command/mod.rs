@@ -614,6 +614,17 @@ pub enum Command {
         lane: LaneId,
         proxy: ProxyId,
     },
+    /// Like `Transact`, and refused as stale unless all expectations hold or it is a repeat. With no
+    /// expectation, it is taken only as a repeat.
+    TransactIf(Box<Transact>, Vec<super::Expectation>),
+    /// Skips these events for all proxies and takes their payloads away, or drops these dead letters. It also
+    /// deletes the channel's texts of failures. At most [`limits::PAGE_EVENTS`](crate::types::limits::PAGE_EVENTS).
+    EraseEvents {
+        channel: ChannelId,
+        sequences: SeqRanges,
+        /// Whether they were chosen by their key, which `allow_erasure` permits.
+        is_by_key: bool,
+    },
 }
 
 /// A released variant cannot be renamed, so the product knows it by this name.
@@ -623,6 +634,14 @@ impl Command {
     /// Whether it writes the leases of a proxy to the log.
     pub fn records_leases(&self) -> bool {
         matches!(self, Command::RecordLeases { .. } | Command::RecordJobs { .. })
+    }
+
+    /// Its transaction, if it is one.
+    pub fn transaction(&self) -> Option<&Transact> {
+        match self {
+            Command::Transact(transact) | Command::TransactIf(transact, _) => Some(transact),
+            _ => None,
+        }
     }
 
     /// The first block of events that it carries. Only a transaction has several, and the records of a page
@@ -637,7 +656,9 @@ impl Command {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
             Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
             Command::RunSchedule { publish, .. } => slice::from_ref(&**publish),
-            Command::Transact(transact) => transact.publishes.as_slice(),
+            Command::Transact(transact) | Command::TransactIf(transact, _) => {
+                transact.publishes.as_slice()
+            }
             Command::SealPage { records: Some(records), .. } => slice::from_ref(&**records),
             _ => &[],
         }
@@ -650,7 +671,9 @@ impl Command {
             Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
             Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
             Command::RunSchedule { publish, .. } => slice::from_mut(&mut **publish),
-            Command::Transact(transact) => &mut transact.publishes,
+            Command::Transact(transact) | Command::TransactIf(transact, _) => {
+                &mut transact.publishes
+            }
             Command::SealPage { records: Some(records), .. } => slice::from_mut(&mut **records),
             _ => &mut [],
         }

@@ -104,6 +104,8 @@ impl Command {
             | Command::NoteCancelled(_)
             | Command::NoteArchive(_)
             | Command::ForgetArchive { .. }
+            | Command::TransactIf(..)
+            | Command::EraseEvents { .. }
             | Command::RestrictLane { .. } => 18,
             Command::BeginTenure { .. }
             | Command::DeleteChannel { .. }

@@ -16,6 +16,7 @@ use super::sections::{
 use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, rates, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
+use crate::types::ChannelId;
 
 /// The version without any section.
 pub(super) const PLAIN: u8 = 5;
@@ -283,6 +284,23 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &(&machine.archives, &machine.restricted_lanes)),
         read: |machine, rest| {
             (machine.archives, machine.restricted_lanes) = take(rest)?;
+            Ok(())
+        },
+    },
+    // The numbers of erased events. From here on, a record may have the size 0.
+    Section {
+        version: 39,
+        is_needed: |machine| machine.channels().any(|channel| channel.erased() > 0),
+        write: |machine, out| {
+            let counts = machine.channels().map(|channel| (channel.id(), channel.erased()));
+            put(out, &Vec::from_iter(counts.filter(|(_, erased)| *erased > 0)));
+        },
+        read: |machine, rest| {
+            for (id, erased) in take::<Vec<(ChannelId, u64)>>(rest)? {
+                if let Some(channel) = machine.channels.get_mut(&id) {
+                    Arc::make_mut(channel).erased = erased;
+                }
+            }
             Ok(())
         },
     },

@@ -10,6 +10,7 @@ mod cron;
 mod early_start;
 pub mod filters;
 mod hosts;
+mod keys;
 mod labels_and_keys;
 mod lanes;
 mod limits;

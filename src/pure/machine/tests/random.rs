@@ -229,7 +229,7 @@ pub fn released_op() -> impl Strategy<Value = Op> {
         6 => open_lane(),
         1 => Just(Op::ExpireLanes),
         24 => (any::<u8>(), prop_oneof![4 => Just(0i8), 2 => -1i8..8], prop::bool::weighted(0.05),
-               prop::collection::vec(0u32..24, 0..12))
+               prop::collection::vec(1u32..24, 0..12))
             .prop_map(|(pick, behind, stale, sizes)| Op::Publish { pick, behind, stale, sizes }),
         8 => (any::<u8>(), prop_oneof![4 => Just(0i8), 1 => -1i8..4],
               prop::collection::vec(0u8..6, 0..6))

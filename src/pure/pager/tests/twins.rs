@@ -119,7 +119,14 @@ impl Leader {
             }
             Step::Apply(command) => {
                 self.apply(command.clone());
-                if let Command::Purge { proxy, .. } = command {
+                let purged = match command {
+                    Command::Purge { proxy, .. } => vec![proxy],
+                    Command::EraseEvents { .. } => {
+                        self.world.machine.proxies(CHANNEL).map(Proxy::id).collect()
+                    }
+                    _ => Vec::new(),
+                };
+                for proxy in purged {
                     self.dispatcher.purged(&MachinePair::new(&self.world.machine, None), proxy);
                 }
             }
@@ -156,7 +163,7 @@ impl Leader {
         self.finish_work();
     }
 
-    /// Each proxy's outcomes and pending events, the dead letters, and the retained events.
+    /// Each proxy's outcomes and pending events, the dead letters, and the retained and erased events.
     fn outcome(&self) -> impl PartialEq + std::fmt::Debug + use<> {
         let machine = &self.world.machine;
         let found = channel(&self.world);
@@ -172,7 +179,7 @@ impl Leader {
             Vec::from_iter(letters.map(|(_, letter)| (letter.proxy, letter.seq, letter.attempts)));
         letters.sort_by_key(|(proxy, ..)| *proxy);
         let retained: SeqRanges = all().filter(|seq| found.retains(*seq)).collect();
-        (Vec::from_iter(machine.proxies(CHANNEL).map(ledger)), letters, retained)
+        (Vec::from_iter(machine.proxies(CHANNEL).map(ledger)), letters, retained, found.erased())
     }
 
     /// Lets all consumers leave and all events start. Only the two chunks at the ends may then exceed the budget.
@@ -277,7 +284,13 @@ fn compare(seed: u64) -> Result<Costs, String> {
         add_proxy(&mut twin.world, Subscription::default());
     }
     for number in 0..STEPS {
-        let step = draw_step(&mut rng, &twins[1]);
+        let step = if seed % 3 == 2 && number % 8 == 7 {
+            let first = rng.u64(1..=channel(&twins[1].world).next_seq());
+            let sequences = (first..first + 20).filter(|_| rng.bool()).collect();
+            Step::Apply(Command::EraseEvents { channel: CHANNEL, sequences, is_by_key: true })
+        } else {
+            draw_step(&mut rng, &twins[1])
+        };
         let [sealing, plain] = twins.each_mut().map(|twin| {
             twin.take(step.clone());
             (std::mem::take(&mut twin.received), twin.outcome())

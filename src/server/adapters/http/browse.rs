@@ -1,5 +1,6 @@
 //! Reading a channel's retained events without consuming them.
 
+mod keys;
 pub(super) mod selection;
 mod subjects;
 
@@ -26,7 +27,11 @@ use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
-    OpenApiRouter::new().routes(routes!(events)).routes(routes!(event)).merge(subjects::routes())
+    OpenApiRouter::new()
+        .routes(routes!(events))
+        .routes(routes!(event))
+        .merge(subjects::routes())
+        .merge(keys::routes())
 }
 
 /// One page of a channel's events.

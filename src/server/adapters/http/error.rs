@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::AdminError;
+use crate::client::{AdminError, TransactionError};
 use crate::types::{Code, Rejection};
 
 /// Why a request was refused or has failed.
@@ -23,6 +23,10 @@ pub struct ApiError {
     pub hint: String,
     /// Whether the same request may succeed later.
     pub retryable: bool,
+    /// With the code `version_conflict`: the version that the key has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub version: Option<u64>,
 }
 
 /// The body of every answer with an error status.
@@ -34,7 +38,14 @@ pub struct ErrorBody {
 impl ApiError {
     pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> ApiError {
         let retryable = matches!(status.as_u16(), 408 | 429 | 503 | 504);
-        ApiError { status, code, message: message.into(), hint: String::new(), retryable }
+        ApiError {
+            status,
+            code,
+            message: message.into(),
+            hint: String::new(),
+            retryable,
+            version: None,
+        }
     }
 
     /// 400: the request cannot be understood.
@@ -108,8 +119,28 @@ fn status_of(code: Code) -> StatusCode {
 }
 
 impl From<Rejection> for ApiError {
-    fn from(Rejection { code, message, hint, .. }: Rejection) -> ApiError {
-        ApiError::new(status_of(code), code.as_str(), message).hint(hint)
+    fn from(Rejection { code, message, hint, expected }: Rejection) -> ApiError {
+        let is_building_index = code == Code::Overloaded && expected.is_some();
+        let status =
+            if is_building_index { StatusCode::SERVICE_UNAVAILABLE } else { status_of(code) };
+        ApiError::new(status, code.as_str(), message).hint(hint)
+    }
+}
+
+impl From<TransactionError> for ApiError {
+    fn from(
+        TransactionError { rejection, is_unknown, conflict, .. }: TransactionError,
+    ) -> ApiError {
+        if is_unknown {
+            let message =
+                format!("the transaction may or may not have taken effect: {}", rejection.message);
+            return ApiError::unknown(message).hint("send it again with the same id");
+        }
+        if conflict.is_none() {
+            return rejection.into();
+        }
+        let error = ApiError::new(StatusCode::CONFLICT, "version_conflict", rejection.message);
+        ApiError { version: conflict, ..error.hint(rejection.hint) }
     }
 }
 

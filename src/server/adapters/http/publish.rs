@@ -10,12 +10,14 @@
 //! | `event_warnings` | warns of priorities and times that have no effect |
 //! | `answer` | turns the outcome of each event into a status and a body |
 //! | `transactions` | the route that publishes and acknowledges in one step |
+//! | `expect` | publishes an event that expects a version, as a transaction |
 //! | `stored_ids` | finds the ids of a repeated transaction's events |
 
 pub(super) mod answer;
 pub(super) mod dedup_ids;
 mod event_warnings;
 mod events;
+mod expect;
 mod extensions;
 mod mode;
 mod options;
@@ -32,7 +34,7 @@ use utoipa_axum::routes;
 
 use self::answer::{PublishFailed, Published};
 use self::mode::Mode;
-use self::options::Attributes;
+use self::options::{Attributes, Options};
 use super::body::Body;
 use super::event::CloudEvent;
 use super::extract::Path;
@@ -57,8 +59,8 @@ struct AnyBytes(#[expect(dead_code, reason = "only the OpenAPI document has it")
 /// Publish an event
 ///
 /// Takes a CloudEvent in binary mode (`ce-` headers) or structured mode, or a body of any other media
-/// type as one event. Of the parameters, only `keep_headers` and `field.NAME=VALUE` apply to a
-/// CloudEvent; both add attributes. A batch in `application/cloudevents-batch+json` is taken too. The
+/// type as one event. Of the parameters, only `expect`, `keep_headers` and `field.NAME=VALUE` apply to a
+/// CloudEvent; the last two add attributes. A batch in `application/cloudevents-batch+json` is taken too. The
 /// token may also be the parameter `access_token`, or the password of Basic credentials.
 ///
 /// A repeat of a CloudEvent's `source` and `id`, or of an `Idempotency-Key`, within the channel's
@@ -70,6 +72,9 @@ struct AnyBytes(#[expect(dead_code, reason = "only the OpenAPI document has it")
     operation_id = "publish",
     params(
         Attributes,
+        ("expect" = Option<u64>, Query, nullable = false, description =
+            "Publishes only if the event's key has this version, which is 0 for a key without events. The \
+             channel needs `index_keys`. Otherwise the answer is 409 `version_conflict`, with `version`."),
         ("keep_headers" = Option<String>, Query, nullable = false, description =
             "Headers that become attributes, separated by commas. `x-github-event` becomes `xgithubevent`."),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, min_length = 1,
@@ -150,7 +155,13 @@ async fn publish_as(
         }
     })?;
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
-    let events = events::read(mode, (&head, bytes), event_bytes_max, &mut warnings)?;
+    let options = Options::parse(&head, &mut warnings)?;
+    let expect = options.expect;
+    let events = events::read(mode, (&head, options, bytes), event_bytes_max, &mut warnings)?;
+    if let Some(version) = expect {
+        // Boxed, so that it does not add to the size of every request.
+        return Box::pin(expect::publish(&caller, &channel, &events, version, warnings)).await;
+    }
     let mut outcomes = publishers::publish(caller.account(), &channel, &events).await?;
     if outcomes.is_unconsumed {
         // Boxed, so that this rare path does not add to the size of every request.

@@ -216,6 +216,10 @@ fn describe_operation(request: &Request) -> Option<Description<'_>> {
         Request::ForgetArchive { url } => {
             return Some((Other("archive"), "removed", None, url.clone()));
         }
+        // The key or the filter would say whose data it was.
+        Request::EraseEvents { channel, dry_run: false, .. } => {
+            (Other("events"), "erased", Some(channel), channel)
+        }
         Request::GiveUpLost { channel, .. } => {
             (Other("lost_events"), "given_up", Some(channel), channel)
         }

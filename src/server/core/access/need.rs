@@ -81,7 +81,7 @@ impl<'a> Need<'a> {
             ClientMessage::TouchDelivery(touch) => Need::Proxy(touch.delivery.settle.proxy),
             ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
             // The session decides about each of its items.
-            ClientMessage::Transact(_) => Need::AnyUser,
+            ClientMessage::Transact(_) | ClientMessage::TransactIf(_) => Need::AnyUser,
             // Each of its parts is checked as a message of its own.
             ClientMessage::SettleAndPull(_) => Need::Nothing,
             ClientMessage::Publish(_)

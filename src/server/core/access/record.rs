@@ -73,6 +73,9 @@ impl Record {
             Response::Purge(Ok(answer)) => self.set_dropped(answer.value.purged),
             Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
             Response::GiveUpLost(Ok(answer)) => self.set_dropped(answer.value.given_up),
+            Response::EraseEvents(Ok(answer)) => {
+                self.set_dropped(answer.value.erased + answer.value.dead_letters);
+            }
             Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
             Response::CancelJobs(Ok(answer))
             | Response::CancelJob(Ok(answer))

@@ -81,7 +81,7 @@ impl<E: RaftRuntime> Replica<E> {
     /// The refusal of a command with events. A transaction that acknowledges passes, because a job that
     /// publishes its follow-up could otherwise never finish.
     pub(crate) fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {
-        if matches!(command, Command::Transact(transact) if !transact.acks.is_empty()) {
+        if command.transaction().is_some_and(|transact| !transact.acks.is_empty()) {
             return None;
         }
         Some(Rejection::new(Code::StorageFailed, self.lacks_memory()?).hint(

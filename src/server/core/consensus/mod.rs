@@ -38,6 +38,7 @@ mod disk;
 mod divergence;
 mod election;
 mod error;
+mod keys;
 mod member;
 mod memory;
 pub mod offline;

@@ -184,6 +184,15 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.read_page(channel, seq)
     }
 
+    fn key_version<'a>(
+        &'a self,
+        channel: ChannelId,
+        key: &'a str,
+        end: Seq,
+    ) -> BoxFuture<'a, Result<Seq, Rejection>> {
+        self.cluster.key_version(channel, key, end)
+    }
+
     fn are_lost(&self, keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {
         self.cluster.are_lost(keys)
     }

@@ -10,7 +10,9 @@ use super::MachinePair;
 use crate::core::consensus::{Prepare, needs_version};
 use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::core::pager::{Budget, TaskEnd};
-use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp};
+use crate::types::{
+    ChannelId, ClusterId, Code, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp,
+};
 use crate::wire::RECORDED_LEASES_SINCE;
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
@@ -77,6 +79,17 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Reads the records of the page that has this event, if it is sealed.
     fn read_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, TaskEnd> {
         Box::pin(std::future::ready(TaskEnd::Done))
+    }
+
+    /// The sequence of a key's last event before `end` that is retained and not erased, or 0.
+    fn key_version<'a>(
+        &'a self,
+        _channel: ChannelId,
+        _key: &'a str,
+        _end: Seq,
+    ) -> BoxFuture<'a, Result<Seq, Rejection>> {
+        let refusal = Rejection::new(Code::BadRequest, "this cluster has no index of keys");
+        Box::pin(std::future::ready(Err(refusal)))
     }
 
     /// Whether every member lacks these payloads, which could not be read.

@@ -20,7 +20,7 @@ pub(super) async fn run(
     let unreadable = events.get(read.len()).map(|(seq, _)| *seq);
     // An event that was settled and freed meanwhile is no fault.
     let is_retained = |seq: &Seq| {
-        cluster.read(|machine| machine.channel(channel).is_some_and(|c| c.retains(*seq)))
+        cluster.read(|machine| machine.channel(channel).is_some_and(|c| c.has_payload(*seq)))
     };
     if let Some(seq) = unreadable.filter(is_retained) {
         error!(%channel, seq, %error, "a filter waits for a payload that cannot be read");

@@ -15,7 +15,7 @@ use super::outbox::Outbox;
 use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
 use crate::core::dispatch::{Departure, Explanation};
-use crate::core::machine::Transact;
+use crate::core::machine::{Expectation, Transact, TransactionResult};
 use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
 use crate::wire::admin::{LegLedger, ProxyBacklog};
 
@@ -39,14 +39,21 @@ pub(super) struct Shared {
     pub blocked_schedules: Mutex<Arc<BlockedSchedules>>,
 }
 
+/// What a transaction depends on, and who gets its result.
+pub(super) enum TransactionKind {
+    /// The client gets it, under this request id.
+    Plain(u64),
+    /// The caller gets it, and may propose the transaction again.
+    Expecting(Vec<Expectation>, oneshot::Sender<TransactionResult>),
+}
+
 /// An input that is handled in order, through the bounded queue.
 pub(super) enum QueuedInput {
     Request(Request),
     LeaseRequest(SessionId, LeaseRequest),
     /// Settlements and the pulls that follow them, to be handled in one round.
     SettleAndPull(SessionId, Vec<LeaseRequest>),
-    /// A transaction, after its request id.
-    Transact(SessionId, u64, Box<Transact>),
+    Transact(SessionId, Box<Transact>, TransactionKind),
     Leave(SessionId, Departure),
     /// The session is about to leave through no fault of its client.
     AwaitClaims(SessionId),
@@ -138,7 +145,21 @@ impl Handle {
 
     /// Like [`Handle::ask`], for a transaction. Answered by `Transacted`.
     pub(crate) async fn transact(&self, session: SessionId, request: u64, transact: Transact) {
-        self.enqueue(QueuedInput::Transact(session, request, Box::new(transact))).await;
+        let kind = TransactionKind::Plain(request);
+        self.enqueue(QueuedInput::Transact(session, Box::new(transact), kind)).await;
+    }
+
+    /// Proposes a transaction with expectations. `None` if the session or the tenure has ended.
+    pub(crate) async fn transact_if(
+        &self,
+        session: SessionId,
+        transact: Transact,
+        expectations: Vec<Expectation>,
+    ) -> Option<TransactionResult> {
+        let (tell, told) = oneshot::channel();
+        let kind = TransactionKind::Expecting(expectations, tell);
+        self.enqueue(QueuedInput::Transact(session, Box::new(transact), kind)).await;
+        told.await.ok()
     }
 
     /// The step before a planned change of leader. It does not keep the delivery task alive.

@@ -106,7 +106,7 @@ impl Rates {
         }
         let machine = machines.replicated();
         // Its first attempt may have committed since the session looked. A refusal would deny that.
-        if matches!(&*command, Command::Transact(of) if machine.repeat_of(&of.id).is_some()) {
+        if command.transaction().is_some_and(|of| machine.repeat_of(&of.id).is_some()) {
             return Ok(Charge::default());
         }
         let mut events = BTreeMap::<&Name, u64>::new();
@@ -212,7 +212,7 @@ impl Rates {
 /// Whether a command may go one second further than a publish, so that suppliers cannot starve it: a
 /// schedule's event, or a transaction that also acknowledges under the quota.
 fn has_priority(machine: &Machine, command: &Command, quota: &QuotaAccount) -> bool {
-    let Command::Transact(transact) = command else { return true };
+    let Some(transact) = command.transaction() else { return true };
     let is_covered =
         |channel: ChannelId| machine.quotas_of(channel).any(|other| other.name == quota.name);
     transact

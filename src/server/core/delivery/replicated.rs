@@ -68,6 +68,15 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         )
     }
 
+    fn key_version<'a>(
+        &'a self,
+        channel: ChannelId,
+        key: &'a str,
+        end: Seq,
+    ) -> BoxFuture<'a, Result<Seq, Rejection>> {
+        Box::pin(Replica::key_version(self, channel, key, end))
+    }
+
     fn are_lost(&self, keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.lost_payloads(keys.clone())

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::cluster::{Changes, Cluster};
 use super::consumers::PAGE_ITEMS;
 use super::driver::{Driver, Output, SessionUser};
+use super::handle::TransactionKind;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
 use super::request::{LeaseRequest, Request, SessionId, SessionKind};
@@ -16,7 +17,7 @@ use super::sweep::Sweep;
 use super::{cron, filter_job, pages};
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Machine, Reply, Transact};
+use crate::core::machine::{Command, Machine, Reply, Transact, TransactionResult};
 use crate::core::pager::{PagePlace, Pager, TaskEnd};
 use crate::support::env::Runtime;
 use crate::support::log::info;
@@ -77,7 +78,7 @@ enum Completion {
     Page(Tenure, PagePlace, TaskEnd),
     Transaction {
         session: SessionId,
-        request: u64,
+        kind: TransactionKind,
         acks: Vec<(ProxyId, Seq, u64)>,
         /// The channel of each event.
         channels: Vec<ChannelId>,
@@ -301,12 +302,26 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     .read(|machine| self.pager.ended(machine, dispatcher, (place, end), now));
             }
             Completion::FilterJob(..) | Completion::Page(..) => {}
-            Completion::Transaction { session, request, acks, channels, outcome } => {
+            Completion::Transaction { session, kind, acks, channels, outcome } => {
                 let result = driver.end_transaction(&acks, &channels, outcome, now);
+                self.answer_transaction(session, kind, result);
+            }
+        }
+    }
+
+    fn answer_transaction(
+        &self,
+        session: SessionId,
+        kind: TransactionKind,
+        result: TransactionResult,
+    ) {
+        match kind {
+            TransactionKind::Plain(request) => {
                 if let Some(outbox) = self.outboxes.get(&session) {
                     outbox.answer_transaction(request, result);
                 }
             }
+            TransactionKind::Expecting(_, caller) => drop(caller.send(result)),
         }
     }
 
@@ -330,8 +345,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             QueuedInput::SettleAndPull(session, requests) => {
                 self.settle_and_pull(session, requests)
             }
-            QueuedInput::Transact(session, request, transact) => {
-                self.transact(session, request, transact)
+            QueuedInput::Transact(session, transact, kind) => {
+                self.transact(session, transact, kind)
             }
             QueuedInput::Leave(session, departure) => self.leave(session, departure),
             QueuedInput::AwaitClaims(session) => {
@@ -486,32 +501,40 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
-    fn transact(&mut self, session: SessionId, request: u64, mut transact: Box<Transact>) {
+    fn transact(
+        &mut self,
+        session: SessionId,
+        mut transact: Box<Transact>,
+        mut kind: TransactionKind,
+    ) {
         // Without either, the session has ended or is about to.
-        let (Some(driver), Some(outbox)) = (&mut self.driver, self.outboxes.get(&session)) else {
+        let Some(driver) = self.driver.as_mut().filter(|_| self.outboxes.contains_key(&session))
+        else {
             return;
         };
         if let Err(refused) = driver.begin_transaction(session, &mut transact) {
-            return outbox.answer_transaction(request, Err(refused));
+            return self.answer_transaction(session, kind, Err(refused));
         }
         let acks = transact.acks.clone();
         let channels: Vec<_> = transact.publishes.iter().map(|publish| publish.channel).collect();
+        let command = match &mut kind {
+            TransactionKind::Plain(_) => Command::Transact(transact),
+            TransactionKind::Expecting(expectations, _) => {
+                Command::TransactIf(transact, std::mem::take(expectations))
+            }
+        };
         let completions = self.completions_in.clone();
         let done = move |outcome| {
             // The task may have ended meanwhile.
             let _ = completions.send(Completion::Transaction {
                 session,
-                request,
+                kind,
                 acks,
                 channels,
                 outcome,
             });
         };
-        self.cluster.submit(
-            SourceId::Session(session.0).into(),
-            Command::Transact(transact),
-            Box::new(done),
-        );
+        self.cluster.submit(SourceId::Session(session.0).into(), command, Box::new(done));
     }
 
     fn round(&mut self) {

@@ -241,7 +241,7 @@ fn decide(
     let need = Need::of_message(message);
     let proxy = match (need, message) {
         // `transactions::admit` decides, and names the item at fault.
-        (_, ClientMessage::Transact(_)) => return Ok(()),
+        (_, ClientMessage::Transact(_) | ClientMessage::TransactIf(_)) => return Ok(()),
         (Need::Proxy(_), _) if principal.meets(need) => return Ok(()),
         (Need::Proxy(proxy), _) => proxy,
         (_, ClientMessage::Attach(attach)) => {

@@ -72,6 +72,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| machine.check_append(channel, has_subject))
     }
 
+    fn indexes_keys(&self, channel: ChannelId) -> bool {
+        self.cluster.read(|machine| MachineView(machine).indexes_keys(channel))
+    }
+
     fn may_relay(&self, member: &Name) -> bool {
         self.cluster.read(|machine| MachineView(machine).may_relay(member))
     }

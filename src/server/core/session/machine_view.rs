@@ -82,6 +82,10 @@ impl View for MachineView<'_> {
         self.0.check_append(channel, has_subject)
     }
 
+    fn indexes_keys(&self, channel: ChannelId) -> bool {
+        self.0.channel(channel).is_some_and(|channel| channel.indexes_keys())
+    }
+
     fn may_relay(&self, member: &Name) -> bool {
         self.0.member_extras(member).relay
     }

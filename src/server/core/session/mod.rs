@@ -26,6 +26,7 @@
 
 mod authz;
 mod consumers;
+mod expect;
 mod expired;
 mod lane;
 mod lazy_view;

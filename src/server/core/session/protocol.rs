@@ -22,7 +22,7 @@ use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest,
     advice, limits,
 };
-use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, Transact};
+use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, TransactIf};
 
 /// The parameters that the handshake fixes for a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub(super) enum Step {
     /// Pass these to delivery as one input.
     SettleAndPull(Vec<LeaseRequest>),
     /// Check a transaction, and pass it to delivery.
-    Transact(Box<Transact>, Principal),
+    Transact(Box<TransactIf>, Principal),
 }
 
 /// An action for the session's task. Effects must be carried out in order.
@@ -184,6 +184,10 @@ impl Session {
             }
             ClientMessage::Publish(publish) => self.publish(publish, member, view),
             ClientMessage::Transact(transact) => {
+                let transact = TransactIf::new(transact, Vec::new());
+                self.step(Step::Transact(Box::new(transact), principal.clone()))
+            }
+            ClientMessage::TransactIf(transact) => {
                 self.step(Step::Transact(Box::new(transact), principal.clone()))
             }
             ClientMessage::Skip(skip) => self.skip(skip),

@@ -163,6 +163,12 @@ impl Session {
         {
             checked = Err(Fault::Refused(refusal));
         }
+        if let Ok((publish, block)) = &checked
+            && view.indexes_keys(publish.channel)
+            && let Err(refusal) = super::expect::check_hashes(block)
+        {
+            checked = Err(Fault::Refused(refusal));
+        }
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         match checked {
             Ok((publish, block)) => {

@@ -1,14 +1,16 @@
 //! Feeds a [`Session`] with frames and replies, and carries out its effects.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::AsyncRead;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::End;
+use super::expect::{self, Expected};
 use super::lazy_view::LazyView;
 use super::liveness::Liveness;
 use super::protocol::{Effect, Pending, Session, Step};
@@ -21,7 +23,7 @@ use crate::core::machine::Reply;
 use crate::support::env::{Runtime, Watch};
 use crate::transport::{Frame, FrameError, FrameReader};
 use crate::types::{ChannelId, Code, Rejection, Seq, Tenure, limits};
-use crate::wire::{AttachTarget, ClientMessage, Pong, Transact};
+use crate::wire::{AttachTarget, ClientMessage, Pong, TransactIf};
 
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
@@ -40,6 +42,8 @@ pub(super) struct ReadLoop<R, C, E> {
     liveness: Liveness,
     /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
     awaiting_page: Option<(ClientMessage, ChannelId, Seq)>,
+    /// The bytes that further transactions may have while their versions are looked up.
+    expecting_room: Arc<Semaphore>,
 }
 
 type Answer = (Pending, Result<Reply, Rejection>);
@@ -66,6 +70,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             replies,
             liveness,
             awaiting_page: None,
+            expecting_room: Arc::new(Semaphore::new(limits::SESSION_PUBLISH_BYTES_MAX)),
         }
     }
 
@@ -254,14 +259,18 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     }
 
     /// Answers a transaction, or passes it to delivery. The session reads nothing while a supplier filter
-    /// is evaluated for it, which keeps transactions in order.
-    async fn transact(&mut self, message: &Transact, principal: &Principal) {
+    /// is evaluated for it, which keeps transactions in order. Others may overtake one with expected versions.
+    async fn transact(&mut self, whole: &TransactIf, principal: &Principal) {
         self.outbox.expect_confirmation();
+        let message = &whole.transact;
         let params = self.session.params;
-        let admitted = transactions::validate(message, params).and_then(|events| {
-            self.cluster.read(|machine| {
-                transactions::admit(machine, principal, message, events, params.home)
-            })
+        let mut expected = Vec::new();
+        let mut bytes = 0;
+        let admitted = transactions::validate(whole, params).and_then(|events| {
+            expected = Expected::of(&whole.versions, &events)?;
+            bytes = events.iter().map(|event| event.len()).sum();
+            self.cluster
+                .read(|machine| transactions::admit(machine, principal, whole, events, params.home))
         });
         let (transact, filters) = match admitted {
             Ok(Admitted::New(transact, filters)) => (transact, filters),
@@ -279,7 +288,23 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         if !transact.publishes.is_empty() {
             self.session.suppliers.publish();
         }
-        self.delivery.transact(self.session.id(), message.request, transact).await;
+        let (session, request) = (self.session.id(), message.request);
+        if expected.is_empty() {
+            return self.delivery.transact(session, request, transact).await;
+        }
+        let (cluster, delivery, outbox) =
+            (self.cluster.clone(), self.delivery.clone(), self.outbox.clone());
+        // This bounds their bytes. The session also stops reading while it owes too many answers.
+        let bytes = bytes.min(limits::SESSION_PUBLISH_BYTES_MAX) as u32;
+        let room = self.expecting_room.clone().acquire_many_owned(bytes).await;
+        self.env.spawn(async move {
+            let _room = room;
+            if let Some(result) =
+                expect::commit(&cluster, (&delivery, session), transact, &expected).await
+            {
+                outbox.answer_transaction(request, result);
+            }
+        });
     }
 
     async fn carry_out(&mut self) -> Option<End> {

@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::authz::has_subject;
+use super::expect::check_hash;
 use super::protocol::{SessionParams, unknown_channel};
 use super::supplier_filter::check_event;
 use super::view::check_version;
@@ -99,9 +100,12 @@ impl FirstEvents {
 
 /// Checks what needs no state, and returns the events.
 pub(super) fn validate(
-    message: &wire::Transact,
+    wire::TransactIf { transact: message, versions, .. }: &wire::TransactIf,
     params: SessionParams,
 ) -> Result<Vec<EventBytes>, TransactionRefused> {
+    if !versions.is_empty() {
+        check_version(params.version, wire::TransactIf::SINCE, "an expected version")?;
+    }
     check_version(params.version, wire::Transact::SINCE, "a transaction")?;
     wire::Transact::check_counts(
         message.acks.len().max(message.proxy_names.len()),
@@ -132,7 +136,7 @@ pub(super) fn validate(
 pub(super) fn admit(
     machine: &Machine,
     principal: &Principal,
-    message: &wire::Transact,
+    wire::TransactIf { transact: message, versions, .. }: &wire::TransactIf,
     events: Vec<EventBytes>,
     home: ClusterId,
 ) -> Result<Admitted, TransactionRefused> {
@@ -146,7 +150,13 @@ pub(super) fn admit(
     let acked: Vec<_> = message.acks.iter().map(|(proxy, seq, _)| (proxy, seq)).collect();
     let contents: Vec<u64> = events.iter().map(content_digest).collect();
     let items = (acked, &message.channels, &contents);
-    let digest = xxh3_64(&postcard::to_stdvec(&items).unwrap_or_default());
+    // Stored answers have digests without versions.
+    let encoded = if versions.is_empty() {
+        postcard::to_stdvec(&items)
+    } else {
+        postcard::to_stdvec(&(items, versions))
+    };
+    let digest = xxh3_64(&encoded.unwrap_or_default());
     let id = TransactionId { user: principal.name(), number: message.id, digest };
     // First, because a channel, proxy or filter may have changed since the commit.
     if let Some(answer) = machine.repeat_of(&id) {
@@ -169,6 +179,9 @@ pub(super) fn admit(
             machine
                 .check_append(channel.id(), has_subject(&event))
                 .map_err(|why| TransactionRefused::of_event(i, why))?;
+        }
+        if channel.indexes_keys() {
+            check_hash(&event).map_err(|why| TransactionRefused::of_event(i, why))?;
         }
         firsts
             .check(channel, &event, i, &contents)

@@ -52,6 +52,9 @@ pub trait View {
     /// Refuses an event of a user that may only append, if it could replace or discard another one.
     fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection>;
 
+    /// Whether the channel has an index of keys.
+    fn indexes_keys(&self, channel: ChannelId) -> bool;
+
     /// The name of a channel.
     fn channel_name(&self, channel: ChannelId) -> Option<Name>;
 

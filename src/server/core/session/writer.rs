@@ -188,7 +188,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             let damaged: Vec<PayloadKey> = self.cluster.read(|machine| {
                 let channel = machine.channel(heads.channel).filter(|_| run[0].is_err());
                 let retained =
-                    part.iter().filter(|event| channel.is_some_and(|of| of.retains(event.seq)));
+                    part.iter().filter(|event| channel.is_some_and(|of| of.has_payload(event.seq)));
                 retained.map(|event| event.key).collect()
             });
             let cluster = self.cluster.clone();
@@ -296,7 +296,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     ) -> Result<(), End> {
         for (delivery, error) in &missing {
             let retained = |machine: &Machine| {
-                machine.channel(heads.channel).is_some_and(|c| c.retains(delivery.seq))
+                machine.channel(heads.channel).is_some_and(|c| c.has_payload(delivery.seq))
             };
             if !self.cluster.read(retained) {
                 // The event was settled and freed after it was queued, which is no error.

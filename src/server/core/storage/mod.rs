@@ -9,6 +9,7 @@
 //! ballast               reserved space, freed when the disk is full
 //! log/                  the Raft log: sled databases (plain files in a simulation)
 //! events/               event store: segments, snapshots, manifest
+//! keys/                 the index of keys, which is derived from the events
 //! ```
 //!
 //! Invariants
@@ -33,6 +34,7 @@ mod format;
 mod fresh;
 mod identity;
 mod inspect;
+pub(crate) mod key_index;
 mod lock;
 pub mod log;
 mod nested_staging;

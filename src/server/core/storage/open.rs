@@ -8,6 +8,7 @@ use super::diverged;
 use super::error::StorageError;
 use super::events::EventStore;
 use super::identity::{Identity, IdentityRegister, Owner};
+use super::key_index::{KEYS_DIR, KeyIndex, LsmIndex, MemoryIndex};
 use super::lock::{DirLock, LOCK, Released, lock_dir};
 use super::log::{
     Backend, FileBackend, LogStore, Recovered, Registers, SledBackend, SledOptions, WriterMode,
@@ -65,6 +66,14 @@ impl Storage {
     /// Returns a read-only checker for the registers.
     pub fn registers(&self) -> NodeRegisters {
         NodeRegisters::new(self.disk.clone())
+    }
+
+    /// The store of the index of keys, which is not open yet. It keeps the directory locked.
+    pub(crate) fn key_index(&self) -> Arc<dyn KeyIndex> {
+        match self.disk.location() {
+            Some(dir) => Arc::new(LsmIndex::new(dir.join(KEYS_DIR), Box::new(self.events.clone()))),
+            None => Arc::new(MemoryIndex::default()),
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use crate::node::router::Services;
 use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
 use crate::transport::Net;
+use crate::types::Name;
 use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId, Timestamp};
 use crate::wire::admin::{
     ArchiveReport, BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
@@ -38,6 +39,9 @@ pub(super) struct State {
     activities: BTreeMap<ProxyId, ProxyActivity>,
     clients: Clients,
     pages: PageCounts,
+    /// The events that each index of keys lacks, and the bytes of all on disk and in memory.
+    unindexed: Vec<(Name, u64)>,
+    key_index_bytes: (u64, u64),
     now: Timestamp,
 }
 
@@ -58,6 +62,14 @@ impl State {
         State {
             activities,
             pages: admin.replica().page_counts(),
+            unindexed: Vec::from_iter(
+                admin
+                    .replica()
+                    .key_indexes()
+                    .into_iter()
+                    .map(|index| (index.channel, index.behind)),
+            ),
+            key_index_bytes: admin.replica().key_index_bytes(),
             now: admin.replica().now(),
             clients: Clients {
                 subscribers,
@@ -90,6 +102,7 @@ impl State {
         proxies.webhook_metrics(&self.webhooks, sample);
         channel_metrics(&machines, &proxies, self.now, sample);
         page_metrics(&self.pages, sample);
+        key_index_metrics(&self.unindexed, self.key_index_bytes, sample);
         proxies.activity_metrics(&self.activities, sample);
         for channel in machines
             .all_channels()
@@ -131,6 +144,24 @@ fn archive_metrics(archives: &[ArchiveReport], sample: &mut Sample) {
         let help = "Age of the newest moment that can be restored from an archive. Only the leader reports it.";
         let labels = [("archive", archive.url.as_str())];
         sample.gauge_of("archive_lag_seconds", help, &labels, archive.lag_ms as f64 / 1000.0);
+    }
+}
+
+fn key_index_metrics(unindexed: &[(Name, u64)], (disk, memory): (u64, u64), sample: &mut Sample) {
+    sample.gauge("key_index_disk_bytes", "Size of this node's index of keys on disk.", disk as f64);
+    sample.gauge(
+        "key_index_memory_bytes",
+        "Memory that this node's index of keys holds.",
+        memory as f64,
+    );
+    for (channel, events) in unindexed {
+        let help = "Events of a channel with `index_keys` that this node has yet to index.";
+        sample.gauge_of(
+            "key_index_lag_events",
+            help,
+            &[("channel", channel.as_str())],
+            *events as f64,
+        );
     }
 }
 

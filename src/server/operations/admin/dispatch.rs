@@ -96,6 +96,9 @@ impl<N: Net> Call<'_, N> {
                 call.read(admin.explain(call.principal, &channel, seq, proxy.as_ref())).await,
             Events { channel, query } => call.read(admin.events(&channel, &query)).await,
             Event { channel, seq } => call.read(admin.event(&channel, seq)).await,
+            KeyEvents { channel, query } => call.read(admin.key_events(&channel, &query)).await,
+            EraseEvents { channel, erasure, dry_run, cursor } =>
+                call.changed(admin.erase_events(call.principal, channel, erasure, dry_run, cursor).await),
             CountLastValues { channel } => admin.count_last_values(&channel).await,
             Subjects { channel, query } => call.read(admin.subjects(&channel, &query)).await,
             LastOfSubject { channel, subject, after, wait_ms } =>

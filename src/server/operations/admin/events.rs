@@ -28,8 +28,7 @@ impl<N: Net> AdminContext<N> {
                 return Ok(page);
             }
         }
-        let message = format!("too many readers need old events of channel '{name}' at once");
-        Err(Rejection::new(Code::Overloaded, message).hint("try again"))
+        Err(too_many_readers(name))
     }
 
     /// `None` if the records of the first events had to be loaded.
@@ -95,6 +94,11 @@ impl<N: Net> AdminContext<N> {
     pub(super) fn origin(&self, channel: &Channel) -> Origin {
         channel.event_origin(self.cluster())
     }
+}
+
+pub(super) fn too_many_readers(name: &Name) -> Rejection {
+    let message = format!("too many readers need old events of channel '{name}' at once");
+    Rejection::new(Code::Overloaded, message).hint("try again")
 }
 
 pub(super) fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {

@@ -40,16 +40,21 @@ impl<N: Net> AdminContext<N> {
                 let events = replica
                     .read(|machine| Some(step(machine.channel(channel)?, records, first..end)));
                 let events = events.unwrap_or_default();
-                let keys =
-                    replica.lost_payloads(events.iter().map(|(_, key)| *key).collect()).await;
+                let keys = replica
+                    .lost_payloads(events.iter().filter_map(|(_, key)| *key).collect())
+                    .await;
                 let keys = keys.ok_or_else(member_is_silent)?;
                 next = events.last().map_or(first, |(seq, _)| seq + 1);
                 // An event that was settled meanwhile is not lost.
                 lost.sequences = replica.read(|machine| {
-                    let seqs =
-                        events.iter().filter(|(_, key)| keys.contains(key)).map(|(seq, _)| *seq);
-                    seqs.filter(|seq| machine.channel(channel).is_some_and(|of| of.retains(*seq)))
-                        .collect()
+                    let seqs = events
+                        .iter()
+                        .filter(|(_, key)| key.is_some_and(|key| keys.contains(&key)))
+                        .map(|(seq, _)| *seq);
+                    seqs.filter(|seq| {
+                        machine.channel(channel).is_some_and(|of| of.has_payload(*seq))
+                    })
+                    .collect()
                 });
                 lost.events = lost.sequences.count();
             }
@@ -81,12 +86,13 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// The first retained events of a range, up to a sealed page of which these are not the `records`.
+/// The first retained events of a range, up to a sealed page of which these are not the `records`. An erased
+/// one has no payload.
 fn step(
     channel: &Channel,
     records: Option<&PageRecords>,
     range: std::ops::Range<Seq>,
-) -> Vec<(Seq, PayloadKey)> {
+) -> Vec<(Seq, Option<PayloadKey>)> {
     let retained = std::iter::successors(channel.next_retained(range.start), |seq| {
         channel.next_retained(seq + 1)
     });
@@ -99,7 +105,7 @@ fn step(
         };
         let fits = seq < range.end && bytes < STEP_BYTES_TARGET;
         bytes += u64::from(slot.size);
-        fits.then(|| (seq, slot.key()))
+        fits.then(|| (seq, (!slot.is_erased()).then(|| slot.key())))
     };
     retained.take(STEP_EVENTS_MAX).map_while(with_key).collect()
 }

@@ -38,6 +38,7 @@ impl<N: Net> AdminContext<N> {
             let mut times = self.times();
             if principal.meets(Need::Monitor) {
                 times.compared = Some(self.compared_values());
+                times.key_index_builds = self.key_index_builds();
                 times.has_own_events =
                     Some(self.replica().read(|machine| machine.has_own_events()));
             }
@@ -113,6 +114,7 @@ impl<N: Net> AdminContext<N> {
         let began = Instant::now();
         let mut times = self.times();
         times.compared = Some(self.compared_values());
+        times.key_index_builds = self.key_index_builds();
         let own_times = Some((Reading::new(&times, began, began), times));
         let here = NodeEntry::new(self.node_report(), self.http_url());
         let ask = |service: AdminServiceClient, context| async move {
@@ -142,12 +144,14 @@ impl<N: Net> AdminContext<N> {
         let (mut nodes, mut readings) = (Vec::new(), Vec::new());
         let mut stretched_timing = Vec::new();
         let mut compared = Vec::new();
+        let mut key_index_builds = Vec::new();
         let here = std::future::ready(Ok((here, own_times)));
         for (info, answer) in self.ask_all(MEMBER_WAIT, here, ask).await {
             let silent = |why| (NodeEntry::new(unreachable_report(&info, &why), None), None);
             let (node, times) = answer.unwrap_or_else(silent);
             let (reading, times) = times.unwrap_or_default();
             stretched_timing.extend(times.stretched_timing);
+            key_index_builds.extend(times.key_index_builds);
             if let Some(values) = times.compared {
                 let release = node.report.release.clone();
                 compared.push(ComparedNode { id: info.member.id, release, values });
@@ -160,6 +164,7 @@ impl<N: Net> AdminContext<N> {
         let mut list = NodeList::new(self.cluster(), leader, leadership.term, nodes);
         list.clocks = clocks::report(&readings);
         list.stretched_timing = stretched_timing;
+        list.key_index_builds = key_index_builds;
         list.cluster_name = self.local().cluster_name();
         list.differences = differences::find(&compared);
         list

@@ -49,7 +49,7 @@ impl Criteria {
     }
 
     /// Whether the event matches the filters. A failure of `self.filter` is added to `errors`.
-    fn matches(&self, subject: &Subject, seq: Seq, errors: &mut FilterErrors) -> bool {
+    pub fn matches(&self, subject: &Subject, seq: Seq, errors: &mut FilterErrors) -> bool {
         if let Some((selector, _)) = self.subscription.as_ref().filter(|(_, from)| seq >= *from) {
             // A filter that does not parse settles nothing, so the event stays pending.
             let exclusion = selector.explain(subject).ok().flatten();
@@ -96,6 +96,28 @@ struct Candidate {
     first_seq: Option<Seq>,
 }
 
+impl Candidate {
+    fn new(machine: &Machine, channel: &Channel, seq: Seq, slot: Slot) -> Candidate {
+        Candidate {
+            seq,
+            slot: Slot { accepted: machine.calendar().date(slot.accepted), ..slot },
+            event_type: channel.event_type(slot.kind).cloned(),
+            dead_letter: dead_letter(machine, channel, seq),
+            first_seq: channel.first_seq_of_replay(seq),
+        }
+    }
+}
+
+/// An event that was read elsewhere, as a scan would list it.
+pub(super) fn as_listed(
+    machine: &Machine,
+    channel: &Channel,
+    origin: &Origin,
+    (seq, slot, payload): (Seq, Slot, Payload),
+) -> RetainedEvent {
+    as_delivered(Candidate::new(machine, channel, seq, slot), payload, origin)
+}
+
 impl Candidates {
     /// The first page of the events in `range` that are retained or, with `proxy`, pending for it.
     pub fn new(
@@ -129,12 +151,8 @@ impl Candidates {
                 sealed = last.map(|last| SeqRange { first: next, last: last.min(range.end - 1) });
                 break;
             }
-            if let Some(mut slot) = channel.slot(next) {
-                slot.accepted = machine.calendar().date(slot.accepted);
-                let event_type = channel.event_type(slot.kind).cloned();
-                let dead_letter = dead_letter(machine, channel, next);
-                let first_seq = channel.first_seq_of_replay(next);
-                events.push(Candidate { seq: next, slot, event_type, dead_letter, first_seq });
+            if let Some(slot) = channel.slot(next).filter(|slot| !slot.is_erased()) {
+                events.push(Candidate::new(machine, channel, next, slot));
                 bytes += u64::from(slot.size);
             }
             next = after(next + 1).unwrap_or(range.end);
@@ -255,7 +273,7 @@ impl<N: Net> AdminContext<N> {
             let channel = machines.of(channel).channel(channel);
             selected
                 .unreadable
-                .retain(|event| channel.is_some_and(|channel| channel.retains(event.seq)));
+                .retain(|event| channel.is_some_and(|channel| channel.has_payload(event.seq)));
         });
         Ok(selected)
     }

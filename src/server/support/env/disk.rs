@@ -57,6 +57,12 @@ pub trait Disk: Send + Sync + 'static {
         let _ = path;
     }
 
+    /// Where the tree is in the file system, for a library that opens its own files. A simulated one is nowhere.
+    #[doc(hidden)]
+    fn location(&self) -> Option<&Path> {
+        None
+    }
+
     /// Opens an existing file for many small writes, each of which is synced.
     #[doc(hidden)]
     fn synced_writer(self: Arc<Self>, path: &'static str) -> io::Result<SyncedWriter> {
@@ -178,6 +184,10 @@ impl OpenFile for File {
 }
 
 impl Disk for RealDisk {
+    fn location(&self) -> Option<&Path> {
+        Some(&self.root)
+    }
+
     fn write_at(&self, path: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         private::options().open(self.at(path))?.write_all_at(bytes, offset)
     }

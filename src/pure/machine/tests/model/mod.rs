@@ -555,6 +555,9 @@ impl Model {
             | Command::GiveUpLost { .. } => {
                 unreachable!("`pages.rs` compares a machine that seals with one that does not")
             }
+            Command::TransactIf(..) | Command::EraseEvents { .. } => {
+                unreachable!("`keys.rs` has a model of its own")
+            }
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
             | Command::SilenceHosts { .. }

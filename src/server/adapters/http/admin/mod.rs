@@ -11,6 +11,7 @@ mod channels;
 mod cluster;
 mod cron;
 mod dead_letters;
+mod erasure;
 mod filters;
 mod hosts;
 mod input;
@@ -58,6 +59,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         filters::routes,
         webhooks::routes,
         dead_letters::routes,
+        erasure::routes,
         users::routes,
         quotas::routes,
         hosts::routes,

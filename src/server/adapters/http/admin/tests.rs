@@ -38,12 +38,12 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     Backlogs list_proxies, AddAccessKey add_access_key, AccessKeys list_access_keys, \
     RemoveAccessKey remove_access_key, UpdateBridge change_bridge, CheckBridge add_bridge, \
     BridgeDetails list_bridges, RotateCluster rotate_cluster, PermitRelay change_cluster, \
-    MemberDetails list_clusters";
+    MemberDetails list_clusters, EraseEvents erase_events";
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
     (
-        "Events Event Subjects LastOfSubject CancelSubject CancelPending",
+        "Events Event KeyEvents Subjects LastOfSubject CancelSubject CancelPending",
         "the routes of `browse` make them",
     ),
     (

@@ -1,4 +1,4 @@
-//! Warns a supplier of a priority that nothing reads, and of events that can only expire.
+//! Warns a supplier of a priority that nothing reads, of events that can only expire, and of versions that can fall.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -14,7 +14,7 @@ use crate::types::{EventBytes, Name};
 /// event.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// A channel, and whether the event had a priority, a timeout and a start time.
+/// A channel, and whether the event had a priority, a timeout and a start time. With none, it expected a version.
 type Kind = (Name, [bool; 3]);
 
 /// The start of the current period, and what was checked in it for one account.
@@ -56,5 +56,14 @@ pub async fn check(
     // Boxed, so that this rare path does not add to the size of every request.
     for (message, hint) in Box::pin(qos_warnings::of_event(&admin, channel, event, wait_ms)).await {
         warnings.add(Warning::new(message, hint));
+    }
+}
+
+/// Checks a channel in which an event has expected a version.
+pub async fn check_versions(caller: &Caller, channel: &Name, warnings: &mut Warnings) {
+    if caller.account().state::<Checked>().is_due((channel.clone(), [false; 3])) {
+        for (message, hint) in Box::pin(qos_warnings::of_versions(&caller.admin(), channel)).await {
+            warnings.add(Warning::new(message, hint));
+        }
     }
 }

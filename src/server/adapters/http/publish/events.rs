@@ -18,11 +18,10 @@ pub const BATCH_EVENTS_MAX: usize = 1000;
 /// Reads all events of a request, each of at most `bytes_max`.
 pub fn read(
     mode: Mode,
-    (request, body): (&Parts, Bytes),
+    (request, options, body): (&Parts, Options, Bytes),
     bytes_max: usize,
     warnings: &mut Warnings,
 ) -> Result<Vec<EventBytes>, ApiError> {
-    let options = Options::parse(request, warnings)?;
     let extensions = Extensions::of(request, &options, warnings)?;
     let complete =
         |mut event| extensions.add_to(&mut event).and_then(|()| encode(&event, bytes_max));

@@ -10,7 +10,7 @@ use crate::adapters::http::query::{ACCESS_TOKEN, Parameter, parameters};
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{ApiError, token};
 
-const KNOWN: &str = "type, domain, subject, source, key, priority, timeout_ms, id_header, \
+const KNOWN: &str = "type, domain, subject, source, key, priority, timeout_ms, expect, id_header, \
                      type_header, keep_headers, field.NAME and access_token";
 
 /// The attributes of a plain body.
@@ -54,6 +54,8 @@ pub struct Options {
     pub keep_headers: Vec<HeaderName>,
     /// The names and values of `field.NAME=VALUE`.
     pub fields: Vec<(String, String)>,
+    /// The version that the event's key must have.
+    pub expect: Option<u64>,
 }
 
 impl Options {
@@ -81,6 +83,7 @@ impl Options {
                 "key" => set(&mut given.key, &parameter)?,
                 "priority" => set(&mut given.priority, &parameter)?,
                 "timeout_ms" => set(&mut given.timeout_ms, &parameter)?,
+                "expect" => set(&mut options.expect, &parameter)?,
                 "id_header" => set(&mut given.id_header, &parameter)?,
                 "type_header" => set(&mut given.type_header, &parameter)?,
                 "keep_headers" => {

@@ -1,6 +1,6 @@
 //! `POST /v1/transactions`: acknowledges and publishes events, all or none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::Request;
 use axum::http::header::RETRY_AFTER;
@@ -62,6 +62,8 @@ struct TransactionEvent {
     channel: Name,
     #[schema(value_type = CloudEvent)]
     event: Box<RawValue>,
+    /// The version that the event's key must have before the transaction. The channel needs `index_keys`.
+    expect: Option<u64>,
 }
 
 /// Why a transaction was not confirmed.
@@ -94,7 +96,7 @@ struct TransactionFailed {
         (status = 200, body = Published,
             description = "A majority has synced it. A repeat has the header `Aqueduct-Repeated: true`."),
         (status = 409, body = TransactionFailed,
-            description = "An event to acknowledge is settled already, or no longer the caller's."),
+            description = "An event to acknowledge is settled already or no longer the caller's, or a key has another version."),
     ),
 )]
 async fn transact(caller: Caller, request: Request) -> Result<Response, TransactionFailed> {
@@ -113,15 +115,22 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
         transaction.ack_at(channel, proxy, token);
     }
     let mut sent = Vec::with_capacity(publish.len());
+    let mut expecting = BTreeSet::new();
     let mut by_channel = BTreeMap::<Name, Vec<EventBytes>>::new();
-    for (i, TransactionEvent { channel, event }) in (0..).zip(publish) {
+    for (i, TransactionEvent { channel, event, expect }) in (0..).zip(publish) {
         let failed = |error| TransactionFailed::at(TransactionItem::Publish(i), error);
         caller.require(Need::Data(Right::Append, &channel)).await.map_err(failed)?;
         let event = Event::from_cloud_event(event.get().as_bytes())
             .map_err(|why| ApiError::malformed(format!("not a CloudEvent 1.0: {why}")))
             .and_then(|event| events::encode(&event, caller.api().options().event_bytes_max))
             .map_err(failed)?;
-        transaction.publish(channel.clone(), event.clone());
+        match expect {
+            Some(version) => {
+                expecting.insert(channel.clone());
+                transaction.publish_expecting(channel.clone(), event.clone(), version)
+            }
+            None => transaction.publish(channel.clone(), event.clone()),
+        };
         sent.push((channel.clone(), event.clone()));
         by_channel.entry(channel).or_default().push(event);
     }
@@ -134,6 +143,9 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
         }
         answer::check_times(events, &mut warnings);
         event_warnings::check(&caller, channel, events, &mut warnings).await;
+    }
+    for channel in &expecting {
+        event_warnings::check_versions(&caller, channel, &mut warnings).await;
     }
     let ids = if committed.repeated && has_id {
         stored_ids::read(&caller, &sent, &committed.accepted).await
@@ -172,14 +184,8 @@ impl From<ApiError> for TransactionFailed {
 
 impl From<TransactionError> for TransactionFailed {
     fn from(error: TransactionError) -> TransactionFailed {
-        if error.is_unknown {
-            let message = format!(
-                "the transaction may or may not have taken effect: {}",
-                error.rejection.message
-            );
-            return ApiError::unknown(message).hint("send it again with the same id").into();
-        }
-        TransactionFailed { error: error.rejection.into(), at: error.at }
+        let at = error.at.filter(|_| !error.is_unknown);
+        TransactionFailed { error: error.into(), at }
     }
 }
 

@@ -207,7 +207,7 @@ impl<E: RaftRuntime> Replica<E> {
         let target = match to {
             Some(node) if node == me => return Ok(me),
             Some(node) => self.membership().voter_ids().map(NodeId).find(|id| *id == node),
-            None => self.successor(),
+            None => self.successor_avoiding(&self.voters_building_keys().await),
         };
         let Some(target) = target else {
             return Err(match to {
@@ -276,10 +276,17 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The other voter with the longest log, among those that answer if any does.
     pub(super) fn successor(&self) -> Option<NodeId> {
+        self.successor_avoiding(&BTreeSet::new())
+    }
+
+    /// The same, and one of `avoided` only if no other voter answers.
+    fn successor_avoiding(&self, avoided: &BTreeSet<NodeId>) -> Option<NodeId> {
         let lately = self.heard_within(self.patience());
         let others =
             self.members().into_iter().filter(|info| info.voter && info.member.id != self.me());
-        let fit = |info: &MemberInfo| (lately.contains(&info.member.id.0), info.matched);
+        let fit = |MemberInfo { member, matched, .. }: &MemberInfo| {
+            (lately.contains(&member.id.0), !avoided.contains(&member.id), *matched)
+        };
         others.max_by_key(fit).map(|info| info.member.id)
     }
 

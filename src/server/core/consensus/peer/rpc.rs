@@ -41,7 +41,7 @@ const CANDIDATE_SINCE: u16 = 16;
 const MEMORY_SINCE: u16 = 17;
 /// The protocol version that introduced [`Request::Pages`].
 const PAGES_SINCE: u16 = 17;
-/// The protocol version that introduced [`Request::LoadPage`] and [`Request::MemoryAndRecords`].
+/// The protocol version that introduced [`Request::LoadPage`] and the requests after it.
 const LOAD_PAGE_SINCE: u16 = 18;
 
 /// The only group of a cluster.
@@ -125,6 +125,8 @@ pub(crate) enum Request {
     },
     /// Like [`Request::Memory`], and answered by [`Response::MemoryAndRecords`].
     MemoryAndRecords,
+    /// Asks whether the peer is building an index of keys. Answered by [`Response::KeyIndex`].
+    KeyIndex,
 }
 
 impl Request {
@@ -139,7 +141,9 @@ impl Request {
             Request::Candidate { .. } => CANDIDATE_SINCE,
             Request::Memory => MEMORY_SINCE,
             Request::Pages => PAGES_SINCE,
-            Request::LoadPage { .. } | Request::MemoryAndRecords => LOAD_PAGE_SINCE,
+            Request::LoadPage { .. } | Request::MemoryAndRecords | Request::KeyIndex => {
+                LOAD_PAGE_SINCE
+            }
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -218,6 +222,9 @@ pub(crate) enum Response {
     Memory(Option<String>),
     /// The same, and the number of records that fit into its memory, if that has a limit.
     MemoryAndRecords(Option<String>, Option<u64>),
+    KeyIndex {
+        is_building: bool,
+    },
 }
 
 /// Orders candidates for leadership: the most recent log first.

@@ -211,6 +211,7 @@ async fn answer<E: RaftRuntime>(
         Request::MemoryAndRecords => {
             Response::MemoryAndRecords(replica.memory_shortage(), replica.records_that_fit_here())
         }
+        Request::KeyIndex => Response::KeyIndex { is_building: replica.is_building_key_index() },
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),
         Request::Offer { vote, meta, files } => {

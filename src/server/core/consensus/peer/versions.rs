@@ -151,6 +151,8 @@ fn feature(command: &Command) -> &'static str {
         Command::SetTime { .. } | Command::SetTimeBack { .. } => "`cluster set-time`",
         Command::SetQuota { .. } | Command::RemoveQuota { .. } => "quotas",
         Command::Transact(_) => "transactions",
+        Command::TransactIf(..) => "an expected version",
+        Command::EraseEvents { .. } => "`events erase`",
         Command::EndDelays { .. } => "the early end of a delay",
         Command::StartEvents { .. } => "`jobs start`",
         Command::PermitRelay { .. } => "the right to relay",

@@ -507,6 +507,8 @@ fn command_bytes(command: &Command) -> usize {
         Command::SettleUnwanted(_)
         | Command::RecordJobs { .. }
         | Command::Transact(_)
+        | Command::TransactIf(..)
+        | Command::EraseEvents { .. }
         | Command::Redefine(_)
         | Command::CopyRecords(_)
         | Command::GiveUpLost { .. }

@@ -35,6 +35,7 @@ use super::election::participation::LeaderContact;
 use super::election::preparation::Preparation;
 use super::election::timeouts::{Timeouts, Times};
 use super::error::{ProposeError, StartError};
+use super::keys::Keys;
 use super::member::{Leadership, Member, ReplicaStatus, Role};
 use super::memory::Shortages;
 use super::payload::lookup::PayloadError;
@@ -81,6 +82,7 @@ struct Inner<E: RaftRuntime> {
     write_block: Watch<Option<String>>,
     shortages: Shortages,
     paging: pages::Paging,
+    keys: Keys,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
@@ -496,6 +498,10 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn shortages(&self) -> &Shortages {
         &self.0.shortages
+    }
+
+    pub(super) fn keys(&self) -> &Keys {
+        &self.0.keys
     }
 
     pub(super) fn stall_state(&self) -> &StallState {

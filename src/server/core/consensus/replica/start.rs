@@ -12,6 +12,7 @@ use crate::core::consensus::election::preparation::Preparation;
 use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::election::timer::ElectionTimer;
 use crate::core::consensus::error::StartError;
+use crate::core::consensus::keys::Keys;
 use crate::core::consensus::member::Leadership;
 use crate::core::consensus::payload::lookup::Payloads;
 use crate::core::consensus::payload::scrub::Scrubber;
@@ -98,6 +99,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         write_block,
         shortages: Default::default(),
         paging: super::pages::Paging::new(options.event_records_max),
+        keys: Keys::new(storage.key_index()),
         stop,
         stopped,
         changing: Arc::default(),
@@ -120,6 +122,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.spawn_eraser(options.erase_within);
     replica.spawn_disk_monitor(dialer, disk, options.space, set_space, set_write_block);
     replica.run_until_stopped(scrubber.run());
+    replica.run_until_stopped(replica.clone().follow_keys());
+    replica.run_until_stopped(replica.clone().compact_keys());
     replica.stop_when_log_fails();
     replica.spawn_leadership_monitor(set_leadership);
     Ok(replica)

@@ -47,7 +47,8 @@ impl<N: Net> AdminContext<N> {
     }
 
     async fn schedule_of_event(&self, channel: &Name, seq: Seq) -> Option<Name> {
-        let slot = self.replica().read(|machine| machine.channel_by_name(channel)?.slot(seq))?;
+        let slot = self.replica().read(|machine| machine.channel_by_name(channel)?.slot(seq));
+        let slot = slot.filter(|slot| !slot.is_erased())?;
         let lane = self.events_cluster().payloads(vec![slot.key()]).await.pop()?.ok()?.lane;
         self.replica().read(|machine| {
             let mut own = machine.schedules().filter(|(owner, ..)| owner.name() == channel);

@@ -135,7 +135,7 @@ impl<N: Net> AdminContext<N> {
                 Case { channel: &channel, proxy, selection, live: live.get(&proxy.id) }.explain(seq)
             };
             let mut report = ExplainReport::new(channel.name.clone(), seq);
-            report.retained = channel.slot.is_some();
+            report.retained = channel.slot.is_some_and(|slot| !slot.is_erased());
             report.accepted_us = channel.slot.map(|slot| channel.calendar.date(slot.accepted).0);
             report.summary = overview::summary(&channel, seq);
             if seq.is_some_and(|seq| unreadable.contains(&seq)) {
@@ -167,7 +167,7 @@ impl<N: Net> AdminContext<N> {
         for seq in BTreeSet::from_iter(oldest.chain(asked)).into_iter().take(EVENTS_READ_MAX) {
             let key = || {
                 let slot = |machine: &Machine| find_channel(machine, name).ok()?.slot(seq);
-                self.replica().read(slot).map(|slot| slot.key())
+                self.replica().read(slot).filter(|slot| !slot.is_erased()).map(|slot| slot.key())
             };
             let Some(wanted) = key() else { continue };
             let read = self.replica().payloads(vec![wanted]).await;
@@ -192,6 +192,9 @@ impl<N: Net> AdminContext<N> {
         proxies: &[ProxyFacts],
     ) -> Result<EventBytes, String> {
         let slot = channel.slot.ok_or("the channel no longer retains the event")?;
+        if slot.is_erased() {
+            return Err("the event was erased".into());
+        }
         if !proxies.iter().any(|proxy| proxy.needs_evaluation() && !proxy.interest.is_whole()) {
             return Err("the event was not read".into());
         }

@@ -127,7 +127,9 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
             "Event {seq} of channel '{name}' was given up as lost, because no member could read it."
         ),
         (Some(seq), Some(slot)) => {
-            let note = if channel.is_cancelled {
+            let note = if slot.is_erased() {
+                " It was erased."
+            } else if channel.is_cancelled {
                 " It was cancelled or replaced."
             } else if channel.is_last {
                 " It is kept as the last of its subject."

@@ -1,19 +1,20 @@
 // The tab that browses and tails a channel's events.
 
-import { preview } from "../lib/body.js";
 import { firstSince, follow, searchNewest } from "../lib/events.js";
-import { clock, count, plural, visible } from "../lib/format.js";
+import { clock, count, plural } from "../lib/format.js";
 import { parseWithRawData } from "../lib/json.js";
 import { onRefresh } from "../lib/poll.js";
 import { hrefWith, remember } from "../lib/route.js";
 import { h, patch } from "../ui/dom.js";
 import { loading } from "../ui/live.js";
-import { button, card, empty, errorNote, errorText, meter, muted, note, prose } from "../ui/parts.js";
+import { button, card, empty, errorNote, errorText, meter, note, prose } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
-import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+import { PAGE_ROWS, pageLink, tableFoot, wholeNumber } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { eventDetails } from "./event.js";
+import { eventRows } from "./event-rows.js";
 import { filterBar } from "./filter-bar.js";
+import { keyEntry, keyEvents } from "./key-events.js";
 
 /** A tail keeps this many events, and is drawn at this interval. */
 const TAIL_ROWS = 100;
@@ -33,25 +34,7 @@ function eventTable({ events, older, isSearching }, { filter, isLive }, panel) {
     : filter
       ? searched
       : "The channel retains no events in this range.";
-  return table({
-    label: "Events",
-    rows: events,
-    key: ({ seq }) => seq,
-    isChosen: ({ seq }) => seq === panel.seq,
-    none: empty("No events", advice),
-    columns: [
-      ["Sequence", ({ seq }) => rowLink(seq, panel.choose), "tight"],
-      ["Time", ({ accepted_us }) => muted(clock(accepted_us / 1000)), "tight"],
-      ["Type", ({ event }) => visible(event.type.slice(0, 60)), "tight"],
-      panel.seq === null &&
-        events.some(({ event }) => event.subject) && [
-          "Subject",
-          ({ event }) => visible((event.subject ?? "").slice(0, 40)),
-          "tight",
-        ],
-      ["Body", ({ event }) => preview(event), "clipped mono"],
-    ],
-  });
+  return eventRows(events, panel, empty("No events", advice));
 }
 
 function remarks({ filterError, unreadable, lost, gap }) {
@@ -134,6 +117,7 @@ function tail(channel, page, { filter, signal, draw }) {
 }
 
 export function eventsTab(channel, { query, signal }) {
+  if (query.key) return keyEvents(channel, query, signal);
   const view = {
     filter: query.filter ?? "",
     before: wholeNumber(query.before) || null,
@@ -214,7 +198,7 @@ export function eventsTab(channel, { query, signal }) {
       { channel, filter: view.filter, proxy: query.proxy, signal, onTry, onSequence: panel.choose },
       liveButton,
     ),
-    timeEntry(channel, signal),
+    h("div", { class: "toolbar" }, timeEntry(channel, signal), keyEntry(channel)),
     h("div", { class: "split" }, list, panel.element),
   ];
 }

@@ -1,0 +1,92 @@
+//! The admin client's operation that erases events.
+
+use super::call::request;
+use super::{AdminClient, AdminError};
+use crate::transport::Net;
+use crate::types::{Code, Name, Rejection};
+use crate::wire::admin::{Answer, Erased, Erasure, ErasureCursor};
+
+/// The most unreadable events that a result lists.
+const UNREADABLE_MAX: usize = 100;
+
+/// Erasing events.
+impl<N: Net> AdminClient<N> {
+    /// Erases the selected events that a channel has now, and its dead letters among them. With `dry_run`, it only
+    /// counts them. Call [`Erased::check`] on the result.
+    ///
+    /// A long history takes several requests. If a later one fails, the result is [`AdminError::Unknown`], and
+    /// says how many events were erased before. An erasure can be repeated.
+    pub async fn erase_events(
+        &self,
+        channel: &Name,
+        erasure: &Erasure,
+        dry_run: bool,
+    ) -> Result<Answer<Erased>, AdminError> {
+        let mut total = self.erase_some(channel, erasure, dry_run, None).await?;
+        while let Some(cursor) = total.value.next {
+            let step = self.erase_some(channel, erasure, dry_run, Some(cursor)).await;
+            let mut step = step.map_err(|error| interrupted(&total.value, error))?;
+            step.value.add_earlier(total.value);
+            total = step;
+        }
+        Ok(total)
+    }
+
+    async fn erase_some(
+        &self,
+        channel: &Name,
+        erasure: &Erasure,
+        dry_run: bool,
+        cursor: Option<ErasureCursor>,
+    ) -> Result<Answer<Erased>, AdminError> {
+        let (channel, erasure) = (channel.clone(), erasure.clone());
+        request!(self, EraseEvents { channel, erasure, dry_run, cursor })
+    }
+}
+
+impl Erased {
+    /// Fails if events that may match were left as they are.
+    pub fn check(&self) -> Result<(), Rejection> {
+        let done = if self.dry_run { "would be erased" } else { "were erased" };
+        let others = format!("{} other events {done}", self.erased + self.dead_letters);
+        if let Some(event) = self.unreadable.first() {
+            let message = format!(
+                "event {} may match, and cannot be read: {}; {others}",
+                event.seq, event.reason
+            );
+            return Err(Rejection::new(Code::StorageFailed, message)
+                .hint("repeat the erasure after the repair; see docs/operate/damage.md"));
+        }
+        let Some(error) = &self.filter_errors.latest else { return Ok(()) };
+        let message = format!(
+            "the filter fails for {} events, the last time for event {}: {}; {others}",
+            self.filter_errors.count, error.seq, error.message
+        );
+        Err(Rejection::new(Code::BadRequest, message).hint(
+            "repeat it with a filter that holds or not for each event, such as \"EXISTS customer AND customer = 'c-17'\"",
+        ))
+    }
+
+    fn add_earlier(&mut self, earlier: Erased) {
+        self.erased += earlier.erased;
+        self.dead_letters += earlier.dead_letters;
+        let errors = &mut self.filter_errors;
+        errors.count += earlier.filter_errors.count;
+        errors.latest = errors.latest.take().or(earlier.filter_errors.latest);
+        self.unreadable.splice(..0, earlier.unreadable);
+        self.unreadable.truncate(UNREADABLE_MAX);
+    }
+}
+
+/// The error of an erasure that has failed after some requests. The other errors mean that nothing has changed.
+fn interrupted(done: &Erased, error: AdminError) -> AdminError {
+    let count = if done.dry_run { 0 } else { done.erased + done.dead_letters };
+    let cause = match error {
+        AdminError::Unknown { reason } => reason,
+        other if count == 0 => return other,
+        other => other.to_string(),
+    };
+    AdminError::Unknown {
+        reason: format!("the erasure stopped after {count} events, and must be repeated: {cause}"),
+    }
+}

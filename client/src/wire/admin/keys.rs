@@ -1,0 +1,119 @@
+//! Admin values about the events of one key, the index of keys, and erasure.
+
+use serde::{Deserialize, Serialize};
+
+use super::{EventPage, UnreadableEvent};
+use crate::types::{ChannelId, FilterErrors, Name, NodeId, Seq, Start};
+
+/// Selects the retained events of one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyQuery {
+    pub key: String,
+    /// The position or time at which to begin.
+    pub from: Start,
+    /// Only events below this sequence. `None` means those that exist when the query arrives.
+    pub end: Option<Seq>,
+    /// The most events to return. `None` means no limit but that of a page.
+    pub max: Option<u64>,
+}
+
+impl KeyQuery {
+    /// Selects all events of a key.
+    pub fn new(key: impl Into<String>) -> KeyQuery {
+        KeyQuery { key: key.into(), from: Start::All, end: None, max: None }
+    }
+
+    /// The query for the page after this one, or `None` if that was the last.
+    pub fn after(&self, KeyPage { page, .. }: &KeyPage) -> Option<KeyQuery> {
+        let max = self.max.map(|max| max.saturating_sub(page.events.len() as u64));
+        let (from, end) = (Start::Seq(page.next), Some(page.end));
+        (page.next < page.end && max != Some(0)).then(|| KeyQuery {
+            from,
+            end,
+            max,
+            ..self.clone()
+        })
+    }
+}
+
+/// The result of `key_events`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyPage {
+    /// The events. None is left out: one that cannot be read fails the request.
+    pub page: EventPage,
+    /// The sequence of the key's last event before the page's `end`, or 0.
+    pub version: Seq,
+}
+
+impl KeyPage {
+    /// Creates the result.
+    pub fn new(page: EventPage, version: Seq) -> KeyPage {
+        KeyPage { page, version }
+    }
+}
+
+/// How far one node has indexed the keys of a channel.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct KeyIndexBuild {
+    pub node: NodeId,
+    pub channel: Name,
+    /// The events that are indexed, and all from the oldest retained one on.
+    pub indexed: u64,
+    pub events: u64,
+    /// Why the build does not advance, if that is known.
+    pub obstacle: Option<String>,
+}
+
+impl KeyIndexBuild {
+    /// A build that has not begun.
+    pub fn new(node: NodeId, channel: Name, events: u64) -> KeyIndexBuild {
+        KeyIndexBuild { node, channel, indexed: 0, events, obstacle: None }
+    }
+}
+
+/// Which events to erase.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Erasure {
+    /// Those with this key.
+    Key(String),
+    /// Those that pass this filter.
+    Filter(String),
+}
+
+/// The sequences that an erasure has yet to search, in the channel or in its dead letters.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErasureCursor {
+    pub channel: ChannelId,
+    pub from: Seq,
+    pub end: Seq,
+}
+
+/// The result of an erasure, or of its dry run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Erased {
+    /// Whether the events were only counted.
+    pub dry_run: bool,
+    /// The number of the channel's events that were erased.
+    pub erased: u64,
+    /// The number of its dead letters that were erased too.
+    pub dead_letters: u64,
+    /// The places that may have copies of the events, and need an erasure of their own.
+    pub not_reached: Vec<String>,
+    /// The events for which the filter has failed. They are not erased.
+    pub filter_errors: FilterErrors,
+    /// The events that may match, but cannot be read. They are not erased.
+    pub unreadable: Vec<UnreadableEvent>,
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore, value_type = Option<Object>))]
+    pub next: Option<ErasureCursor>,
+}

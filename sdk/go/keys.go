@@ -1,0 +1,89 @@
+package aqueduct
+
+// The events and the version of a key.
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strconv"
+)
+
+type keyPage struct {
+	warned
+	Events    []listed
+	Next, End uint64
+	Version   *uint64
+}
+
+func (p *keyPage) isOfNode() bool { return p.Version != nil }
+
+func (c *Client) keyPage(ctx context.Context, channel, key, from string) (*keyPage, error) {
+	if key == "" || key == "." || key == ".." {
+		return nil, fmt.Errorf("aqueduct: the key %q cannot be part of a URL", key)
+	}
+	path := fmt.Sprintf("%s/keys/%s?max=%d&from=%s", channelPath(channel), url.PathEscape(key), eventsMax, from)
+	page := &keyPage{}
+	return page, needingKeys(c.call(ctx, request{method: "GET", path: path, into: page})).orNil()
+}
+
+// needingKeys says what to do about a node that lacks the route or the field.
+func needingKeys(e *Error) *Error {
+	if e.isOfOlderNode() {
+		return &Error{Code: "version_mismatch", Message: "keys need release 0.6.0", Hint: "upgrade all nodes", Status: e.Status}
+	}
+	return e
+}
+
+// KeyVersion returns the sequence of a key's last event, or 0. The channel needs index_keys.
+func (c *Client) KeyVersion(ctx context.Context, channel, key string) (uint64, error) {
+	page, err := c.keyPage(ctx, channel, key, "new")
+	if err != nil {
+		return 0, err
+	}
+	return *page.Version, nil
+}
+
+// KeyEvents calls each for the events of a key that follow the version after, oldest first, until it returns an error.
+// The Seq of the last one is the key's version.
+func (c *Client) KeyEvents(ctx context.Context, channel, key string, after uint64, each func(*Event) error) error {
+	from := "all"
+	if after > 0 {
+		from = strconv.FormatUint(after+1, 10)
+	}
+	for {
+		page, err := c.keyPage(ctx, channel, key, from)
+		if err != nil {
+			return err
+		}
+		for i := range page.Events {
+			event := page.Events[i].event()
+			if err := each(&event); err != nil {
+				return err
+			}
+		}
+		if page.Next >= page.End {
+			return nil
+		}
+		from = strconv.FormatUint(page.Next, 10)
+	}
+}
+
+// PublishExpecting is like [Client.Publish], if the key in options has this version.
+// Otherwise it publishes nothing, and its error matches [ErrVersionConflict].
+func (c *Client) PublishExpecting(ctx context.Context, channel string, version uint64, data any, options *PublishOptions) (Accepted, error) {
+	id, event, err := c.encode(ctx, data, options)
+	if err != nil {
+		return Accepted{}, err
+	}
+	body := fmt.Appendf(nil, `{"id":%q,"publish":[{"channel":%s,"event":%s,"expect":%d}]}`, newID(), jsonOf(channel), event, version)
+	answer := &published{count: 1}
+	if e := needingKeys(c.call(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer})); e != nil {
+		// An earlier attempt that had taken effect would have been recognized.
+		e.isUnknown = e.isUnknown && !e.Is(ErrVersionConflict)
+		e.IDs = []string{id}
+		return Accepted{}, e
+	}
+	result := answer.Accepted[0]
+	return Accepted{Seq: result.Seq, Duplicate: result.Duplicate}.of(channel, id, options), nil
+}

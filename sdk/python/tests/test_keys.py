@@ -1,0 +1,68 @@
+"""The events of a key, and expected versions."""
+
+import asyncio
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import Cluster
+
+from aqueduct_client import AqueductError, AsyncClient, Client, NewEvent, VersionConflict
+from aqueduct_client.testing import MemoryClient
+
+
+@pytest.fixture
+def indexed(client: Client) -> str:
+    name = f"c{uuid.uuid4().hex}"
+    client.ensure_channel(name, qos={"index_keys": True, "retention": "forever"})
+    return name
+
+
+def test_an_event_is_published_only_at_the_expected_version(client: Client, indexed: str) -> None:
+    key = "order/7 ü?#%2F+"
+    assert client.key_version(indexed, key) == 0
+    assert client.publish(indexed, "opened", key=key, expect=0, id="a").seq == 1
+    assert client.publish(indexed, "opened", key=key, expect=0, id="a").duplicate
+    with pytest.raises(VersionConflict) as conflict:
+        client.publish(indexed, "opened again", key=key, expect=0)
+    assert conflict.value.version == client.key_version(indexed, key) == 1
+    with pytest.raises(VersionConflict):
+        client.transact(
+            [(indexed, NewEvent(1, key="other"), 0), (indexed, NewEvent(2, key=key), 7)]
+        )
+    assert client.key_version(indexed, "other") == 0
+    with pytest.raises(AqueductError, match="needs a key"):
+        client.publish(indexed, 1, expect=0)
+    with pytest.raises(AqueductError, match="index_keys"):
+        client.key_version("default", key)
+    with pytest.raises(TypeError, match="expect"):
+        client.publish(indexed, 1, key=key, expect=True)
+    with pytest.raises(NotImplementedError, match="expect"):
+        MemoryClient().publish("default", 1, key=key, expect=0)
+
+
+def test_one_of_the_writers_that_race_wins(client: Client, indexed: str) -> None:
+    def write(n: int) -> bool:
+        try:
+            return bool(client.publish(indexed, n, key="k", expect=0))
+        except VersionConflict:
+            return False
+
+    with ThreadPoolExecutor(8) as pool:
+        assert sum(pool.map(write, range(8))) == 1
+
+
+def test_a_keys_events_are_listed_across_pages(
+    cluster: Cluster, client: Client, indexed: str
+) -> None:
+    for _ in range(3):
+        client.publish_batch(indexed, [NewEvent(n, key=str(n % 2)) for n in range(1000)])
+    assert [event.seq for event in client.key_events(indexed, "0")] == [*range(1, 3000, 2)]
+
+    async def newest() -> list[int]:
+        async with AsyncClient(cluster.urls, **cluster.access) as other:
+            version = await other.key_version(indexed, "1")
+            await other.publish(indexed, 0, key="1", expect=version)
+            return [event.seq async for event in other.key_events(indexed, "1", after=2998)]
+
+    assert asyncio.run(newest()) == [3000, 3001]

@@ -1,0 +1,49 @@
+// Reading the events and the version of a key.
+
+import { checkType, given } from "./arguments.js";
+import { EVENTS_MAX, keyText, readEvent, type Listed } from "./cloud-events.js";
+import type { Event } from "./events.js";
+import type { Send } from "./nodes.js";
+
+/** Which events of a key to list. */
+export interface KeyEventsOptions {
+  /** Only those that follow this version. */
+  after?: number;
+}
+
+interface Page {
+  events: Listed[];
+  next: number;
+  end: number;
+  version: number;
+}
+
+function readPage(send: Send, channelPath: string, key: string, from: string | number): Promise<Page> {
+  const text = keyText(key);
+  if (["", ".", ".."].includes(text)) throw new TypeError(`the key '${text}' cannot be part of a URL`);
+  const path = `${channelPath}/keys/${encodeURIComponent(text)}?max=${EVENTS_MAX}&from=${from}`;
+  return send<Page>({ method: "GET", path, expects: "version", feature: "keys", release: "0.6.0" });
+}
+
+/** The sequence of a key's last event in the channel at `path`, or 0. */
+export async function keyVersion(send: Send, path: string, key: string): Promise<number> {
+  return (await readPage(send, path, key, "new")).version;
+}
+
+/** The events of a key in the channel at `path`, oldest first. */
+export async function* keyEvents<T>(
+  send: Send,
+  path: string,
+  key: string,
+  options?: KeyEventsOptions,
+): AsyncGenerator<Event<T>> {
+  const { after } = given(options, ["after"]);
+  checkType("after", after, "number");
+  let from: string | number = after ? after + 1 : "all";
+  for (;;) {
+    const page: Page = await readPage(send, path, key, from);
+    yield* page.events.map(readEvent<T>);
+    if (page.next >= page.end) return;
+    from = page.next;
+  }
+}

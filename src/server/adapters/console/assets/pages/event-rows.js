@@ -1,0 +1,29 @@
+// The table of a channel's events.
+
+import { preview } from "../lib/body.js";
+import { clock, visible } from "../lib/format.js";
+import { muted } from "../ui/parts.js";
+import { rowLink, table } from "../ui/table.js";
+
+/** A row opens its event in `panel`. `none` stands in place of an empty table. */
+export function eventRows(events, panel, none) {
+  return table({
+    label: "Events",
+    rows: events,
+    key: ({ seq }) => seq,
+    isChosen: ({ seq }) => seq === panel.seq,
+    none,
+    columns: [
+      ["Sequence", ({ seq }) => rowLink(seq, panel.choose), "tight"],
+      ["Time", ({ accepted_us }) => muted(clock(accepted_us / 1000)), "tight"],
+      ["Type", ({ event }) => visible(event.type.slice(0, 60)), "tight"],
+      panel.seq === null &&
+        events.some(({ event }) => event.subject) && [
+          "Subject",
+          ({ event }) => visible((event.subject ?? "").slice(0, 40)),
+          "tight",
+        ],
+      ["Body", ({ event }) => preview(event), "clipped mono"],
+    ],
+  });
+}

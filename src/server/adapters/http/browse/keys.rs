@@ -1,0 +1,62 @@
+//! The events of one key.
+
+use axum::http::Uri;
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::selection::Selection;
+use super::{EventListing, listing, page_query};
+use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::warning::Warnings;
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::types::Name;
+use crate::wire::admin::{KeyPage, KeyQuery};
+
+pub(super) fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::new().routes(routes!(get_key))
+}
+
+/// One page of a key's events.
+#[derive(Serialize, ToSchema)]
+struct KeyListing {
+    #[serde(flatten)]
+    listing: EventListing,
+    /// The sequence of the key's last event, or 0 if it has none.
+    version: u64,
+}
+
+/// List the events of a key, and read its version
+///
+/// The channel must have `index_keys`. No event is left out: while the index is being built, or if an event
+/// cannot be read, the answer is 503. For only the version, ask with `from=new`.
+#[utoipa::path(get, path = "/v1/channels/{channel}/keys/{key}", tag = "events",
+    params(
+        ("channel" = Name, Path, description = "The channel's name"),
+        ("key" = String, Path, description = "The key"),
+        ("from" = Option<String>, Query, example = "all", description = "`all` (the default), `new`, a sequence, or a time such as `-2h`"),
+        ("max" = Option<u64>, Query, minimum = 1, description = "Events per page: at most 1,000, and 100 by default"),
+    ),
+    responses((status = 200, description = "One page, oldest first", body = KeyListing)))]
+async fn get_key(
+    caller: Caller,
+    Path((channel, key)): Path<(Name, String)>,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let mut warnings = Warnings::default();
+    let selected = page_query(Selection::parse(&uri, false, &mut warnings)?)?;
+    if selected.filter.is_some() || !selected.types.is_empty() {
+        return Err(ApiError::malformed("this route lists all events of a key")
+            .hint("leave out type and filter"));
+    }
+    let mut query = KeyQuery::new(key);
+    query.from = selected.from;
+    query.max = selected.max;
+    let KeyPage { page, version, .. } = caller.admin().key_events(&channel, &query).await?.value;
+    let bytes = page.events.iter().map(|retained| retained.event.len()).sum();
+    let encode =
+        move || Json(KeyListing { listing: EventListing { warnings, ..listing(page) }, version });
+    Ok(caller.api().events_answer(bytes, encode).await)
+}

@@ -1,0 +1,297 @@
+//! Looks up a key: its version, and its events. An answer is whole, or it is an error.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::core::consensus::raft::config::RaftRuntime;
+use crate::core::consensus::replica::Replica;
+use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
+use crate::core::storage::key_index::Query;
+use crate::types::unstable::read_key;
+use crate::types::{ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
+
+/// How long a lookup waits for an index that is behind.
+const BUILD_WAIT: Duration = Duration::from_secs(2);
+const CHECK_EVERY: Duration = Duration::from_millis(20);
+/// One step reads events until it has this many, or this many bytes.
+const STEP_EVENTS_MAX: usize = 256;
+const STEP_BYTES_TARGET: u64 = 1 << 20;
+/// The candidates for a version that are fetched at once. Nearly always, the first is the one.
+const VERSION_CANDIDATES: usize = 8;
+
+/// Some events of one key.
+#[derive(Debug, Default)]
+pub struct KeyEvents {
+    pub events: Vec<(Seq, Slot, Payload)>,
+    /// The events that may have the key but cannot be read, each with the reason.
+    pub unreadable: Vec<(Seq, String)>,
+    /// Where the next step begins.
+    pub next: Seq,
+}
+
+impl KeyEvents {
+    /// Refuses a step that has left events out.
+    pub fn whole(self) -> Result<KeyEvents, Rejection> {
+        let Some((seq, reason)) = self.unreadable.first() else { return Ok(self) };
+        let message = format!("event {seq} may have this key, and cannot be read: {reason}");
+        Err(Rejection::new(Code::StorageFailed, message)
+            .hint(concat!(advice!(status), " shows the damage; see docs/operate/damage.md")))
+    }
+}
+
+/// One key's lookup, with the mark that it relies on.
+struct Lookup<'a> {
+    channel: ChannelId,
+    key: &'a str,
+    mark: Seq,
+    generation: u64,
+}
+
+impl<E: RaftRuntime> Replica<E> {
+    /// The sequence of a key's last event before `end` that is retained and not erased, or 0.
+    pub async fn key_version(
+        &self,
+        channel: ChannelId,
+        key: &str,
+        end: Seq,
+    ) -> Result<Seq, Rejection> {
+        self.await_key_index(channel).await?;
+        let lookup = self.begin_lookup(channel, key);
+        let mut below = lookup.mark.min(end);
+        let mut candidates = Vec::new();
+        let mut from = below;
+        while from < end {
+            let found = self.keyed_events(channel, from..end, Some(OrderKey::of(key))).await?;
+            candidates.extend(found.events.iter().map(|(_, seq)| *seq));
+            from = found.next;
+        }
+        candidates.reverse();
+        loop {
+            let mut rest = &candidates[..];
+            while !rest.is_empty() {
+                let found = self.read_candidates(&lookup, &mut rest, 1).await?.whole()?;
+                if let Some((seq, ..)) = found.events.first() {
+                    return Ok(*seq);
+                }
+            }
+            candidates = self.candidates(&lookup, 0..below, true).await?;
+            let Some(oldest) = candidates.last() else { return Ok(0) };
+            below = *oldest;
+        }
+    }
+
+    /// The first events of a key in a range that is not empty; there may be none. Beyond the mark, and in a channel
+    /// without an index, it searches the records.
+    pub async fn key_events(
+        &self,
+        channel: ChannelId,
+        key: &str,
+        range: Range<Seq>,
+        max: usize,
+    ) -> Result<KeyEvents, Rejection> {
+        let lookup = self.begin_lookup(channel, key);
+        let (candidates, next) = if range.start < lookup.mark {
+            let end = range.end.min(lookup.mark);
+            let seqs = self.candidates(&lookup, range.start..end, false).await?;
+            let next = seqs.get(STEP_EVENTS_MAX - 1).map_or(end, |last| last + 1);
+            (seqs, next)
+        } else {
+            let found = self.keyed_events(channel, range, Some(OrderKey::of(key))).await?;
+            (found.events.iter().map(|(_, seq)| *seq).collect(), found.next)
+        };
+        let mut rest = &candidates[..];
+        let found = self.read_candidates(&lookup, &mut rest, max.clamp(1, STEP_EVENTS_MAX)).await?;
+        Ok(KeyEvents { next: rest.first().copied().unwrap_or(next), ..found })
+    }
+
+    /// [`Channel::keyed_events`], which reads a sealed page without loading it.
+    pub(super) async fn keyed_events(
+        &self,
+        channel: ChannelId,
+        range: Range<Seq>,
+        only: Option<OrderKey>,
+    ) -> Result<KeyedEvents, Rejection> {
+        loop {
+            let in_memory = self.read(|machine| {
+                find(machine, channel).map(|channel| channel.keyed_events(range.clone(), only))
+            });
+            let first = match in_memory? {
+                Ok(found) => return Ok(found),
+                Err(first) => first,
+            };
+            if let Some((_, records)) = self.read_page(channel, first).await? {
+                return Ok(records.keyed_events(first..range.end, only));
+            }
+        }
+    }
+
+    async fn await_key_index(&self, id: ChannelId) -> Result<(), Rejection> {
+        let deadline = self.env().monotonic() + BUILD_WAIT;
+        loop {
+            match self.read(|machine| self.check_key_index(find(machine, id)?)) {
+                Err(why) if why.code == Code::Overloaded && self.env().monotonic() < deadline => {
+                    self.env().sleep(CHECK_EVERY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn check_key_index(&self, channel: &Channel) -> Result<(), Rejection> {
+        let name = channel.name();
+        if !channel.indexes_keys() {
+            let hint = if channel.is_ordinary() {
+                format!("run {}", advice!(index_keys, name))
+            } else {
+                "only a persistent channel that suppliers publish to can have one".into()
+            };
+            let message = format!("channel '{name}' has no index of keys");
+            return Err(Rejection::new(Code::BadRequest, message).hint(hint));
+        }
+        let state = self.keys().state.lock();
+        let behind = state.behind(channel);
+        if behind <= limits::UNINDEXED_EVENTS_MAX {
+            return Ok(());
+        }
+        let all = channel.next_seq() - channel.first_retained();
+        let progress = format!("has {} of the {all} events of channel '{name}'", all - behind);
+        Err(state
+            .stalls
+            .get(&channel.id())
+            .cloned()
+            .unwrap_or_else(|| not_ready(&progress, behind)))
+    }
+
+    fn begin_lookup<'a>(&self, channel: ChannelId, key: &'a str) -> Lookup<'a> {
+        let state = self.keys().state.lock();
+        let mark = state.marks.get(&channel).copied().unwrap_or(0);
+        Lookup { channel, key, mark, generation: state.generation }
+    }
+
+    /// The first or the last entries of the key's hash, in a range below the mark. An ascending list is full
+    /// unless it is the last.
+    async fn candidates(
+        &self,
+        lookup: &Lookup<'_>,
+        range: Range<Seq>,
+        is_descending: bool,
+    ) -> Result<Vec<Seq>, Rejection> {
+        let Lookup { channel, generation, .. } = *lookup;
+        let first = self.read(|machine| find(machine, channel).map(Channel::first_retained))?;
+        let range = range.start.max(first)..range.end;
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let max = if is_descending { VERSION_CANDIDATES } else { STEP_EVENTS_MAX };
+        let query = Query { channel, key: OrderKey::of(lookup.key), range, is_descending, max };
+        let withdrawn = || not_ready("has just begun again", 0);
+        // The buffer comes first, because its entries move into the store.
+        let mut found = self.keys().state.lock().buffer.find(&query);
+        if !is_descending || found.is_empty() {
+            let stored = self.in_key_store(generation, move |store| store.find(&query)).await;
+            found.extend(stored.ok_or_else(withdrawn)?);
+        }
+        if !is_descending {
+            found.sort_unstable();
+            found.dedup();
+            found.truncate(max);
+        }
+        if self.keys().state.lock().generation != generation {
+            return Err(withdrawn());
+        }
+        Ok(found)
+    }
+
+    /// Takes candidates from the front, as far as they lie in one page and up to `max` events, and reads them.
+    async fn read_candidates(
+        &self,
+        lookup: &Lookup<'_>,
+        candidates: &mut &[Seq],
+        max: usize,
+    ) -> Result<KeyEvents, Rejection> {
+        let channel = lookup.channel;
+        let mut found = KeyEvents::default();
+        let Some(&first) = candidates.first() else { return Ok(found) };
+        let (is_sealed, erased) = self.read(|machine| {
+            find(machine, channel).map(|channel| (channel.is_sealed(first), channel.erased()))
+        })?;
+        let page = if is_sealed { self.read_page(channel, first).await? } else { None };
+        let records = page.as_ref().map(|(_, records)| records);
+        let (slots, taken) = self.read(|machine| {
+            find(machine, channel).map(|channel| slots_of(channel, records, candidates, max))
+        })?;
+        let keys = Vec::from_iter(slots.iter().map(|(_, slot)| slot.key()));
+        let cached: Option<Vec<_>> =
+            keys.iter().map(|key| self.cached_payload(*key).map(Ok)).collect();
+        let payloads = match cached {
+            Some(payloads) => payloads,
+            None => self.payloads(keys).await,
+        };
+        for ((seq, slot), payload) in slots.into_iter().zip(payloads) {
+            match payload {
+                Ok(payload)
+                    if read_key(payload.event.as_bytes()).as_deref() == Some(lookup.key) =>
+                {
+                    found.events.push((seq, slot, payload));
+                }
+                Ok(_) => {}
+                Err(why) => found.unreadable.push((seq, why.to_string())),
+            }
+        }
+        if !found.unreadable.is_empty() {
+            // An event that was dropped or erased meanwhile is not damaged. The caller then comes again.
+            let has_changed = self.read(|machine| {
+                let is_gone = |channel: &Channel| {
+                    found.unreadable.iter().any(|(seq, _)| !channel.retains(*seq))
+                };
+                find(machine, channel).map(|channel| channel.erased() != erased || is_gone(channel))
+            })?;
+            if has_changed {
+                return Ok(KeyEvents::default());
+            }
+        }
+        *candidates = &candidates[taken..];
+        Ok(found)
+    }
+}
+
+/// The records of the first candidates that have payloads, up to a sealed one that `records` lacks. Also returns
+/// how many candidates that covers.
+fn slots_of(
+    channel: &Channel,
+    records: Option<&PageRecords>,
+    candidates: &[Seq],
+    max: usize,
+) -> (Vec<(Seq, Slot)>, usize) {
+    let mut slots = Vec::new();
+    let mut bytes = 0;
+    for (taken, &seq) in candidates.iter().enumerate() {
+        if slots.len() == max || bytes >= STEP_BYTES_TARGET {
+            return (slots, taken);
+        }
+        if !channel.retains(seq) {
+            continue;
+        }
+        let Some(slot) = channel.slot(seq).or_else(|| records?.get(seq)) else {
+            return (slots, taken);
+        };
+        if !slot.is_erased() {
+            bytes += u64::from(slot.size);
+            slots.push((seq, slot));
+        }
+    }
+    (slots, candidates.len())
+}
+
+fn find(machine: &Machine, id: ChannelId) -> Result<&Channel, Rejection> {
+    let gone =
+        || Rejection::new(Code::UnknownChannel, "the channel was removed during the request");
+    machine.channel(id).ok_or_else(gone)
+}
+
+/// Among the refusals with its code, only this one has a number. The HTTP API gives it the status 503.
+fn not_ready(progress: &str, behind: u64) -> Rejection {
+    let message = format!("the index of keys is being built, and {progress}");
+    let hint = concat!("try again; ", advice!(status), " shows the progress");
+    Rejection { expected: Some(behind), ..Rejection::new(Code::Overloaded, message).hint(hint) }
+}

@@ -1,0 +1,184 @@
+//! One key's events, and expected versions.
+
+use std::fs;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use crate::filters::steps::{fails, ledger, order, publish, run, until};
+use crate::http::client::Http;
+use crate::support::{CLIENT_TOKEN, Cluster, both, secured_cluster};
+
+/// The first two have the same CRC-32.
+const KEYS: [&str; 3] = ["plumless", "buckeroo", "a/b ü"];
+const COUNT: u64 = 2700;
+
+fn http(cluster: &Cluster) -> Http {
+    Http::new(cluster.local.nodes[0].ready.http_addr.clone()).token(CLIENT_TOKEN)
+}
+
+/// A history of two sealed pages and some more events, whose keys take turns.
+async fn sealed_history(nodes: usize) -> Cluster {
+    let cluster = secured_cluster(nodes, "event_records_max = 1000\n").await;
+    run(&cluster, "qos set default retention=forever").await;
+    let event = |n: u64| json!({"partitionkey": KEYS[n as usize % 3], "data": {"n": n}});
+    publish(&cluster, "default", (0..COUNT).map(event)).await;
+    until(&cluster, "channel show default", json!({"records": {"on_disk": 2048}})).await;
+    cluster
+}
+
+async fn listed(cluster: &Cluster, key: &str) -> Vec<u64> {
+    order(&run(cluster, &format!("keys get default \"{key}\"")).await)
+}
+
+fn every_third(first: u64) -> Vec<u64> {
+    (first..=COUNT).step_by(3).collect()
+}
+
+#[tokio::test]
+async fn an_existing_history_is_indexed_and_each_key_has_only_its_own_events() {
+    let cluster = sealed_history(1).await;
+    fails(&cluster, "keys get default plumless", 3, "index_keys=true").await;
+    run(&cluster, "qos set default index_keys=true").await;
+    for (first, key) in (1..).zip(KEYS) {
+        assert_eq!(listed(&cluster, key).await, every_third(first), "{key}");
+    }
+    assert_eq!(listed(&cluster, "none").await, [0; 0]);
+    assert_eq!(order(&run(&cluster, "keys get default plumless --from 5 --max 2").await), [7, 10]);
+    let page = http(&cluster).get("/v1/channels/default/keys/a%2Fb%20%C3%BC?max=2").await.json(200);
+    assert_eq!(
+        (order(page["events"].as_array().unwrap()), &page["version"]),
+        (vec![3, 6], &json!(COUNT))
+    );
+}
+
+#[tokio::test]
+async fn an_index_that_is_deleted_or_damaged_is_built_again() {
+    let mut cluster = secured_cluster(1, "").await;
+    let dir = cluster.local.nodes[0].data_dir.join("keys");
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    run(&cluster, "pub default first --key rare").await;
+    run(&cluster, "pub default x --key common --count 300000 --quiet").await;
+    run(&cluster, "pub default second --key rare").await;
+    let tables =
+        || Vec::from_iter(fs::read_dir(dir.join("tables")).into_iter().flatten().flatten());
+    for is_deleted in [false, true] {
+        cluster
+            .until("the index is stored", |status| {
+                status["key_index_builds"] == json!([]) && !tables().is_empty()
+            })
+            .await;
+        cluster.local.nodes[0].kill().await.unwrap();
+        if is_deleted {
+            fs::remove_dir_all(&dir).unwrap();
+        }
+        for table in tables() {
+            let mut bytes = fs::read(table.path()).unwrap();
+            bytes.iter_mut().step_by(1000).for_each(|byte| *byte ^= 1);
+            fs::write(table.path(), bytes).unwrap();
+        }
+        cluster.restart(1).await;
+        assert_eq!(listed(&cluster, "rare").await, [1, 300_002]);
+    }
+    run(&cluster, "qos set default index_keys=false").await;
+    cluster.until("the index is gone", |_| !dir.exists()).await;
+}
+
+#[tokio::test]
+async fn one_of_the_writers_that_race_wins_also_at_a_new_leader() {
+    let mut cluster = sealed_history(3).await;
+    run(&cluster, "qos set default index_keys=true").await;
+    let mut version = COUNT - 2;
+    for seq in [COUNT + 1, COUNT + 2] {
+        let expected = version.to_string();
+        let words = ["pub", "default", "x", "--key", KEYS[0], "--expect", &expected];
+        let outputs = join_all((0..4).map(|_| cluster.run(&words))).await;
+        let mut codes = Vec::from_iter(outputs.iter().map(|output| output.status.code().unwrap()));
+        codes.sort_unstable();
+        assert_eq!(codes, [0, 3, 3, 3], "{:?}", Vec::from_iter(outputs.iter().map(both)));
+        assert!(outputs.iter().all(|output| both(output).contains(&seq.to_string())));
+        version = seq;
+        cluster.replace_leader().await;
+    }
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn a_repeat_is_no_conflict_and_a_conflict_publishes_nothing() {
+    let cluster = secured_cluster(1, "").await;
+    let http = http(&cluster);
+    let path = "/v1/channels/default/events?key=k&expect=0";
+    assert_eq!(http.json("POST", path, json!(1)).await.json(400)["error"]["code"], "bad_request");
+    run(&cluster, "qos set default index_keys=true").await;
+    let once = http.header("Idempotency-Key", "opened");
+    let first = once.json("POST", path, json!(1)).await.json(200);
+    assert!(first["warnings"].to_string().contains("retention=forever"), "{first}");
+    assert_eq!(once.json("POST", path, json!(1)).await.json(200)["accepted"][0]["duplicate"], true);
+    let conflict = http.json("POST", path, json!(2)).await.json(409);
+    assert_eq!(
+        (&conflict["error"]["code"], &conflict["error"]["version"]),
+        (&json!("version_conflict"), &json!(1))
+    );
+
+    let item = |key: &str, expect: u64| {
+        let event = json!({"specversion": "1.0", "id": key, "source": "/", "type": "t", "partitionkey": key});
+        json!({"channel": "default", "event": event, "expect": expect})
+    };
+    let transact = async |items: [Value; 2]| {
+        http.json("POST", "/v1/transactions", json!({"publish": items})).await
+    };
+    assert_eq!(
+        transact([item("other", 0), item("k", 0)]).await.json(409)["at"],
+        json!({"publish": 1})
+    );
+    assert_eq!(listed(&cluster, "other").await, [0; 0]);
+    transact([item("other", 0), item("k", 1)]).await.json(200);
+    assert_eq!(listed(&cluster, "k").await, [1, 3]);
+    fails(&cluster, "pub default x --expect 0", 64, "--key").await;
+}
+
+#[tokio::test]
+async fn readers_filters_audits_and_restores_pass_erased_events_of_sealed_pages() {
+    let mut cluster = sealed_history(1).await;
+    run(&cluster, "proxy create default waiting --from all").await;
+    let erased = |answer: Vec<Value>| answer[0]["erased"].clone();
+    assert_eq!(
+        erased(run(&cluster, "events erase default --key plumless --dry-run").await),
+        COUNT / 3
+    );
+    assert_eq!(erased(run(&cluster, "events erase default --key plumless").await), COUNT / 3);
+    assert_eq!(erased(run(&cluster, "events erase default --key plumless").await), 0);
+    let body = json!({"filter": "partitionkey = 'buckeroo'"});
+    let answer =
+        http(&cluster).json("POST", "/v1/channels/default/events/erase", body).await.json(200);
+    assert_eq!(answer["erased"], COUNT / 3, "{answer}");
+    ledger(&cluster, "default", "waiting", json!({"skipped": 2 * COUNT / 3, "pending": COUNT / 3}))
+        .await;
+    run(&cluster, "qos set default index_keys=true").await;
+    until(&cluster, "channel show default", json!({"records": {"on_disk": 2048}})).await;
+    cluster.local.nodes[0].kill().await.unwrap();
+    cluster.restart(1).await;
+
+    run(&cluster, "proxy create default late --from all").await;
+    run(&cluster, "proxy create default filtered --from all --filter \"data.n >= 0\"").await;
+    for line in [
+        "events ls default --max 5000",
+        "events ls default --max 5000 --filter \"data.n >= 0\"",
+        "sub default --from all --until now",
+        "sub default --from all --until now --filter \"data.n >= 0\"",
+        "sub default --name waiting --until now",
+        "sub default --name late --until now",
+        "sub default --name filtered --until now",
+    ] {
+        assert_eq!(order(&run(&cluster, line).await), every_third(3), "{line}");
+    }
+    for proxy in ["late", "filtered"] {
+        ledger(&cluster, "default", proxy, json!({"acked": COUNT / 3, "pending": 0})).await;
+    }
+    assert_eq!(listed(&cluster, KEYS[0]).await, [0; 0]);
+    run(&cluster, "pub default x --key plumless --expect 0").await;
+    cluster.audit().await;
+    let [backup, dir] = ["backup", "restored"].map(|name| cluster.path(name).display().to_string());
+    run(&cluster, &format!("backup {backup}")).await;
+    run(&cluster, &format!("restore {backup} --data-dir {dir}")).await;
+}
