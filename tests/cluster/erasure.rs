@@ -100,9 +100,10 @@ async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_no
     publish(
         &cluster,
         "invoices",
-        [json!({"customer": KEY, "subject": SECRET}), json!({"subject": "kept"})],
+        [json!({"data": {"customer": KEY}, "subject": SECRET}), json!({"subject": "kept"})],
     )
     .await;
+    until(&cluster, "channel show orders", json!({"records": {"on_disk": 2048}})).await;
     for verdict in ["--give-up", "--reason"] {
         let pulled =
             run(&cluster, "pull orders --name billing --batch 500 --ack manual --lease 10m").await;
@@ -116,7 +117,6 @@ async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_no
         )
         .await;
     }
-    until(&cluster, "channel show orders", json!({"records": {"on_disk": 2048}})).await;
     run(&cluster, "qos set orders loss_protection=true").await;
     let backup = cluster.path("erasure.backup");
     let backup_has_person = async || {
@@ -134,7 +134,7 @@ async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_no
         let answer = run(&cluster, &line.replace("c-17", KEY)).await.remove(0);
         counts.extend(answer["erased"].as_u64().zip(answer["dead_letters"].as_u64()));
     }
-    assert_eq!(counts, [(6, 1), (6, 1), (1, 0)]);
+    assert_eq!(counts, [(6, 1), (6, 1), (1, 0), (1, 0)]);
     assert_eq!(backup_has_person().await, [false; 2]);
     cluster.until("the nodes have erased", |_| !has(&root, KEY) && !has(&root, SECRET)).await;
     assert_eq!(run(&cluster, "keys get orders other-1").await[0]["seq"], 2);

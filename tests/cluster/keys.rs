@@ -5,9 +5,11 @@ use std::fs;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
+use crate::access::connections::Admin;
 use crate::filters::steps::{fails, ledger, order, publish, run, until};
 use crate::http::client::Http;
-use crate::support::{CLIENT_TOKEN, Cluster, both, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, secured_cluster};
+use crate::webhooks::receiver::{Receiver, Reply, status};
 
 /// The first two have the same CRC-32.
 const KEYS: [&str; 3] = ["plumless", "buckeroo", "a/b ü"];
@@ -134,6 +136,8 @@ async fn a_repeat_is_no_conflict_and_a_conflict_publishes_nothing() {
     assert_eq!(listed(&cluster, "other").await, [0; 0]);
     transact([item("other", 0), item("k", 1)]).await.json(200);
     assert_eq!(listed(&cluster, "k").await, [1, 3]);
+    run(&cluster, "qos set default retention=forever history_events=0").await;
+    fails(&cluster, "pub default x --key k --expect 0", 0, "unset history_events").await;
     fails(&cluster, "pub default x --expect 0", 64, "--key").await;
 }
 
@@ -181,4 +185,64 @@ async fn readers_filters_audits_and_restores_pass_erased_events_of_sealed_pages(
     let [backup, dir] = ["backup", "restored"].map(|name| cluster.path(name).display().to_string());
     run(&cluster, &format!("backup {backup}")).await;
     run(&cluster, &format!("restore {backup} --data-dir {dir}")).await;
+}
+
+#[tokio::test]
+async fn browsing_passes_more_erased_pages_than_stay_in_memory() {
+    let cluster = secured_cluster(1, "event_records_max = 0\n").await;
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    run(&cluster, "pub default x --key gone --count 10240 --quiet").await;
+    run(&cluster, "pub default x --key kept").await;
+    run(&cluster, "events erase default --key gone").await;
+    until(&cluster, "channel show default", json!({"records": {"on_disk": 10_240}})).await;
+    assert_eq!(order(&run(&cluster, "events ls default --max 1").await), [10_241]);
+    run(&cluster, "pub default x --key gone --expect 0").await;
+}
+
+#[tokio::test]
+async fn an_erasure_reaches_a_dead_letter_that_is_replayed_meanwhile() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "proxy create default worker").await;
+    run(&cluster, "pub default x --key gone").await;
+    run(&cluster, "jobs give-up default worker 1").await;
+    run(&cluster, "dead replay default --all").await;
+    // The erasure has begun before the replay, and goes on with its search of the channel.
+    let cursor = json!({"channel": 1, "from": 1, "end": 2, "searches": 0, "previous_end": 0});
+    let request = json!({"channel": "default", "erasure": {"key": "gone"}, "dry_run": false, "cursor": cursor});
+    let admin = Admin::open(&cluster.local.servers()[0], CLIENT_TOKEN).await.unwrap();
+    let answer = admin.call("EraseEvents", &request).await.unwrap();
+    assert_eq!(answer["erased"], 2, "{answer}");
+}
+
+#[tokio::test]
+async fn an_erasure_deletes_what_a_webhook_has_answered() {
+    let cluster = secured_cluster(1, "webhook_allow = [\"127.0.0.1\"]\n").await;
+    let receiver = Receiver::start(|_, _| Reply { body: "no customer c-17", ..status(500) }).await;
+    run(
+        &cluster,
+        &format!("proxy create default hook --webhook {} --qos redelivery_delay=1h", receiver.url),
+    )
+    .await;
+    run(&cluster, "pub default x --key c-17").await;
+    let is_quoted =
+        async || both(&cluster.run(&["proxy", "show", "default", "hook"]).await).contains("c-17");
+    let quoted = async { while !is_quoted().await {} };
+    tokio::time::timeout(SOON, quoted).await.unwrap();
+    run(&cluster, "events erase default --key c-17").await;
+    assert!(!is_quoted().await);
+}
+
+#[tokio::test]
+async fn the_right_to_read_suffices_for_a_key_and_an_export_can_be_applied() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    run(&cluster, "pub default first --key -5").await;
+    let reader = cluster.add_user("screen", &["--read", "default"]).await;
+    let listed = cluster.run_as(&reader, &["keys", "get", "default", "-5"]).await;
+    assert!(listed.status.success() && both(&listed).contains("first"), "{}", both(&listed));
+    let file = cluster.path("definitions.toml");
+    let exported = cluster.run(&["export"]).await;
+    assert!(both(&exported).contains("retention = \"forever\""), "{}", both(&exported));
+    fs::write(&file, exported.stdout).unwrap();
+    run(&cluster, &format!("apply {} --dry-run", file.display())).await;
 }

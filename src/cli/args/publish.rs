@@ -64,11 +64,12 @@ pub struct Publish {
     pub id: Option<String>,
     /// Ordering key, such as a customer or device id. A proxy with order_by_key=true delivers the
     /// events of one key in order and one at a time, however many clients share it.
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     pub key: Option<String>,
     /// Publish one event only if its key has this version, which is the sequence of its last event, or 0.
     /// Otherwise the exit code is 3. The channel needs index_keys=true.
-    #[arg(long, value_name = "VERSION", conflicts_with_all = ["count", "lane", "admin", "rescued"])]
+    #[arg(long, value_name = "VERSION", allow_negative_numbers = true,
+        conflicts_with_all = ["count", "lane", "admin", "rescued"])]
     pub expect: Option<u64>,
     /// Clusters to forward the events to, by their `bridge add --known-as` names
     /// [default: all bridged clusters].

@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use super::state_hash::{self, HashKind};
 use super::{Channel, Machine, ProtocolLevel, Publish, events, is_of_bridge};
+use crate::types::unstable::FOREVER;
 use crate::types::{
-    ChannelId, Code, Name, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, advice, limits,
+    ChannelId, Code, Name, QosKey, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, advice,
+    limits,
 };
 
 /// The definitions by name.
@@ -58,7 +60,7 @@ pub(super) struct Ceiling<'a>(Option<(u64, &'a QuotaAccount)>);
 impl Ceiling<'_> {
     /// The bytes that are left. The event that uses the last of them is accepted whole.
     pub fn room(self, channel: &Channel) -> u64 {
-        self.0.map_or(u64::MAX, |(bytes, _)| bytes.saturating_sub(channel.held_bytes()))
+        self.0.map_or(u64::MAX, |(bytes, _)| bytes.saturating_sub(kept_bytes(channel)))
     }
 
     /// Refuses a further event if nothing is left.
@@ -123,13 +125,13 @@ impl QuotaAccounts {
             }
             Share { quotas, held: 0, replayed: 0, history: 0 }
         });
-        let (replayed, repeated) = if self.exempts {
+        let (replayed, repeated) = if self.exempts && !keeps_forever(channel) {
             (channel.replayed_bytes(), channel.letters.repeated_bytes())
         } else {
             (0, 0)
         };
-        let held = channel.held_bytes().saturating_sub(replayed + repeated);
-        let history = channel.retained().bytes.saturating_sub(channel.held_bytes());
+        let held = kept_bytes(channel).saturating_sub(replayed + repeated);
+        let history = channel.retained().bytes.saturating_sub(kept_bytes(channel));
         for index in &share.quotas {
             let quota = &mut self.all[*index];
             quota.held = quota.held - share.held + held;
@@ -327,6 +329,15 @@ impl Machine {
     pub(super) fn quota_terms(&self) -> impl Iterator<Item = u64> {
         self.quotas().map(|quota| state_hash::of_value(HashKind::Quota, &quota))
     }
+}
+
+fn keeps_forever(channel: &Channel) -> bool {
+    channel.qos().value(QosKey::RETENTION) == Some(FOREVER)
+}
+
+/// The bytes that a quota may not trim.
+fn kept_bytes(channel: &Channel) -> u64 {
+    if keeps_forever(channel) { channel.retained().bytes } else { channel.held_bytes() }
 }
 
 /// The rejection for a name that no quota has.

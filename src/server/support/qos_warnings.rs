@@ -125,7 +125,11 @@ pub async fn of_versions(admin: &Admin, channel: &Name) -> Warnings {
     let lookup = async {
         let qos = admin.qos_values(&Target::Channel { channel: channel.clone() }).await?.value.qos;
         let limits = [QosKey::HISTORY_AGE, QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES];
-        let limit = limits.into_iter().find(|key| qos.value(*key).is_some_and(|value| value > 0));
+        // An age of 0 means no limit.
+        let is_limit = |key: &QosKey| {
+            qos.value(*key).is_some_and(|value| value > 0 || *key != QosKey::HISTORY_AGE)
+        };
+        let limit = limits.into_iter().find(is_limit);
         let hint = match limit {
             Some(limit) => format!("unset {limit}, and set retention=forever"),
             None if qos.value(QosKey::RETENTION) == Some(FOREVER) => return Ok(Vec::new()),

@@ -93,6 +93,10 @@ pub struct ErasureCursor {
     pub channel: ChannelId,
     pub from: Seq,
     pub end: Seq,
+    /// How many searches have ended. They alternate between the channel and its dead letters.
+    pub searches: u8,
+    /// Where the previous search has ended, and so the next one begins.
+    pub previous_end: Seq,
 }
 
 /// The result of an erasure, or of its dry run.

@@ -772,7 +772,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! {
 
     /// Returns one page of a key's events, oldest first, and its version. The channel needs `index_keys=true`.
     pub fn key_events(&channel: Name, &query: KeyQuery) -> Answer<KeyPage> = KeyEvents {
-        kind: Read, on: Leader, since: Some((18, "the events of a key")), needs: Need::to_read(channel, None)
+        kind: Read, on: Leader, since: Some((18, "the events of a key")), needs: Read(channel)
     }
 
     /// Erases some of the selected events, or with `dry_run` counts them. Repeat it while the answer has `next`.

@@ -23,7 +23,7 @@ fn every_truncation_and_every_addition_is_refused() {
     for (name, kind, body) in examples::all() {
         decode(kind, body.clone()).unwrap();
         // A message cut inside its block is for the block's check to notice.
-        let has_block = name == "publish" || name == "transact";
+        let has_block = ["publish", "transact", "transact if"].contains(&name);
         let head = if has_block { body.len() - 35 } else { body.len() };
         for cut in 0..head {
             assert!(decode(kind, body.slice(..cut)).is_err(), "{name} cut at {cut}");

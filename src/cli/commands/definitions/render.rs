@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use super::model::{Definition, Definitions, Key, Kind, Settings};
 use super::schedule::Schedule;
 use crate::support::output;
+use crate::types::unstable::FOREVER;
 use crate::types::{
     BridgeSpec, ChannelSet, Domain, Qos, QosKey, QuotaResource, Subscription, Value, WebhookMode,
 };
@@ -167,6 +168,7 @@ impl Fields {
                 (_, Some(ms)) if key == QosKey::RATE_LIMIT && ms != 1000 => {
                     format!("\"{value}/{}\"", amount(ms.unsigned_abs(), TIMES).trim_matches('"'))
                 }
+                _ if (key, value) == (QosKey::RETENTION, FOREVER) => quoted(&key.show(Some(value))),
                 (Domain::Number { unit: "ms", .. }, _) => amount(value.unsigned_abs(), TIMES),
                 (Domain::Number { unit: "bytes", .. }, _) => amount(value.unsigned_abs(), SIZES),
                 (Domain::Number { .. } | Domain::Flag, _) => key.show(Some(value)),

@@ -182,7 +182,8 @@ impl World {
             priority: if b.is_multiple_of(3) { (b / 3 % 5) as i16 - 2 } else { 0 },
             start: moment(b / 7),
             stop: moment(b / 11),
-            ..FakeFacts::plain(self.tenure.0 + 1, b as u32 % 300)
+            // Only an erased event has the size 0. The twins have those.
+            ..FakeFacts::plain(self.tenure.0 + 1, 1 + b as u32 % 300)
         };
         self.facts.events.extend((0..a % 6).map(|_| event));
         // The machine may be ahead of what is told of it.

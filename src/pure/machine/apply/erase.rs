@@ -31,6 +31,8 @@ impl Machine {
         } else {
             for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
                 channel.forget_last(seq);
+                // A new proxy would otherwise list it as a delayed job.
+                channel.slots.start_early(seq, self.stamp);
                 channel.slots.erase(seq);
             }
             channel.erased += sequences.count();

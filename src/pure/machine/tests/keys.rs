@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::batch;
 use super::filters::{PROXY, World};
 use super::pages::{Records, seal};
+use super::quotas::limit_bytes;
 use super::stored::sample;
 use super::subjects::{CHANNEL, channel, configure, event, next_publish, publish, world_with};
 use crate::machine::{
@@ -194,6 +195,28 @@ fn an_erased_event_is_skipped_and_is_no_last_value_and_takes_no_bytes() {
     assert_eq!([1, 2].map(|seq| world.machine.is_pending(PROXY, seq)), [false, true]);
     assert_eq!(found.queued().bytes, keyed("b").encode().unwrap().len() as u64);
     assert_eq!(world.apply(erasure(0..=limits::PAGE_EVENTS, true)), Err(Code::BadRequest));
+}
+
+#[test]
+fn an_erased_event_no_longer_waits_for_its_start() {
+    let world = &mut indexed();
+    publish(world, &[event("", 60_000).with_key("a")]);
+    world.apply(erasure([1], true)).unwrap();
+    assert!(channel(world).slot(1).unwrap().mark.start <= world.machine.stamp());
+}
+
+#[test]
+fn a_quota_refuses_events_and_does_not_trim_a_history_that_is_kept_for_ever() {
+    let world = &mut indexed();
+    world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+    world.apply(limit_bytes("q", "c", 200)).unwrap();
+    let append = |world: &mut World, number| {
+        commit(world, expecting(world, number, keyed(&number.to_string()), 0))
+    };
+    let refusal = (1..20).find_map(|number| append(world, number).err()).unwrap();
+    assert_eq!((refusal.rejection.code, channel(world).first_retained()), (Code::ChannelFull, 1));
+    world.apply(erasure([1, 2], true)).unwrap();
+    append(world, 20).unwrap();
 }
 
 #[test]

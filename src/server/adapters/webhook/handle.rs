@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::resolve::{Resolver, resolve};
 use super::status::SharedRecord;
 use super::{Answer, Policy, Status};
-use crate::types::{ProxyId, Rejection, Seq, WebhookUrl};
+use crate::types::{Name, ProxyId, Rejection, Seq, WebhookUrl};
 
 /// How long [`Handle::check`] waits for DNS.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
@@ -63,6 +63,16 @@ impl Handle {
     /// The status of a webhook, by its proxy's `first_id`. `None` if it does not run on this node.
     pub fn status(&self, proxy: ProxyId) -> Option<Status> {
         Some(self.records.lock().get(&proxy)?.lock().status.clone())
+    }
+
+    /// Deletes the texts of the answers that a channel's webhooks have got.
+    pub(crate) fn delete_texts(&self, channel: &Name) {
+        for record in self.records.lock().values() {
+            let mut record = record.lock();
+            if record.status.channel == *channel {
+                record.delete_texts();
+            }
+        }
     }
 
     /// The last failure of a pending event, if this leader remembers one. `proxy` is as for

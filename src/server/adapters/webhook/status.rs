@@ -137,6 +137,15 @@ impl Record {
         self.failures.get(&seq).map(|failure| failure.last.clone())
     }
 
+    /// Deletes the texts of answers, which can quote an event.
+    pub fn delete_texts(&mut self) {
+        let latest =
+            [&mut self.status.last_answer, &mut self.status.last_failure].into_iter().flatten();
+        for answer in latest.chain(self.failures.values_mut().map(|failure| &mut failure.last)) {
+            answer.text = "the text was deleted when events were erased".into();
+        }
+    }
+
     pub fn forget(&mut self, seq: Seq) {
         self.failures.remove(&seq);
     }

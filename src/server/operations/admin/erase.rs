@@ -1,7 +1,8 @@
 //! The admin operation that erases events, by key or by filter.
 //!
-//! It searches the channel up to a fixed end, and then its dead letters, which outlive their originals. Each request
-//! does a bounded part of that.
+//! It searches the channel up to a fixed end, and then its dead letters, which outlive their originals. Then it
+//! searches what has come to each since, because a replay may have moved an event. Each request does a bounded part of
+//! that.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +15,15 @@ use crate::core::access::{Need, Principal};
 use crate::core::filter::Subject;
 use crate::core::machine::{Channel, Command, Machine, ProtocolLevel, Reply, is_of_bridge};
 use crate::transport::Net;
-use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRanges, limits};
+use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor, UnreadableEvent};
 
 /// A request ends with the step that passes this time.
 const REQUEST_TIME_TARGET: Duration = Duration::from_secs(1);
 /// An erasure ends pages. Beyond this many more records in memory, it waits for the leader to seal them anew.
 const RECORDS_ADDED_MAX: u64 = 4 * limits::PAGE_EVENTS;
+/// The channel and its dead letters are each searched twice.
+const SEARCHES: u8 = 4;
 const SEAL_WAIT_MAX: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
@@ -78,6 +81,7 @@ impl<N: Net> AdminContext<N> {
                 Ok(step) => step,
                 Err(why) => return end_early(result, why),
             };
+            let (found, next) = self.up_to_one_sealed_page(rest.channel, found, next);
             let is_own = Some(rest.channel) == own;
             let mut count = found.count();
             if !result.dry_run && (count > 0 || is_first) {
@@ -86,15 +90,44 @@ impl<N: Net> AdminContext<N> {
                     Err(why) if why.code == Code::TenureLost => return Err(why),
                     Err(why) => return end_early(result, why),
                 };
+                self.webhook_handle().delete_texts(name);
                 self.await_sealing(records_max.saturating_add(RECORDS_ADDED_MAX)).await;
             }
             is_first = false;
             *(if is_own { &mut result.erased } else { &mut result.dead_letters }) += count;
             rest.from = next;
-            let later = || self.whole(&letters).filter(|_| is_own);
-            result.next = Some(rest).filter(|rest| rest.from < rest.end).or_else(later);
+            result.next = self.advance(rest, if is_own { &letters } else { name });
         }
         Ok(())
+    }
+
+    /// The rest of a search, or else the next one, which is in the `other` channel.
+    fn advance(&self, rest: ErasureCursor, other: &Name) -> Option<ErasureCursor> {
+        if rest.from < rest.end {
+            return Some(rest);
+        }
+        let searches = rest.searches.saturating_add(1);
+        let next = self.whole(other).filter(|_| searches < SEARCHES)?;
+        Some(ErasureCursor { from: rest.previous_end, searches, previous_end: rest.end, ..next })
+    }
+
+    /// Leaves later events to the next step, because a command needs all its pages in memory at once. A search finds
+    /// events of many sealed pages if those have copies of their records.
+    fn up_to_one_sealed_page(
+        &self,
+        channel: ChannelId,
+        found: SeqRanges,
+        next: Seq,
+    ) -> (SeqRanges, Seq) {
+        let last = self.replica().read(|machine| {
+            let channel = machine.channel(channel)?;
+            let mut seqs = found.iter().flat_map(|range| range.first..=range.last);
+            seqs.find_map(|seq| Some(channel.sealed_at(seq)?.page.range.last))
+        });
+        match last.filter(|last| found.next_from(last + 1).is_some()) {
+            Some(last) => (found.within(SeqRange { first: 0, last }), last + 1),
+            None => (found, next),
+        }
     }
 
     fn whole(&self, name: &Name) -> Option<ErasureCursor> {
@@ -106,7 +139,7 @@ impl<N: Net> AdminContext<N> {
         &self,
         name: &Name,
         erasure: &Erasure,
-        ErasureCursor { channel, from, end }: ErasureCursor,
+        ErasureCursor { channel, from, end, .. }: ErasureCursor,
         result: &mut Erased,
     ) -> Result<(SeqRanges, Seq), Rejection> {
         let filter = match erasure {
@@ -198,7 +231,13 @@ fn end_early(result: &Erased, why: Rejection) -> Result<(), Rejection> {
 }
 
 fn all_events(channel: &Channel) -> ErasureCursor {
-    ErasureCursor { channel: channel.id(), from: 0, end: channel.next_seq() }
+    ErasureCursor {
+        channel: channel.id(),
+        from: 0,
+        end: channel.next_seq(),
+        searches: 0,
+        previous_end: 0,
+    }
 }
 
 fn command(channel: ChannelId, erasure: &Erasure, sequences: SeqRanges) -> Command {

@@ -145,13 +145,20 @@ impl Candidates {
         let (mut events, mut bytes) = (Vec::new(), 0);
         let mut next = after(range.start).unwrap_or(range.end);
         let mut sealed = None;
+        let mut has_passed_erased = false;
         while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
             if channel.is_sealed(next) {
+                // This is progress. A scan that began here again after each load might never get further.
+                if has_passed_erased {
+                    break;
+                }
                 let last = channel.sealed_at(next).map(|sealed| sealed.page.range.last);
                 sealed = last.map(|last| SeqRange { first: next, last: last.min(range.end - 1) });
                 break;
             }
-            if let Some(slot) = channel.slot(next).filter(|slot| !slot.is_erased()) {
+            let slot = channel.slot(next);
+            has_passed_erased |= slot.is_some_and(|slot| slot.is_erased());
+            if let Some(slot) = slot.filter(|slot| !slot.is_erased()) {
                 events.push(Candidate::new(machine, channel, next, slot));
                 bytes += u64::from(slot.size);
             }

@@ -1,6 +1,6 @@
 //! Looks up a key: its version, and its events. An answer is whole, or it is an error.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use crate::core::consensus::raft::config::RaftRuntime;
@@ -16,8 +16,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// One step reads events until it has this many, or this many bytes.
 const STEP_EVENTS_MAX: usize = 256;
 const STEP_BYTES_TARGET: u64 = 1 << 20;
-/// The candidates for a version that are fetched at once. Nearly always, the first is the one.
-const VERSION_CANDIDATES: usize = 8;
+/// The candidates for a version that are fetched at once. Nearly always, the first is the one. Erased events stay
+/// in the index, so the number grows with each round.
+const VERSION_CANDIDATES: RangeInclusive<usize> = 8..=16_384;
 
 /// Some events of one key.
 #[derive(Debug, Default)]
@@ -66,6 +67,7 @@ impl<E: RaftRuntime> Replica<E> {
             from = found.next;
         }
         candidates.reverse();
+        let mut max = *VERSION_CANDIDATES.start();
         loop {
             let mut rest = &candidates[..];
             while !rest.is_empty() {
@@ -74,7 +76,8 @@ impl<E: RaftRuntime> Replica<E> {
                     return Ok(*seq);
                 }
             }
-            candidates = self.candidates(&lookup, 0..below, true).await?;
+            candidates = self.candidates(&lookup, 0..below, true, max).await?;
+            max = (max * 8).min(*VERSION_CANDIDATES.end());
             let Some(oldest) = candidates.last() else { return Ok(0) };
             below = *oldest;
         }
@@ -92,7 +95,7 @@ impl<E: RaftRuntime> Replica<E> {
         let lookup = self.begin_lookup(channel, key);
         let (candidates, next) = if range.start < lookup.mark {
             let end = range.end.min(lookup.mark);
-            let seqs = self.candidates(&lookup, range.start..end, false).await?;
+            let seqs = self.candidates(&lookup, range.start..end, false, STEP_EVENTS_MAX).await?;
             let next = seqs.get(STEP_EVENTS_MAX - 1).map_or(end, |last| last + 1);
             (seqs, next)
         } else {
@@ -175,6 +178,7 @@ impl<E: RaftRuntime> Replica<E> {
         lookup: &Lookup<'_>,
         range: Range<Seq>,
         is_descending: bool,
+        max: usize,
     ) -> Result<Vec<Seq>, Rejection> {
         let Lookup { channel, generation, .. } = *lookup;
         let first = self.read(|machine| find(machine, channel).map(Channel::first_retained))?;
@@ -182,7 +186,6 @@ impl<E: RaftRuntime> Replica<E> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let max = if is_descending { VERSION_CANDIDATES } else { STEP_EVENTS_MAX };
         let query = Query { channel, key: OrderKey::of(lookup.key), range, is_descending, max };
         let withdrawn = || not_ready("has just begun again", 0);
         // The buffer comes first, because its entries move into the store.

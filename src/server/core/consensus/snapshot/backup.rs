@@ -47,7 +47,8 @@ impl<E: RaftRuntime> Replica<E> {
                 {
                     // On a short disk, the file of an ended page stays for its other events.
                     let mut pages = pinned.files().iter().filter_map(|file| page_of(&file.name));
-                    let has_removed = !have_pages_ended || pages.any(had_ended);
+                    let has_removed =
+                        !have_pages_ended || pages.any(had_ended) || store.keeps_dead_events();
                     return Ok((pinned, has_removed));
                 }
                 if self.shared().is_snapshot_postponed() {

@@ -113,6 +113,7 @@ impl<E: RaftRuntime> Eraser<E> {
             self.pause_before(deadline, "a member that catches up needs the log").await?;
         }
         if have_pages_ended
+            && !payloads.store.keeps_dead_events()
             && payloads.store.has_erased(&names)
             && payloads.store.page_bytes(&had_ended) == 0
         {

@@ -81,5 +81,6 @@ pub(super) fn add_pages(
     }
     // Only its records tell which payloads a page needs. The current snapshot holds them all.
     unfiled.extend(has_damaged.then(|| writer.held_now()));
+    sources.store.set_keeps_dead_events(has_damaged);
     Ok(Unfiled { keys: Keys::union(&unfiled), has_more })
 }

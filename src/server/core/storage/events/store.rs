@@ -46,6 +46,7 @@ struct Inner {
     buffer: Mutex<Vec<u8>>,
     page_indexes: PageIndexes,
     is_short: AtomicBool,
+    keeps_dead_events: AtomicBool,
     /// Keeps the directory locked until the last handle is dropped. Background work may outlive its
     /// node, and must not touch the files of the next one.
     directory: OnceLock<Arc<DirLock>>,
@@ -154,6 +155,7 @@ impl EventStore {
             buffer: Mutex::default(),
             page_indexes: PageIndexes::default(),
             is_short: AtomicBool::new(false),
+            keeps_dead_events: AtomicBool::new(false),
             directory: OnceLock::new(),
         }))
     }
@@ -200,6 +202,15 @@ impl EventStore {
 
     pub(crate) fn set_short(&self, is_short: bool) {
         self.0.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    /// Whether the latest snapshot has kept all events, because a page's records could not be read.
+    pub(crate) fn keeps_dead_events(&self) -> bool {
+        self.0.keeps_dead_events.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_keeps_dead_events(&self, keeps: bool) {
+        self.0.keeps_dead_events.store(keeps, Ordering::Relaxed);
     }
 
     /// Reads and verifies the state machine bytes of a retained snapshot.
