@@ -2,7 +2,7 @@
 //!
 //! As a fault under load it leaves the disks alone, and the old nodes return after the restore. A load that
 //! went on with the new cluster would see sequences used twice, which most invariants cannot judge.
-//! [`destroy`] wipes the disks too, and ends the run.
+//! `destroy` wipes the disks too, and ends the run.
 
 use std::time::Duration;
 
