@@ -48,7 +48,6 @@ fn each_forgery_of_a_run_with_expected_versions_is_rejected() {
         [&calls[..], &[Call { began_us: at_us, ended_us: at_us, kind, ..second.clone() }]].concat()
     };
     for (kind, says) in [
-        (CallKind::Accepted { expected: old, seq: events + 1 }, "previous event"),
         (CallKind::Conflict { expected: new, version: new }, "had the expected version"),
         (CallKind::Conflict { expected: new, version: old }, "had event"),
         (CallKind::Conflict { expected: old, version: events + 1 }, "was accepted"),
@@ -66,6 +65,8 @@ fn each_forgery_of_a_run_with_expected_versions_is_rejected() {
         .unwrap();
     let CallKind::Accepted { seq, .. } = last.kind else { unreachable!() };
     let late = |at_us, kind| Call { began_us: at_us, ended_us: at_us, kind, ..last.clone() };
+    let second_winner = late(at_us, CallKind::Accepted { expected: old, seq: events + 1 });
+    rejects(&[&calls[..], &[second_winner]].concat(), events + 1, "previous event");
     let undone = [
         late(at_us - 1, CallKind::Erased { is_repeated: false }),
         late(at_us, CallKind::Read { version: seq, events: vec![seq] }),
