@@ -53,11 +53,14 @@ async fn any_index_restores_across_seals_a_failover_and_a_killed_archiver() {
         let report = restore(&copy, &format!("{url} --until index:{index}")).await;
         assert_eq!(report["last_index"], index);
         start_on(&mut copy, &report).await;
+        if index == newest.index {
+            // Before the events are listed, which keeps their pages in memory for a minute.
+            until(&copy, "channel show orders", json!({"records": {"pages": 3}})).await;
+        }
         let events = orders.assert_first_in(&copy).await;
         assert!(expected.contains(&events), "{events} events at index {index}, not {expected:?}");
         assert_eq!(report["next_sequences"]["orders"], events + 1);
     }
-    until(&copy, "channel show orders", json!({"records": {"pages": 3}})).await;
 }
 
 async fn lag_metric(cluster: &Cluster) -> Option<f64> {
