@@ -163,7 +163,8 @@ impl KeyIndex for LsmIndex {
         let strategy =
             Leveled::default().with_l0_threshold(RUNS_TO_MERGE).with_table_target_size(TABLE_BYTES);
         let before = self.versions.get();
-        tree.compact(Arc::new(strategy), before).map_err(as_io)?;
+        // No reader asks for an earlier version. A lower threshold would keep the merged files until the next merge.
+        tree.compact(Arc::new(strategy), SeqNo::MAX).map_err(as_io)?;
         self.measure(tree);
         Ok(self.versions.get() > before)
     }

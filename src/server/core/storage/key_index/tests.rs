@@ -58,6 +58,15 @@ fn the_files_answer_like_the_model_through_merges_and_restarts() {
     assert!(!dir.path().join("keys").exists());
 }
 
+#[test]
+fn a_merge_deletes_its_input() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = on_disk(dir.path());
+    (0..8).for_each(|round| drop(write_round(&index, round, &[KEPT], 0)));
+    while index.compact().unwrap() {}
+    assert_eq!(files(&dir.path().join("keys/tables")).len(), 1);
+}
+
 fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let read = |path: PathBuf| match fs::read(&path) {
