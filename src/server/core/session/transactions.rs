@@ -17,6 +17,7 @@ use crate::core::machine::{
     TransactionId, TransactionRefused,
 };
 use crate::support::event_content::content_digest;
+use crate::support::planted::{Bug, planted};
 use crate::types::{
     ChannelId, ClusterId, Code, DedupKey, EventBytes, LaneId, Name, ProxyId, Rejection, Right, Side,
 };
@@ -159,7 +160,9 @@ pub(super) fn admit(
     let digest = xxh3_64(&encoded.unwrap_or_default());
     let id = TransactionId { user: principal.name(), number: message.id, digest };
     // First, because a channel, proxy or filter may have changed since the commit.
-    if let Some(answer) = machine.repeat_of(&id) {
+    if let Some(answer) = machine.repeat_of(&id)
+        && (versions.is_empty() || !planted(Bug::RepeatConflicts))
+    {
         return answer.map(Admitted::Repeat);
     }
     for (i, (proxy, ..)) in message.acks.iter().enumerate() {
