@@ -87,6 +87,29 @@ async fn an_index_that_is_deleted_or_damaged_is_built_again() {
 }
 
 #[tokio::test]
+async fn an_index_without_disk_space_is_named_as_the_cause_and_goes_on_later() {
+    let mut cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever").await;
+    run(&cluster, "pub default x --key common --count 400000 --quiet").await;
+    run(&cluster, "pub default last --key rare").await;
+    let settings = cluster.path("node.toml");
+    let usual = fs::read_to_string(&settings).unwrap();
+    fs::write(&settings, format!("free_space_floor = \"100TiB\"\n{usual}")).unwrap();
+    cluster.local.nodes[0].kill().await.unwrap();
+    cluster.restart(1).await;
+    run(&cluster, "qos set default index_keys=true").await;
+    cluster.until("the index waits", |status| status.to_string().contains("free disk space")).await;
+
+    fails(&cluster, "keys get default rare --timeout 7", 3, "index of keys is being built").await;
+    let refused = http(&cluster).get("/v1/channels/default/keys/rare").await.json(503);
+    assert_eq!(refused["error"]["code"], "overloaded");
+    fs::write(&settings, usual).unwrap();
+    cluster.local.nodes[0].kill().await.unwrap();
+    cluster.restart(1).await;
+    assert_eq!(listed(&cluster, "rare").await, [400_001]);
+}
+
+#[tokio::test]
 async fn one_of_the_writers_that_race_wins_also_at_a_new_leader() {
     let mut cluster = sealed_history(3).await;
     run(&cluster, "qos set default index_keys=true").await;

@@ -16,7 +16,8 @@ use crate::wire::admin::{QosSpec, Target};
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// The properties whose effect depends on others.
-const DEPENDENT: [QosKey; 16] = [
+const DEPENDENT: [QosKey; 17] = [
+    QosKey::INDEX_KEYS,
     QosKey::MAX_EVENTS_PER_CONSUMER,
     QosKey::MAX_QUEUE_LENGTH,
     QosKey::RETENTION,
@@ -191,6 +192,11 @@ fn check_settings(own: &QosValues, channel: &QosValues, set: &[QosKey]) -> Warni
             message,
             "set the timeout at the proxies that need it, not at the channel".into(),
         ));
+    }
+    if is_set(QosKey::INDEX_KEYS) == Some(1) && own.qos.value(QosKey::EVENT_RELIABILITY) == Some(1)
+    {
+        let message = "index_keys has no effect, because the channel is best_effort";
+        warnings.push((message.into(), "use a persistent channel".into()));
     }
     let policy = match own.level {
         Level::SupplierAdmin | Level::Lane => QosKey::SUPPLIER_SCHEDULING_POLICY,

@@ -148,7 +148,7 @@ impl<N: Net> AdminClient<N> {
         let kind = request.kind();
         let deadline = Instant::now() + self.options.patience.min(PATIENCE_MAX);
         let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
-        let (mut attempt, mut leaderless, mut lost) = (0, None, None);
+        let (mut attempt, mut cause, mut lost) = (0, None, None);
         let error = loop {
             let failed = match self.service(&request, deadline).await {
                 Ok(service) => match service.send(deadline, request.clone()).await {
@@ -175,11 +175,13 @@ impl<N: Net> AdminClient<N> {
             };
             let longest_pause = BACKOFF.pause(attempt, 0);
             if Instant::now() + longest_pause + reserve >= deadline {
-                // "No leader" is more informative than the timeout of the last attempt.
-                break leaderless.map_or(error, AdminError::Refused);
+                // The refusal of the attempt before says more than the timeout of the last one.
+                break cause.map_or(error, AdminError::Refused);
             }
-            leaderless = match error {
-                AdminError::Refused(refusal) if refusal.code == Code::NoLeader => Some(refusal),
+            cause = match error {
+                AdminError::Refused(why) if why.code == Code::NoLeader || lacks_index(&why) => {
+                    Some(why)
+                }
                 _ => None,
             };
             tokio::time::sleep(BACKOFF.pause(attempt, fastrand::u64(..))).await;
@@ -382,6 +384,7 @@ impl<N: Net> AdminClient<N> {
             _ if kind == Kind::FollowUp => false,
             // A quota is the same at every node.
             _ if rejection.quota().is_some() => false,
+            _ if lacks_index(&rejection) => self.waits_for_index,
             Code::NoLeader | Code::ShuttingDown | Code::Overloaded | Code::TenureLost => true,
             // This node waits for disk space or repair; another may be healthy.
             Code::StorageFailed | Code::Quarantined => self.options.servers.len() > 1,
@@ -414,6 +417,11 @@ impl<N: Net> AdminClient<N> {
     fn lock(&self) -> MutexGuard<'_, Link> {
         self.link.lock()
     }
+}
+
+/// Whether the leader's index of keys is being built. No other refusal with that code has a number.
+fn lacks_index(rejection: &Rejection) -> bool {
+    rejection.code == Code::Overloaded && rejection.expected.is_some()
 }
 
 /// The context of one attempt. tarpc panics on a deadline that is years away, in older nodes too.

@@ -116,6 +116,8 @@ pub struct AdminClient<N: Net = TcpNet> {
     net: N,
     /// The newest protocol version to offer; `None`: the default of a hello.
     version_max: Option<u16>,
+    /// Whether a request is repeated while an index of keys is being built.
+    waits_for_index: bool,
     members: KnownMembers,
     link: Arc<Mutex<Link>>,
 }
@@ -132,7 +134,7 @@ impl<N: Net> AdminClient<N> {
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
         let members = KnownMembers::new(&options.servers);
         let link = Arc::new(Mutex::new(Link::new(options.servers.len())));
-        AdminClient { options, net, version_max: None, members, link }
+        AdminClient { options, net, version_max: None, waits_for_index: true, members, link }
     }
 
     /// A clone with a connection of its own. A connection runs few requests at a time, so waits would hold up all
@@ -151,6 +153,12 @@ impl<N: Net> AdminClient<N> {
     /// The same client for other addresses of its cluster.
     pub(super) fn moved_to(&self, servers: Vec<String>) -> AdminClient<N> {
         AdminClient::over(self.net.clone(), AdminOptions { servers, ..self.options.clone() })
+    }
+
+    /// Gives up at once if an index of keys is being built. That suits a caller whose own client tries again.
+    #[doc(hidden)]
+    pub fn without_wait_for_index(self) -> AdminClient<N> {
+        AdminClient { waits_for_index: false, ..self }
     }
 
     /// Shares what it learns with the holders of `members`.

@@ -54,7 +54,8 @@ async fn get_key(
     let mut query = KeyQuery::new(key);
     query.from = selected.from;
     query.max = selected.max;
-    let KeyPage { page, version, .. } = caller.admin().key_events(&channel, &query).await?.value;
+    let admin = caller.admin().without_wait_for_index();
+    let KeyPage { page, version, .. } = admin.key_events(&channel, &query).await?.value;
     let bytes = page.events.iter().map(|retained| retained.event.len()).sum();
     let encode =
         move || Json(KeyListing { listing: EventListing { warnings, ..listing(page) }, version });
