@@ -139,6 +139,8 @@ pub struct ProxyTiming {
     pub rate_period_ms: u64,
     /// The limit up to which redelivery delays double, in milliseconds; 0 means that they do not.
     pub delay_max_ms: u64,
+    /// The most events that consumers may hold at once; 0 means no limit.
+    pub max_running: u64,
 }
 
 impl Default for ProxyTiming {
@@ -153,6 +155,7 @@ impl ProxyTiming {
         ProxyTiming {
             rate_period_ms: QosKey::RATE_LIMIT_PERIOD.resolve(levels).unsigned_abs(),
             delay_max_ms: QosKey::REDELIVERY_DELAY_MAX.resolve(levels).unsigned_abs(),
+            max_running: QosKey::MAX_RUNNING.resolve(levels).unsigned_abs(),
         }
     }
 }

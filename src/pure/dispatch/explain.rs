@@ -31,6 +31,8 @@ pub enum Wait {
     Holder,
     /// The proxy has as many unsettled deliveries as its `max_in_flight`.
     InFlightLimit(u32),
+    /// Consumers hold as many events as the proxy's `max_running`.
+    RunningLimit(u64),
     /// There are consumers, but none has credit or a waiting pull.
     Demand,
     /// The proxy's `rate_limit`: so many events in so many milliseconds.
@@ -203,6 +205,7 @@ impl Queue {
             self.definition.is_suspended.then_some(Wait::Resume),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
+            (self.running_room() == 0).then_some(Wait::RunningLimit(self.timing.max_running)),
             self.attached.is_empty().then(|| self.wait_for_worker()),
             (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
             (!has_demand).then_some(Wait::Demand),

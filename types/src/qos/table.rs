@@ -206,4 +206,6 @@ table! {
         "whether the nodes keep an index of the events' keys on disk, to list a key's events and to publish with an expected version";
     ALLOW_ERASURE = 56, since 18, "allow_erasure" "AllowErasure", Domain::Flag, default 0, CHANNEL,
         "whether a key's events may be erased in spite of deletion_protection and loss_protection";
+    MAX_RUNNING = 57, since 18, "max_running" "MaxRunning", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,
+        "maximum number of events that consumers hold, across all clients of the proxy; those that await redelivery do not count; 0: no limit";
 }

@@ -134,8 +134,8 @@ impl Queue {
     /// count as a second failure.
     pub fn resume_lease(&mut self, view: &impl StateView, seq: Seq, latest: Lease, now: Timestamp) {
         let service = self.definition.service;
-        let is_full =
-            self.window.len() >= service.max_in_flight as usize && !self.window.holds(seq);
+        let is_full = self.running_room() == 0
+            || (self.window.len() >= service.max_in_flight as usize && !self.window.holds(seq));
         let key = view.slot(self.definition.channel, seq).map(|slot| slot.order_key);
         let is_key_full = key.is_some_and(|key| self.key_order.reached_limit(key).is_some());
         if service.exclusive || is_full || is_key_full || self.settling.contains(seq) {

@@ -1,7 +1,7 @@
 //! Gives a durable proxy's events to its consumers.
 //!
-//! Only the module `next` chooses events. [`Queue::serve`] applies suspension, pacing and the rate
-//! limit before it.
+//! Only the module `next` chooses events. [`Queue::serve`] applies suspension, pacing, the rate
+//! limit and `max_running` before it.
 
 use super::attempts::Logged;
 use super::next::Next;
@@ -72,14 +72,14 @@ impl Queue {
         }
         let settled = self.settled_unreported(context);
         if may_deliver && self.paces_beside_pulls(consumers) {
-            let allowed = self.rate.allows(self.rate_limit(), context.now);
+            let allowed = self.allowed_by_limits(context.now);
             let batch = events_max.min(usize::try_from(allowed).unwrap_or(usize::MAX));
             given = self.deliver(context, (batch, Recipients::Pullers), consumers, out);
             self.rate.spend(given as u64);
         }
         while may_deliver && given < events_max {
             let paced = self.allowance(context, consumers, settled);
-            let allowed = paced.min(self.rate.allows(self.rate_limit(), context.now));
+            let allowed = paced.min(self.allowed_by_limits(context.now));
             let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
             let gone = self.deliver(context, (batch, Recipients::All), consumers, out);
             self.rate.spend(gone as u64);
@@ -105,6 +105,19 @@ impl Queue {
             self.end_demand();
         }
         given
+    }
+
+    /// How many events `rate_limit` and `max_running` allow now.
+    fn allowed_by_limits(&mut self, now: Timestamp) -> u64 {
+        self.rate.allows(self.rate_limit(), now).min(self.running_room())
+    }
+
+    /// How many more events consumers may hold.
+    pub fn running_room(&self) -> u64 {
+        match self.timing.max_running {
+            0 => u64::MAX,
+            max => max.saturating_sub(self.in_flight()),
+        }
     }
 
     /// Notes newly arrived events if a consumer has demand, since they may come first in the order.

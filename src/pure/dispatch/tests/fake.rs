@@ -43,6 +43,7 @@ pub struct FakeFacts {
 pub struct FakeProxy {
     pub facts: ProxyView,
     pub keys: KeyQos,
+    pub timing: ProxyTiming,
     pub interest: Interest,
     pub settled: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
@@ -125,6 +126,7 @@ impl FakeFacts {
         self.definitions += 1;
         let (settled, attempts, delays) = Default::default();
         let proxy = FakeProxy {
+            timing: ProxyTiming::default(),
             facts,
             keys: KeyQos::default(),
             interest: Interest::default(),
@@ -379,8 +381,8 @@ impl StateView for FakeFacts {
         false
     }
 
-    fn timing(&self, _proxy: ProxyId) -> ProxyTiming {
-        ProxyTiming::default()
+    fn timing(&self, proxy: ProxyId) -> ProxyTiming {
+        self.proxies.get(&proxy).map(|proxy| proxy.timing).unwrap_or_default()
     }
 
     fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {

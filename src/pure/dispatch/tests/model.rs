@@ -141,6 +141,8 @@ pub struct ProxyModel {
     ended: Vec<Seq>,
     /// What its window may not exceed in this poll.
     window_max: usize,
+    /// The same for the events that consumers hold.
+    running_max: usize,
     /// The consumer that holds it, and whether another client stands by.
     active: Option<ConsumerKey>,
     others: bool,
@@ -245,6 +247,10 @@ impl ProxyModel {
     pub fn window(&self) -> usize {
         let inside = |e: &&Event| matches!(e.place, Place::InFlight { .. } | Place::Waiting { .. });
         self.events.values().filter(inside).count()
+    }
+
+    fn running(&self) -> usize {
+        self.events.values().filter(|event| matches!(event.place, Place::InFlight { .. })).count()
     }
 
     pub fn settling(&mut self, seqs: impl Iterator<Item = Seq>) {
@@ -633,6 +639,9 @@ impl ProxyModel {
     /// An event that could go now, were there a consumer for it.
     fn deliverable(&self, facts: &FakeFacts, id: ProxyId, now: Timestamp) -> Option<Seq> {
         let service = facts.proxies[&id].facts.service;
+        if self.running() >= max_running(facts, id) {
+            return None;
+        }
         let room = self.window() < service.max_in_flight as usize;
         let waits = |seq: &Seq| self.relatives(facts, *seq).next().is_some();
         let due = |seq: &Seq| may_go(facts, id, *seq, now) && !waits(seq);
@@ -644,6 +653,10 @@ impl ProxyModel {
             _ => false,
         })
     }
+}
+
+fn max_running(facts: &FakeFacts, id: ProxyId) -> usize {
+    Some(facts.timing(id).max_running as usize).filter(|max| *max > 0).unwrap_or(usize::MAX)
 }
 
 /// The whole model.
@@ -669,6 +682,7 @@ impl Model {
             proxy.expire(now, &service);
             // A lower limit takes nothing back.
             proxy.window_max = proxy.window().max(service.max_in_flight as usize);
+            proxy.running_max = proxy.running().max(max_running(facts, *id));
         }
         for (id, proxy) in &mut self.proxies {
             proxy.compare_settling(facts, *id, &settling(*id), now);
@@ -827,6 +841,7 @@ impl Model {
         for (id, proxy) in &self.proxies {
             proxy.filters_in_time(facts, *id, now);
             assert!(proxy.window() <= proxy.window_max, "{id} has too many out");
+            assert!(proxy.running() <= proxy.running_max, "{id} has too many running");
         }
     }
 }

@@ -85,3 +85,16 @@ fn neither_a_new_leader_nor_a_new_consumer_gets_a_full_bucket() {
     assert!(leader.wait(999).is_empty());
     assert_eq!(leader.wait(1), [3]);
 }
+
+#[test]
+fn retries_that_wait_leave_their_places_under_max_running_to_other_events() {
+    let mut leader = Leader::new(&[(QosKey::MAX_RUNNING, 2)]);
+    leader.attach(PROXY);
+    assert_eq!(leader.publish(&["k"; 5]), [1, 2]);
+    leader.dispatcher.snooze(PROXY, None, &SeqRanges::from_iter([1, 2]), DAY_MS, leader.now);
+    assert_eq!(leader.run(), [3, 4]);
+    leader.replace();
+    assert_eq!(leader.run(), [3, 4]);
+    assert_eq!(leader.ack(3), [5]);
+    assert_eq!(leader.wait(DAY_MS).len(), 2);
+}

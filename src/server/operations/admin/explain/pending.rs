@@ -221,13 +221,20 @@ impl Case<'_> {
                  consumer takes over shortly."
                     .into(),
             ),
-            Wait::Demand | Wait::InFlightLimit(_) if activity.waiting_for_room > 0 => (
+            Wait::Demand | Wait::InFlightLimit(_) | Wait::RunningLimit(_) if activity.waiting_for_room > 0 => (
                 OUTPUT_FULL,
                 format!("room for the output of {}.", count(activity.waiting_for_room, "finished job")),
             ),
             Wait::InFlightLimit(max) if activity.retrying > activity.running => (
                 "in_flight_limit",
-                format!("retries, which count towards its max_in_flight of {max}."),
+                format!(
+                    "retries, which count towards its max_in_flight of {max}. To limit only the jobs \
+                     that run, set max_running instead."
+                ),
+            ),
+            Wait::RunningLimit(max) => (
+                "in_flight_limit",
+                format!("the end of a running job, because the proxy has reached max_running={max}."),
             ),
             Wait::InFlightLimit(max) => (
                 "in_flight_limit",

@@ -168,7 +168,7 @@ impl Case<'_> {
                      '{channel}', where its dead letters are new events: {} lists those that are \
                      retained.", advice!(events_ls, channel)),
                 None => {
-                    "The event became a dead letter, which has since been replayed, dropped or pushed out. A replayed event has a new sequence."
+                    "The event became a dead letter, which has since been replayed, dropped, erased or pushed out. A replayed event has a new sequence."
                         .into()
                 }
             },

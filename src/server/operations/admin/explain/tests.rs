@@ -161,6 +161,7 @@ fn each_wait_has_its_sentence() {
         (Wait::Consumer, "no_consumer: `aqueduct events ls c --proxy p`"),
         (Wait::Holder, "holder: the holder of the exclusive proxy"),
         (Wait::InFlightLimit(1), "in_flight_limit: the limit of 1 event in flight"),
+        (Wait::RunningLimit(3), "in_flight_limit: max_running=3"),
         (Wait::Demand, "no_demand: a consumer to ask for more"),
         (Wait::RateLimit(5, 1000), "rate_limit: 5 events a second"),
         (Wait::RateLimit(30, 60_000), "rate_limit: 30 events in 1m"),
@@ -318,7 +319,7 @@ fn rare_outcomes_give_their_cause_where_it_is_known() {
                 },
                 "dead_lettered/dead_lettered: First change the filter",
             ),
-            (|_| (), "dead_lettered/dead_lettered: replayed, dropped or pushed out"),
+            (|_| (), "dead_lettered/dead_lettered: replayed, dropped, erased or pushed out"),
         ],
     );
     check_all(

@@ -1,6 +1,7 @@
 //! Late and outdated tokens under the rules of SQS, with and without a change of leader.
 
 use super::*;
+use crate::types::QosKey;
 use crate::wire::LeaseRule::{self, Lenient, Native, Strict};
 use crate::wire::SettleReported;
 
@@ -102,6 +103,19 @@ fn a_lenient_touch_resumes_an_ended_lease_and_costs_no_attempt() {
         job.rig.after(HOUR_MS / 2);
         assert_eq!(job.pull(), Some(2), "failover before: {before}, after: {after}");
     }
+}
+
+#[test]
+fn a_lenient_touch_resumes_no_lease_beyond_max_running() {
+    let pause = (QosKey::REDELIVERY_DELAY_MAX, Some(60_000));
+    let qos = Qos::from_iter([(QosKey::MAX_RUNNING, Some(1)), pause]);
+    let (rig, proxy) = Rig::recording(qos, &["a", "b"]);
+    let first = Lease { tenure: rig.tenure(), delivery: 1 };
+    let mut job = Job { rig, proxy, first, sessions: 0 };
+    assert_eq!(job.pull(), Some(1));
+    job.end_lease(false);
+    assert_eq!(job.pull(), Some(1), "the first delivery of the other event");
+    assert_eq!(job.touch(Lenient, HOUR_MS), Err(Code::LeaseEnded));
 }
 
 #[test]
