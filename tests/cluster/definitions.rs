@@ -171,3 +171,15 @@ async fn apply_warns_of_a_property_without_effect_and_prunes_a_proxy_also_in_an_
         assert_eq!(run(&cluster, "export", 0).await, "");
     }
 }
+
+#[tokio::test]
+async fn a_property_that_the_cluster_lacks_is_refused_before_its_new_channel_is_made() {
+    let text = "[channels.b.proxies.w]\nqos = {max_running = 2}\n";
+    for (settings, code) in [("protocol_version_max = 17\n", 3), ("", 0)] {
+        let cluster = secured_cluster(1, settings).await;
+        write(&cluster, "b.toml", text);
+        run(&cluster, "apply b.toml --dry-run", code).await;
+        run(&cluster, "apply b.toml", code).await;
+        run(&cluster, "channel show b", code).await;
+    }
+}

@@ -6,6 +6,7 @@ use super::model::{Definition, Key, Kind};
 use super::order::Order;
 use super::plan::Change;
 use crate::client::AdminError;
+use crate::server::machine::ProtocolLevel;
 use crate::server::reports::forecast;
 use crate::support::connect::Admin;
 use crate::support::output;
@@ -24,12 +25,17 @@ pub async fn add(
         Request::CreateChannel { name, .. } => named.contains(name),
         other => matches!(other, Request::SetQuota { .. }),
     };
-    let first = order.first.iter().flatten().map(|job| (job, true));
+    // Only the leader knows whether all members speak the protocol of a property. One such channel shows that.
+    let newest = channel_with_newest_property(changes);
+    let is_newest = |change: usize| {
+        newest.is_some() && changes.get(change).is_some_and(|change| change.key.channel == newest)
+    };
+    let first = order.first.iter().flatten().map(|job| (job, !is_newest(job.change)));
     let others = order.steps.iter().chain(&order.last).flatten().map(|job| (job, false));
     let mut causes = Vec::new();
     let mut requests = Vec::new();
-    for (job, is_first) in first.chain(others) {
-        for request in job.requests.iter().filter(|request| !is_first || is_needed(request)) {
+    for (job, may_skip) in first.chain(others) {
+        for request in job.requests.iter().filter(|request| !may_skip || is_needed(request)) {
             causes.push(job.change);
             requests.push(request.clone());
         }
@@ -51,6 +57,15 @@ pub async fn add(
         }
     }
     Ok(None)
+}
+
+/// The channel whose changes need the newest protocol, if that is newer than forecasts.
+fn channel_with_newest_property(changes: &[Change]) -> Option<Name> {
+    let needs = changes.iter().filter_map(|change| {
+        let (since, _) = change.new.as_ref()?.settings()?.qos.newest_property()?;
+        (since > ProtocolLevel::V17.version()).then_some((since, change.key.channel.clone()?))
+    });
+    needs.max().map(|(_, channel)| channel)
 }
 
 fn named_channels(changes: &[Change]) -> BTreeSet<Name> {
