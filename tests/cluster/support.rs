@@ -266,7 +266,7 @@ pub fn command(servers: &str, words: &[&str]) -> Command {
     command
 }
 
-async fn output_in_time(mut command: Command) -> Output {
+pub async fn output_in_time(mut command: Command) -> Output {
     let output = tokio::time::timeout(SOON * 5, command.kill_on_drop(true).output()).await;
     output.unwrap_or_else(|_| panic!("{command:?} does not end")).expect("run the program")
 }

@@ -11,7 +11,7 @@ use super::hosts::{Host, three};
 use super::{assert_kept, form_in_order, publish, start_staying};
 use crate::agent::process::until;
 use crate::http::client::Http;
-use crate::support::{both, json_lines};
+use crate::support::{Slot, both, json_lines};
 
 /// Where the shim's control file has `slow_sync_ms`, and the value at which syncs hang.
 const SLOW_SYNC_AT: u64 = 4;
@@ -104,4 +104,25 @@ async fn a_follower_is_neither_ready_nor_spare_while_its_disk_hangs() {
     until_reported(&[&first, &second, &hung], "aqueduct_voters_missing 0.0").await;
     second.kill().await;
     assert_kept(&first).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
+async fn an_idle_node_is_not_ready_while_its_disk_hangs() {
+    let _slot = Slot::take(1).await;
+    let mut host = Host::new();
+    let delay_syncs = start_with_shim(&mut host, &["--bootstrap"]).await;
+    let applied =
+        async || host.lines(&["status"]).await[0]["nodes"][0]["applied"].as_u64().unwrap();
+    // A new leader writes to its log in its first seconds. Only a round without such a write counts.
+    let mut before = applied().await;
+    loop {
+        delay_syncs(HANG);
+        host.waits(STALLED).await;
+        delay_syncs(0);
+        host.ready().await;
+        if std::mem::replace(&mut before, applied().await) == before {
+            break;
+        }
+    }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::error::StorageError;
-use crate::support::env::disk::RealDisk;
+use crate::support::env::disk::{Disk, RealDisk};
 use crate::support::env::{Watch, WatchSender, watch};
 
 /// The file that is locked.
@@ -17,6 +17,14 @@ pub(super) fn lock_dir(dir: &Path) -> Result<File, StorageError> {
     let lock = RealDisk::open(dir).and_then(|disk| disk.lock(LOCK));
     let lock = lock.map_err(StorageError::io(format!("locking {}", dir.display())))?;
     lock.ok_or_else(|| StorageError::Locked { dir: dir.display().to_string() })
+}
+
+/// Writes and syncs a byte that nobody reads. The lock's file takes it, because every directory has that file.
+pub(crate) fn write_probe(disk: &dyn Disk) -> std::io::Result<()> {
+    // A write would make the file anew in a directory that was emptied.
+    disk.len(LOCK)?;
+    disk.write_at(LOCK, 0, b"\n")?;
+    disk.sync(LOCK)
 }
 
 /// An exclusive lock on a data directory, released on drop.

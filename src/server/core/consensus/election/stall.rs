@@ -4,6 +4,7 @@
 //! progress, so a narrow link is no stall. Nor is a slow disk, until it counts as hung.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -14,11 +15,16 @@ use parking_lot::Mutex;
 use super::timer::is_majority;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::replica::Replica;
-use crate::support::log::{info, warn};
+use crate::core::storage::write_probe;
+use crate::support::env::disk::Disk;
+use crate::support::log::{debug, info, warn};
 use crate::support::planted::{Bug, planted};
 use crate::types::NodeId;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// While the log is idle, a node writes to its disk this often, to notice if it hangs.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
 
 /// A handover within this time of the last one shows that the last one has not helped.
 const REPEAT_WITHIN: Duration = Duration::from_secs(600);
@@ -62,6 +68,8 @@ pub(crate) struct StallState {
     found: Mutex<Option<Stall>>,
     received_bytes: AtomicU64,
     gave_way_at: Mutex<Option<Duration>>,
+    /// When the probe of the disk began that has not ended.
+    probing_since: Mutex<Option<Duration>>,
 }
 
 impl StallState {
@@ -108,7 +116,8 @@ impl<E: RaftRuntime> Replica<E> {
                 since = now;
             }
             let limit = self.times().replication_stall();
-            let stall = match self.log_activity().hung_for(now) {
+            let stall = match self.log_activity().hung_for(now).or_else(|| self.probe_hung_for(now))
+            {
                 Some(time) => Some(Stall { work: Work::Write, time }),
                 None => waiting
                     .map(|waiting| Stall { work: waiting.work, time: now.saturating_sub(since) })
@@ -124,6 +133,29 @@ impl<E: RaftRuntime> Replica<E> {
                 doublings = DOUBLINGS_MAX.min(doublings + 1);
             }
         }
+    }
+
+    /// Writes to the disk while the log does not. Runs until it is dropped.
+    pub(in crate::core::consensus) async fn probe_disk(self, disk: Arc<dyn Disk>) {
+        loop {
+            self.env().sleep(PROBE_EVERY).await;
+            let now = self.env().monotonic();
+            if self.log_activity().idle_for(now) < PROBE_EVERY {
+                continue;
+            }
+            *self.stall_state().probing_since.lock() = Some(now);
+            let disk = disk.clone();
+            // What an error means is decided when the log meets it.
+            if let Some(Err(error)) = self.env().blocking(move || write_probe(&*disk)).await {
+                debug!(%error, "a probe of the disk has failed");
+            }
+            *self.stall_state().probing_since.lock() = None;
+        }
+    }
+
+    fn probe_hung_for(&self, now: Duration) -> Option<Duration> {
+        let time = now.saturating_sub((*self.stall_state().probing_since.lock())?);
+        Some(time).filter(|time| *time >= self.times().disk_stall())
     }
 
     /// The work that waits although neither heartbeats nor the local disk are missing.

@@ -83,6 +83,12 @@ impl LogActivity {
         if state.unfinished > 0 { now.saturating_sub(state.working_since) } else { Duration::ZERO }
     }
 
+    /// For how long the disk has had no work from the log.
+    pub fn idle_for(&self, now: Duration) -> Duration {
+        let state = self.0.state.lock();
+        if state.unfinished > 0 { Duration::ZERO } else { now.saturating_sub(state.working_since) }
+    }
+
     /// [`LogActivity::busy_for`], if that is so long that the disk counts as hung.
     pub fn hung_for(&self, now: Duration) -> Option<Duration> {
         Some(self.busy_for(now)).filter(|time| *time >= self.0.timeouts.current().disk_stall())

@@ -213,7 +213,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// The time, in seconds since the Unix epoch, before which all deleted events have left this node's
-    /// files. It is 0 until the first erasure since the start.
+    /// files. It is 0 until the first such removal since the start.
     pub(crate) fn erased_at_s(&self) -> u64 {
         self.shared().erased_at_s.load(std::sync::atomic::Ordering::Relaxed)
     }

@@ -118,6 +118,10 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.run_until_stopped(ElectionTimer::new(replica.clone()).run());
     replica.run_until_stopped(replica.detector_task(dialer.clone()).run(alarms));
     replica.run_until_stopped(replica.clone().watch_for_stalls());
+    // A simulated disk never hangs while it is idle.
+    if disk.location().is_some() {
+        replica.run_until_stopped(replica.clone().probe_disk(disk.clone()));
+    }
     replica.spawn_maintenance(dialer.clone(), options.snapshot_log_bytes);
     replica.spawn_eraser(options.erase_within);
     replica.spawn_disk_monitor(dialer, disk, options.space, set_space, set_write_block);
