@@ -18,17 +18,18 @@ FROM debian:bookworm-slim
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /local/bin/ /usr/local/bin/
 COPY --from=build /local/share/doc/ /usr/local/share/doc/
+# A platform that chooses the user gives it the group 0.
 RUN groupadd --gid 10001 aqueduct \
     && useradd --uid 10001 --gid 10001 --home-dir /var/lib/aqueduct --shell /usr/sbin/nologin aqueduct \
-    && install -d -m 700 -o 10001 -g 10001 /var/lib/aqueduct
+    && install -d -m 770 -o 10001 -g 0 /var/lib/aqueduct
 
 # Below the volume's root, which may have another owner and a lost+found: a node makes its directory private.
 ENV AQUEDUCT_DATA_DIR=/var/lib/aqueduct/node
-# With these addresses a node starts only if it is given token files and AQUEDUCT_ADVERTISE_HOST.
-ENV AQUEDUCT_LISTEN=0.0.0.0:7400
-ENV AQUEDUCT_PEER=0.0.0.0:7401
-ENV AQUEDUCT_ADMIN=0.0.0.0:7402
-ENV AQUEDUCT_HTTP=0.0.0.0:7403
+# All addresses of IPv4 and IPv6. With these, a node starts only if it is given token files and AQUEDUCT_ADVERTISE_HOST.
+ENV AQUEDUCT_LISTEN=[::]:7400
+ENV AQUEDUCT_PEER=[::]:7401
+ENV AQUEDUCT_ADMIN=[::]:7402
+ENV AQUEDUCT_HTTP=[::]:7403
 # A removed node stays up and is not ready. If it exited, the engine would start it again without end.
 ENV AQUEDUCT_EXIT_IF_REMOVED=false
 

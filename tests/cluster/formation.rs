@@ -1,5 +1,6 @@
 //! Nodes that form a cluster by themselves, lose their disks, and say whether they are ready.
 
+mod addresses;
 mod copies;
 mod hosts;
 mod hung_disk;

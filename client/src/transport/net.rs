@@ -96,7 +96,8 @@ impl Listener for TcpListener {
     async fn accept(&mut self) -> io::Result<(TcpStream, String)> {
         let (stream, from) = TcpListener::accept(self).await?;
         prepare(&stream)?;
-        Ok((stream, from.to_string()))
+        // A listener on `[::]` sees a client of IPv4 as `::ffff:10.0.0.1`.
+        Ok((stream, SocketAddr::new(from.ip().to_canonical(), from.port()).to_string()))
     }
 
     fn local_addr(&self) -> String {

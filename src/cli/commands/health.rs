@@ -1,6 +1,6 @@
 //! `health`: asks the local node for `/livez` or `/readyz`. It finds the port in the node's own settings.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,10 +61,12 @@ pub async fn run(common: &Common, flags: &Health) -> Result<Exit, Failure> {
 fn local(listen: &str) -> String {
     match listen.parse::<SocketAddr>() {
         Ok(bound) if bound.ip().is_unspecified() => {
-            let ip: IpAddr = if bound.is_ipv4() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
+            // A container without IPv6 has no `::1`, and its listener on `[::]` takes IPv4.
+            let has_ipv6 = || UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+            let ip: IpAddr = if bound.is_ipv6() && has_ipv6() {
                 Ipv6Addr::LOCALHOST.into()
+            } else {
+                Ipv4Addr::LOCALHOST.into()
             };
             SocketAddr::new(ip, bound.port()).to_string()
         }

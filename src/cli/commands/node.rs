@@ -2,6 +2,7 @@
 //! node or report problems.
 
 use std::ffi::OsString;
+use std::io::ErrorKind;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -35,6 +36,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     raise_open_file_limit();
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);
+    node::config::wait_for_addresses(&loaded.settings).await;
     let reread = Box::new(move || Ok(load()?.settings));
     let running = async { Server::new(loaded.settings)?.run_with(signals, reread).await };
     running.await.map_err(|error| {
@@ -48,6 +50,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
 fn exit_of(error: &NodeError) -> Exit {
     match error {
         NodeError::Config(_) | NodeError::Token(_) | NodeError::Nowhere { .. } => Exit::Usage,
+        NodeError::Listen(error, _) if error.kind() == ErrorKind::AddrNotAvailable => Exit::Usage,
         NodeError::Removed(_) => Exit::Refused,
         _ => Exit::CheckFailed,
     }
@@ -75,9 +78,11 @@ pub(super) fn environment() -> Result<Vec<(String, String)>, Failure> {
 
 /// Raises the soft limit on open files, usually 1,024, to the hard limit.
 pub fn raise_open_file_limit() {
+    /// macOS reports no hard limit, but may refuse more than its `OPEN_MAX`.
+    const OPEN_MAX: u64 = 10_240;
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    if let Err(error) = raise(limit.maximum).or_else(|_| raise(limit.current.max(Some(OPEN_MAX)))) {
         tracing::warn!(target: "aqueduct::cli::commands::node", %error, "cannot raise the limit on open files");
     }
 }
@@ -157,5 +162,7 @@ mod tests {
         ] {
             assert!(codes.contains(&(exit_of(&error) as u8)), "{error}");
         }
+        let absent = NodeError::Listen(ErrorKind::AddrNotAvailable.into(), "peer");
+        assert!(!codes.contains(&(exit_of(&absent) as u8)), "its address may yet appear");
     }
 }

@@ -237,7 +237,7 @@ impl<N: Net> HealthSource for Health<N> {
 fn timing_metrics(replica: &Replica<TokioRuntime>, sample: &mut Sample) {
     let help = "Whether the node's disk hangs, or its entries make no progress.";
     sample.gauge("stalled", help, replica.stall().is_some().into());
-    let help = "Events that were deleted before this time have left the node's files. 0 until the first erasure since its start.";
+    let help = "Events that were deleted before this time have left the node's files. 0 until the first such removal since its start.";
     sample.gauge("erased_timestamp_seconds", help, replica.erased_at_s() as f64);
     let latencies = replica.timeouts().latencies();
     let help = "Time from this leader's proposal of a log entry until it is applied.";

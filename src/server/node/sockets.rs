@@ -3,9 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::{Ipv4Addr, SocketAddrV6};
 use std::sync::Arc;
 
-use tokio::net::{TcpListener, UdpSocket};
+use rustix::io::Errno;
+use rustix::net::sockopt;
+use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use super::config::{Config, Settings};
 use super::error::{NodeError, bad_setting};
@@ -14,6 +17,9 @@ use crate::adapters::interface::{Adapter, Socket};
 use crate::core::consensus::Member;
 use crate::transport::{self, Net, TcpNet};
 use crate::types::NodeId;
+
+/// The connections that may wait to be accepted.
+const BACKLOG: u32 = 4096;
 
 /// The adapters that are on, by the keys of their listeners.
 pub type Adapters = BTreeMap<&'static str, Arc<dyn Adapter>>;
@@ -97,12 +103,35 @@ impl Sockets {
 }
 
 async fn bind(protocol: Protocol, address: &str) -> io::Result<Socket> {
+    let everywhere = address.parse().ok().filter(|all: &SocketAddrV6| all.ip().is_unspecified());
+    if let (Protocol::Tcp, Some(all)) = (protocol, everywhere) {
+        return listen_everywhere(all).map(Socket::Tcp).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
+        });
+    }
     match protocol {
         Protocol::Tcp => TcpNet.listen(address).await.map(Socket::Tcp),
         Protocol::Udp => UdpSocket::bind(address).await.map(Socket::Udp).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen on {address} (UDP): {error}"))
         }),
     }
+}
+
+/// Listens on both IP versions whatever the system's default is, and on IPv4 alone if the kernel lacks IPv6.
+fn listen_everywhere(all: SocketAddrV6) -> io::Result<TcpListener> {
+    let (socket, address) = match TcpSocket::new_v6() {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
+            (TcpSocket::new_v4()?, (Ipv4Addr::UNSPECIFIED, all.port()).into())
+        }
+        socket => {
+            let socket = socket?;
+            sockopt::set_ipv6_v6only(&socket, false)?;
+            (socket, all.into())
+        }
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// The address to advertise. Port 0 stands for the bound port, so a host name can be given alone.

@@ -8,6 +8,7 @@
 //! [`load_settings`] checks syntax and types ([`ConfigError`]); [`check_settings`] checks that the
 //! settings work together and on this machine ([`Finding`]). A new key is a field of [`Settings`].
 
+mod absent;
 mod basic;
 mod check;
 mod check_adapters;
@@ -23,6 +24,8 @@ mod reload;
 pub(super) mod settings;
 mod size;
 
+#[doc(hidden)]
+pub use absent::wait_for_addresses;
 pub use basic::{Config, Polling, Rejoin};
 pub use check::{Finding, Level, check_settings};
 pub(super) use check::{check_for_start, is_loopback};

@@ -1,8 +1,9 @@
-//! Finds the configured addresses and directory that are already in use.
+//! Finds the configured addresses and directory that a node could not take now.
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, UdpSocket};
 
+use super::absent::why_absent;
 use super::{Finding, Level, Settings};
 use crate::core::storage;
 use crate::node::listeners::{self, Listener, Protocol};
@@ -26,6 +27,14 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
     let taken = listeners::enabled(settings).filter(is_taken);
     let mut found: Vec<_> =
         taken.map(|(listener, address)| warn(listener.key, address.to_string())).collect();
+    for (listener, address) in listeners::enabled(settings) {
+        // A name that is unknown is an error of `check_settings`.
+        if why_absent(address).is_some_and(|error| error.kind() == ErrorKind::AddrNotAvailable) {
+            let message =
+                format!("this machine does not have {address}; a node waits a minute for it");
+            found.push(Finding { level: Level::Warn, key: listener.key.into(), message });
+        }
+    }
     if storage::is_in_use(&config.data_dir) {
         found.push(warn("data_dir", config.data_dir.display().to_string()));
     }
