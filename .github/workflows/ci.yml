@@ -44,6 +44,28 @@ jobs:
         run: chown -R root:root .
       - run: .ci/run
 
+  # The README's commands, with the system's own bash 3.2.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    # Nobody has seen this job pass yet, so it holds up no release.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      - run: cargo run --locked -- demo
+      - name: Start three nodes, and kill their leader between two events
+        run: |
+          /bin/bash scripts/cluster start 3
+          eval "$(/bin/bash scripts/cluster env)"
+          aqueduct pub default first
+          /bin/bash scripts/cluster kill leader
+          aqueduct pub default second
+          /bin/bash scripts/cluster wipe
+      - run: /bin/bash scripts/test
+
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

@@ -10,7 +10,6 @@ use aqueduct::node::{ByteSize, Server, Settings};
 use aqueduct::transport::{Net, Network};
 use aqueduct::unstable::env::watch;
 use aqueduct::unstable::tls::init_certificates;
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -152,7 +151,9 @@ async fn nodes_that_get_a_new_cluster_token_at_different_moments_keep_talking() 
 async fn a_node_that_waits_for_a_pipe_survives_sighup_and_reads_the_pipe_once() {
     let (_slot, dir) = (slot().await, tempfile::tempdir().unwrap());
     let path = |name: &str| dir.path().join(name);
-    mknodat(CWD, path("pipe"), FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
+    assert!(
+        Command::new("mkfifo").arg("-m600").arg(path("pipe")).status().await.unwrap().success()
+    );
     let mut node = Command::new(binary());
     node.args(["node", "--bootstrap", "--data-dir", "data", "--client-token-file", "pipe"]);
     for port in ["--listen", "--peer", "--admin", "--http"] {

@@ -1,15 +1,15 @@
 //! Leaves nodes only a share of their processor time, as a container's quota does. It stops and
 //! continues them by signals, which needs no root and takes nothing from the rest of the machine.
 
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
+use crate::testbed::ProcessHandle;
 
 /// Lets nodes run for only a part of each period.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -29,9 +29,8 @@ impl Inject for Starve {
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let open = |id: &u64| {
-            let pid = scene.testbed.node(*id)?.pid.and_then(|pid| Pid::from_raw(pid as i32));
-            let pid = pid.with_context(|| format!("node {id} has no process"))?;
-            pidfd_open(pid, PidfdFlags::empty()).context("get hold of the process")
+            let pid = scene.testbed.node(*id)?.pid;
+            ProcessHandle::open(pid.with_context(|| format!("node {id} has no process"))?)
         };
         let processes = targets.iter().map(open).collect::<Result<_>>()?;
         let mut begun = scene.announce(self.name(), &targets, "");
@@ -47,13 +46,13 @@ impl Inject for Starve {
 }
 
 impl Starve {
-    async fn throttle(self, processes: Vec<OwnedFd>) {
+    async fn throttle(self, processes: Vec<ProcessHandle>) {
         let stopped_ms = self.period_ms.saturating_sub(self.run_ms);
         let steps = [(Signal::STOP, stopped_ms), (Signal::CONT, self.run_ms)];
         for (signal, ms) in steps.into_iter().cycle() {
             for process in &processes {
                 // Another fault may have killed it.
-                let _ = pidfd_send_signal(process, signal);
+                let _ = process.signal(signal);
             }
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }

@@ -196,7 +196,7 @@ fn disk_bytes(dir: &Path) -> u64 {
     sizes.sum()
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::disk::{is_mounted, unmount_patiently};
+use super::system::ProcessHandle;
 
 /// Below the system's directory for temporary files, followed by the number of the user.
 const DIR: &str = "aqueduct-beds";
@@ -137,17 +137,15 @@ impl ProcessId {
 
     /// Kills it, and waits a while for its end.
     fn kill(&self) {
-        let Some(pid) = Pid::from_raw(self.pid as i32) else { return };
-        let Ok(handle) = pidfd_open(pid, PidfdFlags::empty()) else { return };
+        let Ok(handle) = ProcessHandle::open(self.pid) else { return };
         // Check again: the handle may refer to a later process with the same pid.
-        if self.is_alive() && pidfd_send_signal(&handle, Signal::KILL).is_ok() {
-            let within = Timespec { tv_sec: Duration::from_secs(5).as_secs() as i64, tv_nsec: 0 };
-            let _ = poll(&mut [PollFd::new(&handle, PollFlags::IN)], Some(&within));
+        if self.is_alive() && handle.signal(Signal::KILL).is_ok() {
+            handle.wait(Duration::from_secs(5));
         }
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::ioctl::{Opcode, Setter, ioctl};
-use rustix::mount::{UnmountFlags, unmount};
 
 use super::options::DiskKind;
+use super::system::unmount;
 
 /// `FS_IOC_SHUTDOWN`, and its argument that says: write nothing more, not even the journal.
 const SHUTDOWN: Opcode = 0x8004_587d;
@@ -200,7 +200,7 @@ pub fn choose(kind: DiskKind, dir: &Path) -> Result<(DiskKind, Option<String>)> 
 pub fn unmount_patiently(root: &Path) -> Result<()> {
     let deadline = Instant::now() + UNMOUNT_WITHIN;
     loop {
-        match unmount(root, UnmountFlags::empty()) {
+        match unmount(root) {
             Ok(()) | Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOENT) => return Ok(()),
             // Without root, the kernel refuses before it looks for a mount.
             Err(rustix::io::Errno::PERM) if !is_mounted(root) => return Ok(()),
@@ -229,7 +229,7 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     #[test]
     fn any_user_can_clean_up_a_directory_that_is_not_mounted() {

@@ -30,6 +30,7 @@ mod registry;
 mod rejoin;
 mod shim;
 mod sockets;
+mod system;
 #[allow(clippy::module_inception)]
 mod testbed;
 
@@ -42,4 +43,5 @@ pub use options::{DiskKind, NetworkKind, TestbedOptions, worker_threads};
 pub use registry::{Admin, NodeInfo, NodeRegistry, State};
 pub use shim::{ShimControl, ShimCounts};
 pub use sockets::Socket;
+pub(crate) use system::ProcessHandle;
 pub use testbed::Testbed;

@@ -1,15 +1,13 @@
 //! Starts, monitors, signals and reaps the process of one node.
 
 use std::fs::OpenOptions;
-use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::Signal;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -17,12 +15,12 @@ use tokio::task::JoinHandle;
 
 use super::network::Host;
 use super::registry::{NodeInfo, NodeRegistry, State};
+use super::system::ProcessHandle;
 
 /// A running process, or one that has just ended. Killed when dropped.
 pub struct Process {
     pub pid: u32,
-    /// A pidfd, which is safe against pid reuse.
-    handle: OwnedFd,
+    handle: ProcessHandle,
     watcher: JoinHandle<()>,
 }
 
@@ -70,8 +68,7 @@ impl Process {
         life: u64,
     ) -> Result<Process> {
         let pid = child.id().context("the process has ended already")?;
-        let raw = Pid::from_raw(pid as i32).context("a process has the id 0")?;
-        let handle = pidfd_open(raw, PidfdFlags::empty()).context("get hold of the process")?;
+        let handle = ProcessHandle::open(pid)?;
         let stdout = child.stdout.take().context("the node's stdout is not piped")?;
         let registry = registry.clone();
         registry.change(host, life, |node| node.pid = Some(pid));
@@ -101,7 +98,8 @@ impl Process {
 
     /// Sends a signal; an error if the process is gone.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        pidfd_send_signal(&self.handle, signal)
+        self.handle
+            .signal(signal)
             .with_context(|| format!("send {signal:?} to process {}", self.pid))
     }
 
@@ -112,17 +110,14 @@ impl Process {
 
     /// Blocks until the process has ended; whether it did.
     pub fn wait_blocking(&self, within: Duration) -> bool {
-        let timeout =
-            Timespec { tv_sec: within.as_secs() as i64, tv_nsec: i64::from(within.subsec_nanos()) };
-        let mut polled = [PollFd::from_borrowed_fd(self.handle.as_fd(), PollFlags::IN)];
-        poll(&mut polled, Some(&timeout)).is_ok_and(|ready| ready > 0)
+        self.handle.wait(within)
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         // It may have ended long ago.
-        let _ = pidfd_send_signal(&self.handle, Signal::KILL);
+        let _ = self.handle.signal(Signal::KILL);
         self.watcher.abort();
     }
 }

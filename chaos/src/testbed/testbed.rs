@@ -63,6 +63,10 @@ impl Testbed {
     /// Starts the nodes, one after the other, and waits until all are members. The nodes of an
     /// orchestrated testbed are left to [`Testbed::launch_in`].
     pub async fn start(mut options: TestbedOptions) -> Result<Testbed> {
+        anyhow::ensure!(
+            cfg!(target_os = "linux"),
+            "scenarios on real processes need Linux; here, use `aqueduct-chaos sim` or `aqueduct demo`"
+        );
         for line in cleanup::sweep() {
             tracing::warn!("left behind by an earlier run: {line}");
         }

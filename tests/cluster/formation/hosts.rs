@@ -153,6 +153,7 @@ impl Host {
     }
 
     /// The value of a series in `/metrics`.
+    #[cfg(target_os = "linux")]
     pub async fn metric(&self, name: &str) -> f64 {
         let answer = Http::new(self.http()).get("/metrics").await;
         let text = String::from_utf8_lossy(&answer.body).into_owned();

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 
 use super::tun::MTU;
+use crate::testbed::system::packet_pair;
 
 const TCP: u8 = 6;
 /// The first port used for translated connections.
@@ -96,9 +95,7 @@ impl Gateway {
 
 /// Two ends of a pipe for packets.
 fn pipe() -> Result<(File, File)> {
-    let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC);
-    let pair = socketpair(AddressFamily::UNIX, kind, flags, None);
-    let (one, other): (OwnedFd, OwnedFd) = pair.context("make a pair of sockets")?;
+    let (one, other) = packet_pair().context("make a pair of sockets")?;
     Ok((File::from(one), File::from(other)))
 }
 

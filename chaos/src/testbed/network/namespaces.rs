@@ -9,13 +9,13 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 
 use anyhow::{Context, Result, anyhow, bail};
-use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe};
 
 use super::addresses::{self, Addresses};
 use super::gateway::{Gateway, Rules};
 use super::links::{Host, Links};
 use super::switch::Switch;
 use super::tun;
+use crate::testbed::system::{enter_network, enter_new_network};
 
 /// Host number of the clients in the subnet.
 const CLIENTS_IP: u8 = 254;
@@ -83,8 +83,7 @@ impl Namespaces {
     pub fn inside<T: Send>(&self, host: Host, work: impl FnOnce() -> T + Send) -> Result<T> {
         let file = self.files.get(&host).context("there is no such host")?;
         on_thread(|| {
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
-                .context("enter a network namespace")?;
+            enter_network(file.as_fd()).context("enter a network namespace")?;
             Ok(work())
         })
     }
@@ -97,8 +96,7 @@ trait Fresh: Sized {
 
 impl Fresh for File {
     fn from_fresh_namespace() -> Result<File> {
-        // SAFETY: a network namespace concerns neither memory nor file descriptors.
-        unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.context("create a network namespace")?;
+        enter_new_network().context("create a network namespace")?;
         File::open("/proc/thread-self/ns/net").context("open a network namespace")
     }
 }

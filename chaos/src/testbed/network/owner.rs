@@ -4,10 +4,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
-
 use super::links::Host;
 use crate::testbed::registry::NodeRegistry;
+use crate::testbed::system::socket_diagnostics;
 
 /// The host whose process holds the socket that is bound to `caller` and connected to `here`:
 /// clients if it is no node's.
@@ -56,10 +55,7 @@ fn inode_by_netlink(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
         &[0; 4],
         &[0xff; 8],
     ];
-    let protocol = Some(netlink::SOCK_DIAG);
-    let kernel =
-        socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, protocol)
-            .ok()?;
+    let kernel = socket_diagnostics().ok()?;
     rustix::io::write(&kernel, &request.concat()).ok()?;
     let mut answer = [0; 1024];
     let length = rustix::io::read(&kernel, &mut answer).ok()?;
@@ -85,7 +81,7 @@ pub fn in_table(addr: SocketAddr) -> Option<String> {
     Some(format!("{ip:08X}:{:04X}", addr.port()))
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::net::{TcpListener, TcpStream};
 

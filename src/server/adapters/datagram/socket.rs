@@ -99,12 +99,11 @@ fn event(datagram: &[u8], sender: SocketAddr) -> Event {
     Event { header, ..Event::of_body(Bytes::copy_from_slice(datagram)) }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 
     #[tokio::test]
-    #[cfg(target_os = "linux")]
     async fn what_overflows_the_kernel_s_buffer_is_counted() {
         const SENT: u64 = 400;
         let allowed = AllowedSenders::parse(&["127.0.0.1".into()]).unwrap();

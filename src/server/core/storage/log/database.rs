@@ -122,7 +122,8 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
 fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
     let file = File::options().write(true).open(file)?;
     let (used, end) = (file.metadata()?.len(), bytes.next_multiple_of(SEGMENT_BYTES as u64));
-    rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, end)?;
+    // On macOS, a smaller length would cut the file.
+    rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, end.max(used))?;
     Ok((file, used..end))
 }
 
