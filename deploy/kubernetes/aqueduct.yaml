@@ -7,7 +7,9 @@ kind: Service
 metadata:
   name: aqueduct
   labels:
+    app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
+    app.kubernetes.io/version: 0.6.0
 spec:
   selector:
     app.kubernetes.io/name: aqueduct
@@ -22,8 +24,10 @@ kind: Service
 metadata:
   name: aqueduct-nodes
   labels:
-    app.kubernetes.io/name: aqueduct
     app.kubernetes.io/component: nodes
+    app.kubernetes.io/instance: aqueduct
+    app.kubernetes.io/name: aqueduct
+    app.kubernetes.io/version: 0.6.0
 spec:
   clusterIP: None
   # No node is ready before it has found the others.
@@ -41,7 +45,9 @@ kind: PodDisruptionBudget
 metadata:
   name: aqueduct
   labels:
+    app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
+    app.kubernetes.io/version: 0.6.0
 spec:
   maxUnavailable: 1
   selector:
@@ -53,7 +59,9 @@ kind: StatefulSet
 metadata:
   name: aqueduct
   labels:
+    app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
+    app.kubernetes.io/version: 0.6.0
 spec:
   replicas: 3
   serviceName: aqueduct-nodes
@@ -68,7 +76,10 @@ spec:
     matchLabels:
       app.kubernetes.io/name: aqueduct
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes adds the first two fields. Without them, tools that compare manifests see a difference for ever.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         resources:
@@ -76,20 +87,22 @@ spec:
   template:
     metadata:
       labels:
+        app.kubernetes.io/instance: aqueduct
         app.kubernetes.io/name: aqueduct
     spec:
       # Services would add variables such as AQUEDUCT_PORT, which a node reads as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      # fsGroup opens the volume and the secrets to the node.
+      # Without OnRootMismatch, each start would open the node's private files to the group again.
       securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
-        # Opens the volume and the secrets to the node.
-        fsGroup: 10001
-        # Otherwise each start would open the node's private files to the group again.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       # Covers preStop, the handover and the end of sessions. Add what you add to preStop or shutdown_grace_ms.
       terminationGracePeriodSeconds: 40
       affinity:
@@ -118,8 +131,10 @@ spec:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           args: [node]
           # The image sets the data directory and the listen addresses.
           env:

@@ -10,15 +10,16 @@ spec:
   # Services would add variables such as AQUEDUCT_PORT, which a node reads as settings.
   enableServiceLinks: false
   automountServiceAccountToken: false
+  # fsGroup opens the volume and the secrets to the node.
+  # Without OnRootMismatch, each start would open the node's private files to the group again.
   securityContext:
+    fsGroup: 10001
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 10001
     runAsNonRoot: true
     runAsUser: 10001
-    runAsGroup: 10001
-    # Opens the volume and the secrets to the node.
-    fsGroup: 10001
-    # Otherwise each start would open the node's private files to the group again.
-    fsGroupChangePolicy: OnRootMismatch
-    seccompProfile: {type: RuntimeDefault}
+    seccompProfile:
+      type: RuntimeDefault
   restartPolicy: Never
   # As process 1, `sleep` ignores SIGTERM.
   terminationGracePeriodSeconds: 1
@@ -33,8 +34,10 @@ spec:
           memory: 1Gi
       securityContext:
         allowPrivilegeEscalation: false
+        capabilities:
+          drop:
+          - ALL
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL]}
       command: [sleep, infinity]
       volumeMounts:
         - {name: data, mountPath: /var/lib/aqueduct}

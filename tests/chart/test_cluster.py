@@ -306,6 +306,49 @@ class Cluster(unittest.TestCase):
         self.settle(5)
         self.assertEqual(identities(self.kubelet.pods()), before)
 
+    def test_the_output_of_helm_template_can_be_applied_again_and_again(self) -> None:
+        for replicas in (3, 3, 5, 5, 4):
+            values: Json = {"replicas": replicas, "commonLabels": {"team": "shop"}}
+            text = helm("template", "aqueduct", f"--namespace={self.namespace}", **values)
+            run("kubectl", "apply", "-f", "-", stdin=text)
+            self.settle(replicas)
+            # It fails if there is a difference.
+            self.assertEqual(run("kubectl", "diff", "-f", "-", stdin=text), "")
+
+    def test_the_values_for_platforms_reach_the_pods_and_the_service(self) -> None:
+        self.command("kubectl create serviceaccount own")
+        self.install(
+            platformChoosesUser=True,
+            serviceAccountName="own",
+            service={"type": "NodePort", "annotations": {"note": "text"}},
+            extraEnv=[{"name": "TZ", "value": "UTC"}],
+            extraVolumes=[{"name": "more", "emptyDir": {}}],
+            extraVolumeMounts=[{"name": "more", "mountPath": "/more"}],
+        )
+        pod = self.kubelet.pods()["aqueduct-0"]["spec"]
+        self.assertEqual(pod["serviceAccountName"], "own")
+        self.assertNotIn("runAsUser", pod["securityContext"])
+        self.assertIn({"name": "TZ", "value": "UTC"}, pod["containers"][0]["env"])
+        self.assertIn({"name": "more", "mountPath": "/more"}, pod["containers"][0]["volumeMounts"])
+        service = self.objects("/api/v1", "services")["aqueduct"]
+        self.assertEqual(service["spec"]["type"], "NodePort")
+        self.assertEqual(service["metadata"]["annotations"]["note"], "text")
+
+    def test_on_openshift_only_a_new_cluster_leaves_its_user_to_the_platform(self) -> None:
+        def user(name: str) -> object:
+            pod = self.objects("/apis/apps/v1", "statefulsets")[name]["spec"]["template"]
+            return pod["spec"]["securityContext"].get("runAsUser")
+
+        self.install()
+        self.define("Range", "security.openshift.io")
+        self.addCleanup(self.command, "kubectl delete crd ranges.security.openshift.io")
+        for release in ("aqueduct", "new", "new"):
+            self.deploy(release=release)
+        self.assertEqual((user("aqueduct"), user("aqueduct-new")), (10001, None))
+        self.command("helm uninstall aqueduct")
+        self.refuses("cannot tell who owns their files")
+        self.deploy(platformChoosesUser=False)
+
     def test_the_budget_allows_one_eviction_at_a_time(self) -> None:
         self.install()
         self.await_budget(healthy=3, allowed=1)
@@ -383,7 +426,8 @@ class Cluster(unittest.TestCase):
         self.install()
         self.command("kubectl scale statefulset aqueduct --replicas=0")
         self.settle(0)
-        pod = helm("template", "aqueduct", "-s", "templates/maintenance.yaml", maintenance=1)
+        flags = (f"--namespace={self.namespace}", "--show-only=templates/maintenance.yaml")
+        pod = helm("template", "aqueduct", *flags, maintenance=1)
         self.command("kubectl apply -f -", stdin=pod)
         self.until("it runs", lambda: is_ready(self.kubelet.pods()["aqueduct-maintenance"]))
         self.command("kubectl delete pod aqueduct-maintenance --wait=false")
@@ -414,7 +458,7 @@ class Cluster(unittest.TestCase):
 
     def test_the_monitor_finds_every_pod_and_the_alerts_see_only_their_release(self) -> None:
         for kind in ("ServiceMonitor", "PrometheusRule"):
-            self.define(kind)
+            self.define(kind, "monitoring.coreos.com")
         labels = {"release": "prometheus"}
         monitoring = {"enabled": True, "labels": labels, "omitAlerts": ["AqueductJobStuck"]}
         self.deploy(monitoring=monitoring, tls={"enabled": True})
@@ -441,19 +485,20 @@ class Cluster(unittest.TestCase):
             self.assertEqual(set(selectors), {f'{{job="{job}"'}, rule["expr"])
             self.assertNotIn("}{", rule["expr"])
 
-    def define(self, kind: str) -> None:
-        """Lets the API server store a kind of the Prometheus Operator, without its schema."""
+    def define(self, kind: str, group: str) -> None:
+        """Lets the API server store a further kind, without its schema."""
         plural = f"{kind.lower()}s"
         schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
         version = {"name": "v1", "served": True, "storage": True}
         definition = {
-            "metadata": {"name": f"{plural}.monitoring.coreos.com"},
+            "metadata": {"name": f"{plural}.{group}"},
             "spec": {
-                "group": "monitoring.coreos.com",
+                "group": group,
                 "scope": "Namespaced",
                 "names": {"kind": kind, "plural": plural},
                 "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
             },
         }
         self.api.send("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
-        self.until(f"{kind} is known", lambda: plural in self.command("kubectl api-resources"))
+        listing = f"kubectl api-resources --api-group={group}"
+        self.until(f"{kind} is known", lambda: plural in self.command(listing))

@@ -1,6 +1,8 @@
 """What the chart makes of its values, without a cluster."""
 
+import json
 import re
+import shutil
 import unittest
 
 from programs import CHART, HOME, ROOT, Failed, Json, helm, run
@@ -36,6 +38,12 @@ REFUSED: list[tuple[Json, str]] = [
     ({"preStopSeconds": 30}, "too short.*at least 55"),
     ({"settings": {"shutdown_grace_ms": 10001}}, "too short.*at least 41"),
     ({"podLabels": {"app.kubernetes.io/name": "other"}}, "podLabels has"),
+    ({"commonLabels": {"app.kubernetes.io/name": "other"}}, "commonLabels has"),
+    ({"extraEnv": [{"name": "AQUEDUCT_BOOTSTRAP"}]}, "extraEnv has AQUEDUCT_BOOTSTRAP"),
+    ({"extraEnv": [{"name": "A", "value": 5}]}, "extraEnv/0/value"),
+    ({"securityContext": {"enabled": True}}, "'enabled'"),
+    ({"podSecurityContext": {"runAsUser": "1001"}}, "podSecurityContext/runAsUser"),
+    ({"fullnameOverride": "1st"}, "must begin with a letter"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
     ({"archive": {"url": "s3://b/p"}}, "needs keys. Set archive.secretName"),
     ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),
@@ -53,6 +61,15 @@ ACCEPTED = [
     ("image.tag=1.0@sha256:1f", "image: aqueduct:1.0@sha256:1f\n"),
     ("resources.limits.memory=512Mi", "cpu: 500m\n              memory: 512Mi\n"),
     ("resources.requests.memory=300Mi", "cpu: 500m\n              memory: 300Mi\n"),
+    ("global.imageRegistry=mirror.example.com", "image: mirror.example.com/aqueduct:"),
+    ("global.imageRegistry=mirror,image.repository=r:5000/aq", "image: r:5000/aq:"),
+    ("global.imagePullSecrets=pull", '- name: "pull"'),
+    ("global.imagePullSecrets={pull}", '- name: "pull"'),
+    ("global.imagePullSecrets[0].name=pull", '- name: "pull"'),
+    ("nameOverride=events", "serviceName: events-aqueduct-nodes"),
+    ("podSecurityContext.runAsUser=1000680000", "runAsUser: 1000680000"),
+    ("securityContext.readOnlyRootFilesystem=false", "readOnlyRootFilesystem: false"),
+    ("service.ipFamilyPolicy=PreferDualStack", "ipFamilyPolicy: PreferDualStack"),
     ("storage.size=1.5Ti", "{storage: 1.5Ti}"),
     ("settings.shutdown_grace_ms=10s", 'GRACE_MS, value: "10s"'),
     ("settings.sqs_account=012345670123", 'ACCOUNT, value: "012345670123"'),
@@ -64,6 +81,13 @@ ACCEPTED = [
     ("archive.url=file:///archive/a,archive.claimName=c,archive.keep=7d", "- --keep=7d\n"),
 ]
 
+# With these values, the chart renders every kind of object.
+ALL_OBJECTS: Json = {
+    "maintenance": 0,
+    "monitoring": {"enabled": True},
+    "archive": {"url": "s3://b/p", "secretName": "keys"},
+}
+
 
 class Values(unittest.TestCase):
     def test_the_plain_manifests_are_what_scripts_manifests_generates(self) -> None:
@@ -71,6 +95,10 @@ class Values(unittest.TestCase):
         for name in ("aqueduct.yaml", "maintenance.yaml"):
             committed = (ROOT / "deploy/kubernetes" / name).read_text()
             self.assertEqual(committed, (HOME / name).read_text(), "run scripts/manifests")
+
+    def test_the_chart_has_a_current_copy_of_the_alerts(self) -> None:
+        source = (ROOT / "deploy/monitoring/alerts.yml").read_text()
+        self.assertEqual((CHART / "alerts.yml").read_text(), source, "run scripts/manifests")
 
     def test_the_chart_passes_helms_lint(self) -> None:
         self.assertIn("0 chart(s) failed", run("helm", "lint", "--strict", CHART))
@@ -84,6 +112,51 @@ class Values(unittest.TestCase):
         for argument, part in ACCEPTED:
             with self.subTest(argument):
                 self.assertIn(part, helm("template", "aqueduct", "--set", argument))
+
+    def test_each_object_has_the_namespace_and_the_common_labels(self) -> None:
+        values = ALL_OBJECTS | {"commonLabels": {"team": "shop"}}
+        for flag in ("--namespace=staging", "--set=namespaceOverride=staging"):
+            text = helm("template", "aqueduct", flag, **values)
+            self.assertNotRegex(text, "[./]default")
+            for each in text.split("---\n")[1:]:
+                self.assertIn('\n  namespace: "staging"\n', each)
+                self.assertIn("\n    team: shop\n", each)
+
+    def test_the_pods_name_no_user_where_the_platform_chooses_it(self) -> None:
+        openshift = "--api-versions=security.openshift.io/v1"
+        # Without the cluster, "auto" cannot rule out that nodes exist.
+        for value, pods in [("auto", 3), (False, 3), (True, 0)]:
+            text = helm("template", "aqueduct", openshift, platformChoosesUser=value, **ALL_OBJECTS)
+            for field in ("runAsUser", "runAsGroup", "fsGroup"):
+                self.assertEqual(text.count(f"{field}: "), pods, value)
+
+    def test_a_larger_chart_can_have_it_twice_and_turn_it_off(self) -> None:
+        parent = HOME / "shop"
+        shutil.copytree(CHART, parent / "charts/aqueduct", symlinks=True)
+        parts = [
+            {"name": "aqueduct", "version": "*", "alias": name, "condition": f"{name}.enabled"}
+            for name in ("jobs", "events", "unused")
+        ]
+        chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": parts}
+        (parent / "Chart.yaml").write_text(json.dumps(chart))
+        values = {
+            "global": {"imageRegistry": "mirror.example.com", "other": 1},
+            "jobs": ALL_OBJECTS | {"enabled": True, "nameOverride": "jobs"},
+            "events": {"fullnameOverride": "events"},
+            "unused": {"enabled": False},
+        }
+        text = run("helm", "template", "shop", parent, "--values=-", stdin=json.dumps(values))
+        services = re.findall("serviceName: (.*)", text)
+        self.assertCountEqual(services, ["jobs-shop-nodes", "events-nodes"])
+        images = re.findall("image: (.*):", text)
+        self.assertEqual(images, ["mirror.example.com/aqueduct"] * 4)
+
+    def test_the_values_of_the_last_release_are_enough(self) -> None:
+        """`helm upgrade --reuse-values` renders the chart without its newer defaults."""
+        schema = json.loads((CHART / "values.schema.json").read_text())
+        newer = dict.fromkeys(schema["properties"].keys() - schema["required"] - {"enabled"})
+        del newer["global"]
+        self.assertEqual(helm("template", "aqueduct", **newer), helm("template", "aqueduct"))
 
     def test_a_setting_that_is_null_is_not_set(self) -> None:
         default = helm("template", "aqueduct")

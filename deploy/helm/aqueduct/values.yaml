@@ -1,14 +1,27 @@
 # docs/operate/kubernetes.md says how to install the chart, and how to change a running cluster.
-# NAME is the release's name if that begins with "aqueduct", and otherwise aqueduct-RELEASE.
+
+# The objects are called NAME: the release's name if that begins with "aqueduct", and otherwise aqueduct-RELEASE.
+# Choose these three before the install. A later change makes a new, empty cluster.
+# Replaces the word "aqueduct" in that rule.
+nameOverride: ""
+# Replaces NAME as a whole.
+fullnameOverride: ""
+# Empty: the release's namespace.
+namespaceOverride: ""
+
+# These go onto every object and every pod.
+commonLabels: {}
+commonAnnotations: {}
 
 image:
   # Build the image yourself, and push it to a registry that your machines reach.
+  # If this names no registry, global.imageRegistry is put before it.
   repository: aqueduct
   # A tag, or a digest such as sha256:1f0c... Empty: the chart's version.
   tag: ""
   # Empty: the default of Kubernetes.
   pullPolicy: ""
-  # The names of the secrets for that registry.
+  # The names of the secrets for that registry. Those in global.imagePullSecrets are added.
   pullSecrets: []
 
 # The number of nodes, at least 3. Three tolerate the loss of one, and five the loss of two.
@@ -48,6 +61,22 @@ tls:
 # The default cluster_name is the namespace. Quote text that YAML takes for something else, such as "off" or "012".
 settings: {}
 
+# The service for clients.
+service:
+  # Empty: ClusterIP. Turn TLS on before you choose NodePort or LoadBalancer.
+  type: ""
+  annotations: {}
+  # Empty: the cluster's first IP version. PreferDualStack gives it an address of each version.
+  ipFamilyPolicy: ""
+
+# true: the pods name no user or group, for a platform that assigns them and an fsGroup. false: they run as 10001.
+# "auto" is true for a new install on OpenShift, except under `helm template`. Existing nodes keep their user.
+platformChoosesUser: auto
+# These replace single fields of the pods' and the containers' security contexts, such as runAsUser.
+# The defaults meet the restricted Pod Security Standard.
+podSecurityContext: {}
+securityContext: {}
+
 spread:
   # A machine with two voters can take the majority with it. Turn this off only for a trial.
   oneNodePerMachine: true
@@ -62,6 +91,14 @@ tolerations: []
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
+# Your service account. Empty: the namespace's default. The pods make no calls to Kubernetes.
+serviceAccountName: ""
+# Further variables of the nodes and the archiver, such as [{name: SSL_CERT_FILE, value: /certs/ca.pem}].
+extraEnv: []
+
+# Further volumes of the nodes, and where they are mounted.
+extraVolumes: []
+extraVolumeMounts: []
 
 # How long a deleted pod still serves, so that the service and your load balancer can drop it.
 preStopSeconds: 10
@@ -99,7 +136,7 @@ archive:
   caSecretName: ""
   # In place of secretName, use the role that the cloud gives to the pod's service account or machine.
   cloudCredentials: false
-  # Your service account with that role. Empty: the namespace's default.
+  # Your service account with that role. Empty: that of the nodes.
   serviceAccountName: ""
   # Your claim for a directory. It is mounted at /archive, and the chart never deletes it.
   claimName: ""

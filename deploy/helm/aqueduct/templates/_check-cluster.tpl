@@ -1,17 +1,18 @@
 {{/* Refuses changes that are dangerous to what is installed. Under `helm template`, lookup finds nothing. */}}
 {{- define "aqueduct.checkCluster" }}
 {{- $name := include "aqueduct.name" . }}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $namespace := include "aqueduct.namespace" . }}
+{{- $set := lookup "apps/v1" "StatefulSet" $namespace $name }}
 {{- $ready := list }}
 {{- range $ordinal := until (dig "spec" "replicas" 0 $set | int) }}
-  {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $ordinal) }}
+  {{- $pod := lookup "v1" "Pod" $namespace (printf "%s-%d" $name $ordinal) }}
   {{- range dig "status" "conditions" list $pod }}
     {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}
       {{- $ready = append $ready $ordinal }}
     {{- end }}
   {{- end }}
 {{- end }}
-{{- $live := dict "Values" .Values "Release" .Release "name" $name "set" $set "ready" $ready }}
+{{- $live := dict "Values" .Values "Release" .Release "namespace" $namespace "name" $name "set" $set "ready" $ready }}
 {{- if $set }}
   {{- include "aqueduct.checkStorage" $live }}
 {{- else }}
@@ -43,7 +44,7 @@
 {{- $wanted := .Values.storage }}
 {{- range $ordinal := until (int .Values.replicas) }}
   {{- $name := printf "data-%s-%d" $.name $ordinal }}
-  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.namespace $name }}
   {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
     {{- $class := $claim.spec.storageClassName | default "" }}
     {{- $size := $claim.spec.resources.requests.storage }}
@@ -69,7 +70,7 @@ It takes a pod that is not ready and a deleted claim as the sign. A claim that i
 */}}
 {{- define "aqueduct.checkDepartures" }}
 {{- $departing := 0 }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .namespace "").items }}
   {{- $pod := trimPrefix "data-" .metadata.name }}
   {{- $ordinal := trimPrefix (printf "data-%s-" $.name) .metadata.name }}
   {{- $isOurs := and (ne $ordinal .metadata.name) (regexMatch "^[0-9]+$" $ordinal) }}
@@ -120,8 +121,8 @@ It takes a pod that is not ready and a deleted claim as the sign. A claim that i
 {{- $name := include "aqueduct.tokens" . }}
 {{- range .set.spec.template.spec.volumes }}
   {{- if and (eq .name "tokens") (ne .secret.secretName $name) }}
-    {{- $old := lookup "v1" "Secret" $.Release.Namespace .secret.secretName | dig "data" "cluster.token" "" }}
-    {{- $new := lookup "v1" "Secret" $.Release.Namespace $name | dig "data" "cluster.token" "" }}
+    {{- $old := lookup "v1" "Secret" $.namespace .secret.secretName | dig "data" "cluster.token" "" }}
+    {{- $new := lookup "v1" "Secret" $.namespace $name | dig "data" "cluster.token" "" }}
     {{- if and $old (ne $old $new) }}
       {{- fail (printf "The secret %s lacks the cluster.token of %s, so a restarted node could not reach the others. Copy that token, or keep tokens.secretName." $name .secret.secretName) }}
     {{- end }}

@@ -1,8 +1,8 @@
 {{/* Refuses values that are dangerous in any cluster. */}}
 {{- define "aqueduct.checkValues" }}
 {{- $name := include "aqueduct.name" . }}
-{{- if not (regexMatch "^[a-z0-9-]{1,52}$" $name) }}
-  {{- fail (printf "The name %s has a dot or more than 52 characters, so Kubernetes would make no pods. Choose another name for the release." $name) }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+  {{- fail (printf "The name %s must begin with a letter, and have at most 52 small letters, digits and hyphens, or Kubernetes makes no pods. Choose another name for the release, or set fullnameOverride." $name) }}
 {{- end }}
 
 {{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
@@ -44,8 +44,16 @@
   {{- fail (printf "terminationGracePeriodSeconds is too short, so Kubernetes could kill a node before it has handed over. Set at least %d: preStopSeconds, plus shutdown_grace_ms, plus 20 s." $needed) }}
 {{- end }}
 
-{{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
-  {{- fail "podLabels has app.kubernetes.io/name, by which the nodes find each other. Remove it." }}
+{{- range $value, $labels := pick .Values "podLabels" "commonLabels" }}
+  {{- if hasKey $labels "app.kubernetes.io/name" }}
+    {{- fail (printf "%s has app.kubernetes.io/name, by which the nodes find each other. Remove it." $value) }}
+  {{- end }}
+{{- end }}
+
+{{- range .Values.extraEnv }}
+  {{- if or (hasPrefix "AQUEDUCT_" .name) (has .name (list "POD" "NAMESPACE" "DOMAIN")) }}
+    {{- fail (printf "extraEnv has %s, which is the chart's to set. Give a node's settings under settings." .name) }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

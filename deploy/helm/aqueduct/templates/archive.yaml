@@ -5,15 +5,12 @@
 {{- $name := include "aqueduct.name" . }}
 {{- $servers := list }}
 {{- range until (int .Values.replicas) }}
-{{- $servers = append $servers (printf "%s-%d.%s-nodes.%s.svc" $name . $name $.Release.Namespace) }}
+{{- $servers = append $servers (printf "%s-%d.%s-nodes.%s.svc" $name . $name (include "aqueduct.namespace" $)) }}
 {{- end }}
-{{- $container := dict "Chart" .Chart "Values" (dict "image" .Values.image "resources" $archive.resources) -}}
+{{- $container := dict "Chart" .Chart "Values" (set (pick .Values "image" "global" "securityContext") "resources" $archive.resources) -}}
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ $name }}-archive
-  labels:
-    {{ include "aqueduct.label" . }}
+{{ include "aqueduct.metadata" (list . "-archive" dict) }}
 spec:
   replicas: 1
   # A second pod might wait for the claim for ever. The nodes keep the log while none runs.
@@ -22,20 +19,11 @@ spec:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}-archive
   template:
-    metadata:
-      labels:
-        # With the label of the nodes, the services and the disruption budget would take it for one.
-        app.kubernetes.io/name: {{ $name }}-archive
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+    # With the label of the nodes, the services and the disruption budget would take it for one.
+    {{- include "aqueduct.podMetadata" (list . "-archive") | nindent 4 }}
     spec:
       {{- include "aqueduct.pod" . | nindent 6 }}
-      {{- with $archive.serviceAccountName }}
+      {{- with $archive.serviceAccountName | default .Values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       {{- with .Values.nodeAffinity }}
@@ -63,6 +51,9 @@ spec:
             - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
             {{- if .Values.tls.enabled }}
             - {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           volumeMounts:
             - {name: tokens, mountPath: /etc/aqueduct/tokens, readOnly: true}

@@ -1,9 +1,6 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "aqueduct.name" . }}
-  labels:
-    {{ include "aqueduct.label" . }}
+{{ include "aqueduct.metadata" (list . "" dict) }}
 spec:
   maxUnavailable: 1
   selector:

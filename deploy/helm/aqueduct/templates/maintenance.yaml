@@ -5,9 +5,14 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "aqueduct.name" . }}-maintenance
+  namespace: {{ include "aqueduct.namespace" . | quote }}
+  {{- with .Values.commonLabels }}
+  labels:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   {{- include "aqueduct.pod" . | nindent 2 }}
-  {{- with $archive.serviceAccountName }}
+  {{- with $archive.serviceAccountName | default .Values.serviceAccountName }}
   serviceAccountName: {{ quote . }}
   {{- end }}
   restartPolicy: Never

@@ -1,12 +1,9 @@
 {{- if .Values.monitoring.enabled }}
 {{- $name := include "aqueduct.name" . }}
-{{- $labels := merge (include "aqueduct.label" . | fromYaml) .Values.monitoring.labels }}
+{{- $labels := dict "labels" .Values.monitoring.labels }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- toYaml $labels | nindent 4 }}
+{{ include "aqueduct.metadata" (list . "" $labels) }}
 spec:
   # The service that also lists the pods that are not ready.
   selector:
@@ -20,7 +17,7 @@ spec:
       scheme: https
       tlsConfig:
         # Prometheus dials a pod's address, which no certificate names.
-        serverName: {{ $name }}.{{ .Release.Namespace }}.svc
+        serverName: {{ $name }}.{{ include "aqueduct.namespace" . }}.svc
         ca:
           secret: {name: {{ include "aqueduct.tls" . | quote }}, key: ca.crt}
       {{- end }}
@@ -29,7 +26,7 @@ spec:
         # A pod keeps its name, but not its address.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 ---
-{{- $groups := (.Files.Get "alerts.yml" | fromYaml).groups | required "The chart's alerts.yml has no rules. In a checkout, it is a link: copy the chart with `cp -RL`." }}
+{{- $groups := (.Files.Get "alerts.yml" | fromYaml).groups }}
 {{- /* Each rule sees only this release. Otherwise two releases would raise every alert twice. */}}
 {{- $scoped := printf "${1}{job=%q}" (include "aqueduct.job" .) }}
 {{- $unknown := .Values.monitoring.omitAlerts }}
@@ -49,10 +46,7 @@ spec:
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- toYaml $labels | nindent 4 }}
+{{ include "aqueduct.metadata" (list . "" $labels) }}
 spec:
   groups:
     {{- toYaml $groups | nindent 4 }}

@@ -1,11 +1,15 @@
+{{- $service := .Values.service | default dict -}}
 # For clients: leads to the nodes that are ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "aqueduct.name" . }}
-  labels:
-    {{ include "aqueduct.label" . }}
+{{ include "aqueduct.metadata" (list . "" (dict "annotations" $service.annotations)) }}
 spec:
+  {{- with $service.type }}
+  type: {{ . }}
+  {{- end }}
+  {{- with $service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   selector:
     {{ include "aqueduct.label" . }}
   ports:
@@ -16,11 +20,7 @@ spec:
 # Gives each pod its name.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "aqueduct.name" . }}-nodes
-  labels:
-    {{ include "aqueduct.label" . }}
-    app.kubernetes.io/component: nodes
+{{ include "aqueduct.metadata" (list . "-nodes" (dict "labels" (dict "app.kubernetes.io/component" "nodes"))) }}
 spec:
   clusterIP: None
   # No node is ready before it has found the others.

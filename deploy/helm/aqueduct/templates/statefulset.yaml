@@ -17,10 +17,7 @@
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels:
-    {{ $label }}
+{{ include "aqueduct.metadata" (list . "" dict) }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
@@ -35,7 +32,10 @@ spec:
     matchLabels:
       {{ $label }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes adds the first two fields. Without them, tools that compare manifests see a difference for ever.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
@@ -44,18 +44,12 @@ spec:
         resources:
           requests: {storage: {{ .Values.storage.size }}}
   template:
-    metadata:
-      labels:
-        {{ $label }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+    {{- include "aqueduct.podMetadata" (list . "") | nindent 4 }}
     spec:
       {{- include "aqueduct.pod" . | nindent 6 }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       # Covers preStop, the handover and the end of sessions. Add what you add to preStop or shutdown_grace_ms.
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       affinity:
@@ -126,6 +120,9 @@ spec:
             {{- /* Kubernetes expands $(NAME), and reads $$ as $. */}}
             - {name: AQUEDUCT_{{ upper $key }}, value: {{ include "aqueduct.text" $value | replace "$" "$$" | quote }}}
             {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: client, containerPort: 7400}
             - {name: peer, containerPort: 7401}
@@ -162,8 +159,14 @@ spec:
             - {name: data, mountPath: /var/lib/aqueduct}
             - {name: tokens, mountPath: /etc/aqueduct/tokens, readOnly: true}
             - {name: tls, mountPath: /etc/aqueduct/tls, readOnly: true}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: tokens
           secret: {secretName: {{ include "aqueduct.tokens" . | quote }}, defaultMode: 0440}
         - name: tls
           secret: {secretName: {{ include "aqueduct.tls" . | quote }}, defaultMode: 0440, optional: {{ not .Values.tls.enabled }}}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
