@@ -19,14 +19,14 @@ export class Address {
   readonly prefix: string;
   readonly headers: Record<string, string> = {};
   readonly pool: Pool;
-  readonly #ca?: Authority;
+  readonly ca?: Authority;
 
   constructor(url: URL, token: string, ca: Authority | undefined) {
     const { protocol, hostname, port } = urlToHttpOptions(new URL(url.origin));
     this.target = { protocol, hostname, port };
     this.prefix = url.pathname.replace(/(\/v1)?\/*$/, "");
     this.name = url.origin + this.prefix;
-    this.#ca = ca;
+    this.ca = ca;
     if (token) {
       this.headers.authorization = `Bearer ${token}`;
     } else if (url.username || url.password) {
@@ -39,7 +39,7 @@ export class Address {
 
   /** Connections that no other client shares. */
   newPool(): Pool {
-    return new Pool(this.target, this.#ca);
+    return new Pool(this.target, this.ca);
   }
 }
 

@@ -9,6 +9,7 @@ import { Joiner, type Part } from "./joiner.js";
 import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
+import { RenewalThread, TOKENS_MAX } from "./renewal-thread.js";
 import { afterRenewal, renewalIntervalMs } from "./rules.js";
 import { onAbort, pause, StopClock, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
@@ -37,21 +38,17 @@ export interface PullAnswer extends Partial<Settled> {
   pull_error?: Problem;
 }
 
-/** The limits of the API. */
+/** The limit of the API. */
 export const LEASE_MS_MAX = 43_200_000;
-const TOKENS_MAX = 10_000;
 /** Each delay and each reason needs a request of its own. */
 const SETTLEMENTS_MAX = 16;
-/** The most lease times for which a renewal asks while handlers block the event loop. */
+/** Without a time limit for jobs, leases are renewed for so many lease times while the event loop is blocked. */
 const BLOCKED_LEASES_MAX = 10;
 /** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
 const RENEWAL_REPEAT_MS = 1_000;
 /** The longest delay at a node of release 0.3.0. */
 const OLDER_DELAY_MS_MAX = 3_600_000;
 const ACK_KEY = JSON.stringify({ action: "ack" });
-
-/** The leases of all workers in this process, whose handlers share one event loop. */
-const allLeases = new Set<Leases>();
 
 /** Whether a node of release 0.3.0 has refused a settlement for what is newer. */
 function isFromOlderNode(problem: Problem): boolean {
@@ -75,6 +72,7 @@ export class Leases {
   readonly #joiner = new Joiner<void>(new Slots(SETTLEMENTS_MAX), (...request) => this.#send(...request));
   readonly #closed = new AbortController();
   readonly #stopClock: StopClock;
+  readonly #thread?: RenewalThread;
   #leaseMs = 0;
   #periodMs = Infinity;
   #endRenewals = () => {};
@@ -94,9 +92,11 @@ export class Leases {
     private readonly stop: AbortSignal,
     /** Whether a refused renewal interrupts its job. */
     private readonly interrupts: boolean,
+    private readonly jobTimeoutMs: number | undefined,
   ) {
     this.#stopClock = new StopClock(stop);
-    allLeases.add(this);
+    // A client without a cluster has no address.
+    if (!nodes.skipDelay) this.#thread = new RenewalThread(nodes, `${path}/settle`, worker, this.#held);
   }
 
   /** The length of the next leases and renewals. */
@@ -108,6 +108,7 @@ export class Leases {
     this.#leaseMs = ms;
     // Renewals never get rarer, because leases of the former length may be held or on their way.
     const periodMs = renewalIntervalMs(ms, this.interrupts);
+    this.#thread?.watch(ms, Math.min(periodMs, this.#periodMs), this.jobTimeoutMs ?? BLOCKED_LEASES_MAX * ms);
     if (periodMs >= this.#periodMs) return;
     this.#periodMs = periodMs;
     this.#endRenewals();
@@ -117,6 +118,7 @@ export class Leases {
   /** Begins to renew an event's lease. */
   hold(lease: Lease): void {
     this.#held.set(lease.pulled.token, lease);
+    this.#thread?.add(lease.pulled.token);
   }
 
   /** Settles an event, and logs a failure. Resolves with whether it is settled. */
@@ -180,7 +182,6 @@ export class Leases {
   /** Notes that the event is being settled, after which a renewal is refused. */
   expectEnd({ token }: Pulled): void {
     this.#settling.add(token);
-    for (const leases of allLeases) leases.#renewIfBlocked();
   }
 
   /** Renews an event's lease no more. */
@@ -202,30 +203,19 @@ export class Leases {
 
   /** Ends the renewals. */
   close(): void {
-    allLeases.delete(this);
+    this.#thread?.close();
     this.#endRenewals();
     this.#closed.abort();
   }
 
   #renewUnlessRenewing(): void {
     this.#checkedAt = now();
-    if (this.#held.size > 0) this.#renewal ??= this.#renewUntilAnswered().finally(() => (this.#renewal = undefined));
-  }
-
-  /**
-   * Handlers that wake together and then compute keep timers and answers waiting until the last has ended. One request
-   * can still leave on an idle connection, so it asks for the time that they may all need. The next renewal shortens it.
-   */
-  #renewIfBlocked(): void {
-    if (this.#held.size === 0 || now() - this.#checkedAt < 1.5 * this.#periodMs) return;
-    const running = [...allLeases].reduce((sum, leases) => sum + leases.#held.size - leases.#settling.size, 0);
-    if (running <= 0) return;
-    this.#checkedAt = now();
-    // It is not pinned, because the pin may have no idle connection.
-    void this.#renew(
-      Math.min(this.leaseMs * Math.min(1 + running, BLOCKED_LEASES_MAX), LEASE_MS_MAX),
-      this.#closed.signal,
-    );
+    this.#thread?.tick();
+    if (this.#held.size === 0) return this.#thread?.renewed();
+    this.#renewal ??= this.#renewUntilAnswered().finally(() => {
+      this.#renewal = undefined;
+      this.#thread?.renewed();
+    });
   }
 
   /** Earlier renewals stay open beside the next, because the cluster may only be slow. */
@@ -233,7 +223,7 @@ export class Leases {
     const ended = new AbortController();
     const endListening = onAbort(this.#closed.signal, () => ended.abort());
     while (!ended.signal.aborted && this.#held.size > 0) {
-      void this.#renew(this.leaseMs, ended.signal, this.pin).then((isAnswered) => isAnswered && ended.abort());
+      void this.#renew(ended.signal).then((isAnswered) => isAnswered && ended.abort());
       await pause(RENEWAL_REPEAT_MS, ended.signal);
       if (!ended.signal.aborted && this.#asked) this.nodes.leave(this.#asked);
     }
@@ -242,15 +232,15 @@ export class Leases {
   }
 
   /** Resolves with whether each lease is now renewed or known to be lost. */
-  async #renew(leaseMs: number, signal: AbortSignal, pin?: Pin): Promise<boolean> {
+  async #renew(signal: AbortSignal): Promise<boolean> {
     const tokens = [...this.#held.keys()];
     let isComplete = true;
     while (tokens.length > 0) {
       const touch = tokens.splice(0, TOKENS_MAX);
       // A renewal takes effect also if its answer is not awaited.
       const request = {
-        ...this.#request({ touch, lease_ms: leaseMs, consumer: this.worker }, ["consumer"]),
-        pin,
+        ...this.#request({ touch, lease_ms: this.leaseMs, consumer: this.worker }, ["consumer"]),
+        pin: this.pin,
         isImpatient: true,
       };
       try {

@@ -55,7 +55,7 @@ export class Source {
     readonly handler: JobHandler,
     private readonly worker: string,
     private readonly stop: AbortSignal,
-    private readonly interrupts: boolean,
+    private readonly options: { interrupt?: boolean; jobTimeoutMs?: number },
   ) {
     this.path = proxyPath(channel, proxy);
     this.#pin = new Pin(nodes.addresses.length);
@@ -65,7 +65,8 @@ export class Source {
   async open(): Promise<void> {
     const proxy = await this.#call(this.#report);
     if (!proxy) return;
-    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, this.stop, this.interrupts);
+    const { interrupt = false, jobTimeoutMs } = this.options;
+    this.leases = new Leases(this.nodes, this.path, this.worker, this.#pin, this.stop, interrupt, jobTimeoutMs);
     this.#adopt(proxy);
   }
 

@@ -102,7 +102,7 @@ export class Worker {
           compose(handler, middleware, hooks?.onUnknownType),
           name,
           this.#stop.signal,
-          this.#options.interrupt ?? false,
+          this.#options,
         ),
     );
     if (new Set(this.#sources.map((source) => source.path)).size < listed.length) {

@@ -77,6 +77,26 @@ for (const [when, handle] of Object.entries({
   );
 }
 
+test("a job that blocks the event loop for several lease times keeps its lease", async () => {
+  const { client, channel, logged } = await setUp();
+  await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
+  await client.publish(channel, 1);
+  await client.work(channel, "p", () => block(5000), { untilEmpty: true });
+  const { acked, dead_lettered } = await api("GET", `${channel}/proxies/p`);
+  assert.deepEqual([acked, dead_lettered, logged], [1, 0, []]);
+});
+
+test("a job that blocks the event loop for ever loses its lease after its time limit", async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
+  await client.publish(channel, 1);
+  const hang = "() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0)";
+  const source = `${WITH_CLIENT} await client.work("${channel}", "p", ${hang}, { jobTimeoutMs: 2000 });`;
+  const { child } = runProgram(context, source);
+  await until(async () => (await api("GET", `${channel}/proxies/p`)).dead_lettered === 1);
+  assert.equal(child.exitCode, null);
+});
+
 test("a job that exceeds its time limit fails, frees its slot and is told", async () => {
   const { client, channel, logged } = await setUp();
   await client.ensureProxy(channel, "p", { qos: { redelivery_delay: "10ms" }, update: true });
