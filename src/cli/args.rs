@@ -298,8 +298,8 @@ pub struct Demo {
     /// Keep the cluster running afterwards, and print commands to try on it.
     #[arg(long, conflicts_with = "global")]
     pub keep: bool,
-    /// Run two clusters that are bridged through a third, kill each one's leader, and cut one link
-    /// for a while.
+    /// Run two clusters that are bridged through the global channels of a third, kill each one's
+    /// leader, and cut one link for a while.
     #[arg(long)]
     pub global: bool,
 }

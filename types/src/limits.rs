@@ -104,8 +104,7 @@ pub const LEASE_MS_MAX: u64 = 43_200_000;
 pub const CLAIM_WAIT_MS: u64 = 5_000;
 /// The default limit on unsettled deliveries per proxy.
 pub const PROXY_IN_FLIGHT: u32 = 32_768;
-/// The longest delay that a nack or a snooze may request: 7 days. Before protocol version 16, a delay is
-/// cut to an hour.
+/// The longest delay that a nack or a snooze may request: 7 days.
 pub const NACK_DELAY_MS_MAX: u64 = 604_800_000;
 /// The longest wait of one pull request. The client repeats the request to wait longer.
 pub const PULL_WAIT_MS_MAX: u64 = 60_000;

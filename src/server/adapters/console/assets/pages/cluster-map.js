@@ -84,7 +84,7 @@ function center(hasMembers) {
   return h(
     "div",
     { class: "map-box center" },
-    h("strong", {}, hasMembers ? "Global channel" : "This cluster"),
+    h("strong", {}, hasMembers ? "Global cluster" : "This cluster"),
     detail(
       hasMembers ? `this cluster · ${plural(nodes.length, "node")}` : plural(nodes.length, "node"),
     ),
@@ -100,7 +100,7 @@ export function clusterMap(members, bridges) {
       {},
       empty(
         "No other clusters",
-        "Add a member to make it a global channel, or a bridge to join one.",
+        "Add a member to make it a global cluster, or a bridge to join one.",
       ),
     );
   }

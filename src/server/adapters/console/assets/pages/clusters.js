@@ -11,7 +11,7 @@ import { addMember, membersCard } from "./members.js";
 
 export function clustersPage({ query, signal }) {
   const about =
-    "Members connect to this cluster as their global channel. Bridges connect it to other clusters.";
+    "Members connect to this cluster as their global cluster. Bridges connect it to other clusters.";
   return [
     pageHead(
       { title: "Clusters", about },

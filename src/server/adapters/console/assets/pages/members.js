@@ -1,4 +1,4 @@
-// The member clusters of a global channel: adding, changing and removing them.
+// The member clusters of a global cluster: adding, changing and removing them.
 
 import { advice } from "../lib/advice.js";
 import { api, path } from "../lib/api.js";
